@@ -65,7 +65,14 @@ const TEST = ['bun', 'test', '--only-failures', '--timeout=20000']
 
 const UNIT: Step = {
   name: IS_QUICK ? 'unit tests' : 'unit tests and simulations',
-  command: [...TEST, '--parallel=2', './test/core', './test/edge', './test/tidy.test.ts', ...(IS_QUICK ? [] : ['./test/sim'])],
+  command: [
+    ...TEST,
+    '--parallel=2',
+    './test/core',
+    './test/edge',
+    './test/tidy.test.ts',
+    ...(IS_QUICK ? [] : ['./test/sim']),
+  ],
 }
 const BUILDS: readonly Step[] = [
   { name: 'build', command: script('build.ts') },

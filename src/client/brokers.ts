@@ -35,7 +35,7 @@ interface Result<Data> {
  * An API key or JWT, or a function that returns one. The function is called for every request and connection, so a
  * rotated key takes effect immediately.
  */
-export type Key = string | (() => string)
+export type ApiKeySource = string | (() => string)
 
 /**
  * Tracks the current broker of one producer or consumer. Each has its own instance, because each follows its own leader
@@ -49,9 +49,9 @@ export class BrokerSelector {
   #hintedUrl: string | null = null
   /** Time of the last failure of each broker that is not in the configured list. */
   readonly #failedAtMs = new Map<string, number>()
-  readonly #key: Key | undefined
+  readonly #key: ApiKeySource | undefined
 
-  constructor(urls: string | readonly string[], key?: Key) {
+  constructor(urls: string | readonly string[], key?: ApiKeySource) {
     this.#key = key
     this.#urls = (typeof urls === 'string' ? [urls] : urls).map((url) => url.replace(/\/+$/, ''))
     if (this.#urls.length === 0)
@@ -177,7 +177,7 @@ export class BrokerSelector {
   /** Creates the error for a request that got no response. The request may have been applied. */
   unreachableError(error: unknown): NaruError {
     const hint = 'Check that a broker is running and that the URL is correct.'
-    const message = `No response from ${this.#urls.join(', ')} (${thrownMessage(error)}). ${hint}`
+    const message = `No response from ${this.#urls.join(', ')} (${errorMessageOf(error)}). ${hint}`
     return new NaruError('unreachable', message, { outcome: 'unknown', retryable: true, cause: error })
   }
 }
@@ -228,7 +228,7 @@ function httpUrl(value: unknown): string | null {
 }
 
 /** Returns the message of any thrown value. */
-export function thrownMessage(error: unknown): string {
+export function errorMessageOf(error: unknown): string {
   try {
     return String(error instanceof Error ? error.message : error)
   } catch {

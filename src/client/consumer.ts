@@ -11,7 +11,7 @@
 // is committed, when the application requests the next one.
 
 import { Backoff, sleep } from './backoff.ts'
-import { BrokerSelector, type Key } from './brokers.ts'
+import { BrokerSelector, type ApiKeySource } from './brokers.ts'
 import { runEventStreamFeed } from './feeds/feed-events.ts'
 import { runHttpMemberFeed, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
 import { runLongPollFeed, pollOnce } from './feeds/feed-poll.ts'
@@ -33,7 +33,7 @@ export interface ConsumerOptions extends GroupOptions {
   /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
   brokers: string | readonly string[]
   /** API key or JWT, if the cluster requires authentication. A function is called for each request and connection. */
-  key?: Key
+  key?: ApiKeySource
   /** The topic or topics to read. */
   topics: string | readonly string[]
   /** Reads only this partition. Requires a single topic and cannot be used with `group`. Default: all partitions. */

@@ -3,7 +3,7 @@
 // retries.
 
 import { Producer } from '../../src/client/index.ts'
-import { BatchBuilder, RecordAttribute, RecordSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
 import type { BenchMeasurement } from './comparison.ts'
@@ -81,7 +81,7 @@ async function produce(world: BenchContext, topic: string, value: Value): Promis
 
 async function postLoop(world: BenchContext, topic: string, value: Value): Promise<void> {
   const builder = new BatchBuilder(hostCodec, BATCH_BYTES)
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   const encoder = new TextEncoder()
   const memory = new Uint8Array(1024)
   const url = `${world.broker.url}/v1/topics/${topic}/partitions/0/batches`

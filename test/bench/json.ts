@@ -8,7 +8,7 @@
 // Run with `bun test/bench/json.ts`. The two sides of a ratio alternate, so that other load on the host affects both
 // equally.
 
-import { BatchBuilder, type RecordSpans, assignLeaderHeader } from '../../src/core/record/index.ts'
+import { BatchBuilder, type RecordFieldSpans, assignLeaderHeader } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import {
   NdjsonValueParser,
@@ -75,7 +75,7 @@ const recordGenerators: Record<string, (i: number) => Input> = {
 class BatchSink implements RecordSink {
   readonly #builder = new BatchBuilder(hostCodec)
 
-  add(record: RecordSpans): void {
+  add(record: RecordFieldSpans): void {
     if (this.#builder.add(record, NOW_MS)) return
     throw new Error('one batch is enough here')
   }

@@ -1,6 +1,6 @@
 // Request payloads. All variants of a benchmark send the same records.
 
-import { BatchBuilder, RecordSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import { encodeHttpRequest } from './load.ts'
 
@@ -38,7 +38,7 @@ export function ndjsonBody(records = RECORDS_PER_JSON_BODY): string {
 /** Builds a batch slightly smaller than `bytes` from records of `recordBytes` each. */
 export function buildBatchOfSize(bytes: number, recordBytes = 1_000): Uint8Array {
   const builder = new BatchBuilder(hostCodec, bytes)
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   record.value = new Uint8Array(recordBytes).fill(97)
   record.valueEnd = recordBytes
   while (builder.batchBytes + recordBytes + 64 < bytes && builder.add(record, 1_800_000_000_000));

@@ -10,7 +10,7 @@ import {
   BatchBuilder,
   setProducerSequence,
   producerIdOf,
-  RecordSpans,
+  RecordFieldSpans,
 } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 
@@ -30,7 +30,7 @@ test('the client detects the native CRC-32 implementation under Bun', () => {
 
 function buildBatch(value: Uint8Array, count: number): Uint8Array {
   const builder = new BatchBuilder(createClientCodec())
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   spans.value = value
   spans.valueEnd = value.length
   for (let i = 0; i < count; i++) builder.add(spans, 1_000)

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { createTopic, fetch_, fetchBatches, produce, produceBatches, stream } from '../../openapi/client/index.ts'
 import { createClient } from '../../openapi/client/client/index.ts'
-import { BatchBuilder, RecordSpans } from '../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
@@ -30,7 +30,7 @@ test('the generated client creates a topic, produces and fetches records and bat
   expect(produced.data.partitions).toMatchObject([{ partition: 0, baseOffset: 0, count: 1 }])
 
   const builder = new BatchBuilder(hostCodec)
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   spans.value = new TextEncoder().encode('raw')
   spans.valueEnd = spans.value.length
   builder.add(spans, 1_700_000_000_000)

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
-import { slotOfKey, SlotTable } from '../../src/core/record/index.ts'
+import { hashSlotOfKey, HashSlotToPartitionTable } from '../../src/core/record/index.ts'
 import { BrokerFixture, type StoredRecord } from './broker-fixture.ts'
 import { diskLowResponse, FaultyProxy, isBatchesRequest, shuttingDownResponse } from './faulty-proxy.ts'
 
@@ -117,11 +117,11 @@ describe('producing records', () => {
       for (let n = 0; n < 10; n++) await producer.send(topic, { value: n })
       expect((await producer.send(topic, { value: 'there', partition: 3 })).partition).toBe(3)
     })
-    const slots = new SlotTable([0, 1, 2, 3, 4])
+    const slots = new HashSlotToPartitionTable([0, 1, 2, 3, 4])
     const stored = await fixture.stored(topic)
     for (const { key, partition } of stored.filter((record) => record.key !== undefined)) {
       const bytes = new TextEncoder().encode(key)
-      expect(partition).toBe(slots.partitionOf(slotOfKey(bytes, 0, bytes.length)))
+      expect(partition).toBe(slots.partitionOf(hashSlotOfKey(bytes, 0, bytes.length)))
     }
     const keyless = stored.filter(({ key, value }) => key === undefined && value !== 'there')
     expect(new Set(keyless.map(({ partition }) => partition)).size).toBe(5)

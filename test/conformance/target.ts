@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe } from 'bun:test'
 import { Broker } from '../../src/core/broker/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
-import { hostClock, hostCodec, hostCronTimes, HostDisk, hostRandom } from '../../src/edge/host/index.ts'
+import { hostClock, hostCodec, hostCronEvaluator, HostDisk, hostRandom } from '../../src/edge/host/index.ts'
 import { RequestAuthenticator, type ParsedApiKey } from '../../src/edge/auth/index.ts'
 import {
   createHttpApp,
@@ -66,7 +66,7 @@ function startBroker(folder: string): Promise<Broker> {
     clock: hostClock,
     random: hostRandom,
     codec: hostCodec,
-    cronTimes: hostCronTimes,
+    cronTimes: hostCronEvaluator,
     meter: new MetricsRegistry(),
     events: quiet,
     settings: {

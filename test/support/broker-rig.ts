@@ -9,7 +9,7 @@ import { TopicRoute } from '../../src/core/replicas/index.ts'
 import type { TopicCommand, TopicConfigPatch } from '../../src/core/cluster/index.ts'
 import { isSegmentPath } from '../../src/core/log/index.ts'
 import { type Disk, type Events, type Meter, NO_PEERS } from '../../src/core/ports/index.ts'
-import { batchBytesOf, RecordAttribute, RecordReader, RecordSpans } from '../../src/core/record/index.ts'
+import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { JournaledDisk } from '../../src/core/volume/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
 import { SimClock } from '../sim/clock.ts'
@@ -244,7 +244,7 @@ export function buildFetchRequest(topic: string, fields: Partial<FetchRequest> =
  * idempotent retry must match.
  */
 export function addRecordsToSession(session: ProduceSession, records: readonly (TestRecordInput | string)[]): void {
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   for (const given of records) {
     const record: TestRecordInput = typeof given === 'string' ? { value: given } : given
     spans.clear()

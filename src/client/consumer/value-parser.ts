@@ -10,7 +10,7 @@ import {
   skipJsonValue,
 } from '../../core/record/index.ts'
 
-export type ParseValue = (json: string) => unknown
+export type RecordValueParser = (json: string) => unknown
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
@@ -29,7 +29,7 @@ export class UnreadableValue {
 }
 
 /** Parses a message like `JSON.parse`, but uses `parse` for the values in its `records`. */
-export function parseWithValueParser(text: string, parse: ParseValue): unknown {
+export function parseWithValueParser(text: string, parse: RecordValueParser): unknown {
   const apart = new ValueExtractor(text)
   const message = JSON.parse(apart.rest) as { records?: { value?: unknown }[] }
   if (apart.values.length === 0) return message
@@ -39,7 +39,7 @@ export function parseWithValueParser(text: string, parse: ParseValue): unknown {
   return message
 }
 
-function tryParseValue(text: string, parse: ParseValue): unknown {
+function tryParseValue(text: string, parse: RecordValueParser): unknown {
   try {
     return parse(text)
   } catch (error) {

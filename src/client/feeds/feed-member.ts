@@ -6,7 +6,7 @@ import { Backoff, sleep } from '../backoff.ts'
 import type { BrokerResponse } from '../brokers.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
 import { NaruError } from '../naru-error.ts'
-import { bufferBatch, type FeedContext, bufferResets } from './feed.ts'
+import { bufferBatch, type FeedContext, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
 /** Maximum number of attempts per request. After that, the consumer reconnects. */
@@ -239,7 +239,7 @@ class HttpMemberSession {
 
   /** Adds the records of a poll response to the prefetch buffer, one batch per topic. */
   #bufferRecords({ records, cursor, caughtUp, resets }: PollResponse): void {
-    bufferResets(this.#context, resets, cursor)
+    bufferOffsetResets(this.#context, resets, cursor)
     for (let start = 0; start < records.length;) {
       const topic = records[start].topic ?? this.#context.topics[0]
       let end = start + 1

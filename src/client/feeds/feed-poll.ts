@@ -3,7 +3,7 @@
 import type { Fetched } from '../../../openapi/client/index.ts'
 import type { BrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { bufferBatch, type FeedContext, resumePosition, bufferResets } from './feed.ts'
+import { bufferBatch, type FeedContext, resumePosition, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
 
@@ -62,7 +62,7 @@ async function fetchRecords(context: FeedContext, signal: AbortSignal): Promise<
 function bufferResponse(context: FeedContext, { records, cursor, caughtUp, partitions, resets }: Fetched): void {
   const before = context.inbox.cursor ?? ''
   context.onConnected(context.inbox.cursor)
-  bufferResets(context, resets, before)
+  bufferOffsetResets(context, resets, before)
   for (let start = 0; start < records.length;) {
     const topic = records[start].topic ?? context.topics[0]
     let end = start + 1

@@ -79,7 +79,7 @@ export function bufferBatch({ inbox, membership }: FeedContext, received: Receiv
  * Adds a response's offset resets (ranges that the broker skipped) to the prefetch buffer. The consumer handles them
  * before the response's records, so they carry the cursor from before the response.
  */
-export function bufferResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
+export function bufferOffsetResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
   for (const reset of resets) inbox.push({ kind: 'reset', reset: { ...reset, cursor } })
 }
 

@@ -5,7 +5,7 @@ import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/cli
 import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { recordJsonFields } from './record-text.ts'
+import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
 
 /** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
@@ -40,7 +40,7 @@ export async function scheduleDelayedRecord(
 ): Promise<ScheduledRecord> {
   const { delayMs, deliverAt, scheduleId: id = randomName() } = record
   const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
-  const body = encoder.encode(`${time}${recordJsonFields(record, context.encoder.encode(record, true))}}`)
+  const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   try {
     const { scheduled = [] } = await sendWithRetries(context, 'request', (signal) =>
       produce({

@@ -11,7 +11,7 @@
 import { createProducer } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { BrokerSelector, type Key } from '../brokers.ts'
+import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController } from '../stop.ts'
 import { ProducerBufferBudget } from './budget.ts'
@@ -25,7 +25,7 @@ import {
 } from './delayed-records.ts'
 import type { PendingBatch } from './pending-batch.ts'
 import { type ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { TopicSendQueues, type TopicProducerContext, WaitingRecord } from './topic-send-queues.ts'
+import { TopicSendQueues, type TopicProducerContext, UnbatchedRecord } from './topic-send-queues.ts'
 import { commitClientTransaction, Transaction, type TransactionContext } from './transaction.ts'
 import { yieldToEventLoop } from './yield-to-event-loop.ts'
 
@@ -34,7 +34,7 @@ export interface ProducerOptions {
   /** One or more broker URLs. The producer discovers the partition leaders and fails over between brokers. */
   brokers: string | readonly string[]
   /** API key or JWT, if the cluster requires authentication. A function is called for each request. */
-  key?: Key
+  key?: ApiKeySource
   /** How long to wait for more records before sending a batch, in milliseconds. Default: 5. */
   lingerMs?: number
   /** The size at which a batch is sent without waiting for `lingerMs`. Default: 256 KiB. Maximum: 2 MiB. */
@@ -365,7 +365,7 @@ export class Producer {
     }
     const deadlineMs = Date.now() + this.#context.settings.deliveryTimeoutMs
     return new Promise<BatchPosition>((resolve, reject) => {
-      const waiting = new WaitingRecord(record, deadlineMs, (batch) => resolve(this.#acceptRecord(batch)), reject)
+      const waiting = new UnbatchedRecord(record, deadlineMs, (batch) => resolve(this.#acceptRecord(batch)), reject)
       topic.wait(waiting)
     })
   }

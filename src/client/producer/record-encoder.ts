@@ -6,14 +6,14 @@ import { limits, writeVarint } from '../../core/base/index.ts'
 import {
   isJson,
   RecordAttribute,
-  RecordSpans,
+  RecordFieldSpans,
   skipJsonValue,
   validateSurrogatePairs,
   validateRecordTag,
   validateRecordTimestamp,
   validateRecordTtl,
 } from '../../core/record/index.ts'
-import { thrownMessage } from '../brokers.ts'
+import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 
 /** Binary data, which is stored unchanged. */
@@ -57,7 +57,7 @@ const BOXED: ReadonlySet<string> = new Set(['Number', 'String', 'Boolean'])
 
 /** Encodes records into the batch storage format, one at a time, in a reused buffer. */
 export class RecordEncoder {
-  readonly spans = new RecordSpans()
+  readonly spans = new RecordFieldSpans()
   #memory = new Uint8Array(64 * 1024)
   #used = 0
 
@@ -66,15 +66,15 @@ export class RecordEncoder {
    * that throws, becomes a `NaruError` with code `invalid-record`. Scheduling fields are allowed only if `isDelayed` is
    * set.
    */
-  encode(record: ProducerRecord, isDelayed = false): RecordSpans {
+  encode(record: ProducerRecord, isDelayed = false): RecordFieldSpans {
     try {
       return this.#encode(record, isDelayed)
     } catch (error) {
-      throw error instanceof NaruError ? error : invalidRecordError(thrownMessage(error), error)
+      throw error instanceof NaruError ? error : invalidRecordError(errorMessageOf(error), error)
     }
   }
 
-  #encode(record: ProducerRecord, isDelayed: boolean): RecordSpans {
+  #encode(record: ProducerRecord, isDelayed: boolean): RecordFieldSpans {
     if (typeof record !== 'object' || record === null)
       throw invalidRecordError('the record must be an object, such as { value: 1 }')
     if (!isDelayed && ('delayMs' in record || 'deliverAt' in record || 'scheduleId' in record)) {

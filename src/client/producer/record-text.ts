@@ -1,6 +1,6 @@
 // Serializes a record as JSON, for requests that do not use the binary batch format.
 
-import { RecordAttribute, type RecordSpans } from '../../core/record/index.ts'
+import { RecordAttribute, type RecordFieldSpans } from '../../core/record/index.ts'
 import type { ProducerRecord } from './record-encoder.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
@@ -8,7 +8,10 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const BASE64_CHUNK_BYTES = 8 * 1024
 
 /** Returns the JSON fields of a record, each preceded by a comma. `spans` holds the validated, encoded record. */
-export function recordJsonFields({ key, headers, timestamp, ttlMs }: ProducerRecord, spans: RecordSpans): string {
+export function formatRecordJsonFields(
+  { key, headers, timestamp, ttlMs }: ProducerRecord,
+  spans: RecordFieldSpans,
+): string {
   let text = ''
   if (typeof key === 'string') text += `,"key":${JSON.stringify(key)}`
   else if (key !== undefined) text += `,"keyBase64":"${encodeBase64(spans.key.subarray(spans.keyStart, spans.keyEnd))}"`

@@ -1,7 +1,7 @@
 // Retries a request until its outcome is known. The request carries a unique id, so the broker applies it only once.
 
 import { Backoff, sleep } from '../backoff.ts'
-import { type BrokerResponse, toBrokerResponse, type BrokerSelector, thrownMessage } from '../brokers.ts'
+import { type BrokerResponse, toBrokerResponse, type BrokerSelector, errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import type { StopSignal } from '../stop.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
@@ -72,7 +72,7 @@ function deliveryTimeoutError(
     : 'It was not applied, so it is safe to retry'
   return new NaruError(
     stopping.aborted ? 'closed' : 'delivery-timeout',
-    `${why}. ${advice}. Last error: ${thrownMessage(reason)}`,
+    `${why}. ${advice}. Last error: ${errorMessageOf(reason)}`,
     { outcome: isUncertain ? 'unknown' : 'none', retryable: true, problem: reason.problem, cause: reason },
   )
 }

@@ -6,9 +6,14 @@
 // gap. The queue then waits for all in-flight outcomes, obtains a new producer id and renumbers the remaining batches.
 
 import { produceBatches, type Problem } from '../../../openapi/client/index.ts'
-import { BatchBuilder, type BatchWriterCodec, setProducerSequence, type RecordSpans } from '../../core/record/index.ts'
+import {
+  BatchBuilder,
+  type BatchWriterCodec,
+  setProducerSequence,
+  type RecordFieldSpans,
+} from '../../core/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type BrokerResponse, toBrokerResponse, type BrokerSelector, thrownMessage } from '../brokers.ts'
+import { type BrokerResponse, toBrokerResponse, type BrokerSelector, errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import type { StopSignal } from '../stop.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
@@ -99,7 +104,7 @@ export class PartitionSendQueue {
   }
 
   /** Appends a record and returns the batch that contains it as its last record. */
-  add(record: RecordSpans, nowMs: number): PendingBatch {
+  add(record: RecordFieldSpans, nowMs: number): PendingBatch {
     if (this.#openBatch !== null && !this.#builder.add(record, nowMs)) this.finish()
     if (this.#openBatch === null) {
       this.#builder.add(record, nowMs)
@@ -344,7 +349,7 @@ function deliveryTimeoutError(
   const about = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
   return new NaruError(
     stopping.aborted ? 'closed' : 'delivery-timeout',
-    `${why} ${about}. ${advice}. Last error: ${thrownMessage(reason)}`,
+    `${why} ${about}. ${advice}. Last error: ${errorMessageOf(reason)}`,
     { outcome, retryable: true, problem: reason.problem, cause: reason },
   )
 }

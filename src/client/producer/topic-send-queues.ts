@@ -3,7 +3,7 @@
 
 import { getTopic, produce, type Topic } from '../../../openapi/client/index.ts'
 import { Deque } from '../../core/base/index.ts'
-import { slotOfKey, SlotTable } from '../../core/record/index.ts'
+import { hashSlotOfKey, HashSlotToPartitionTable } from '../../core/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
@@ -24,7 +24,7 @@ export interface TopicProducerContext extends SendQueueContext {
 }
 
 /** A record that is waiting for topic metadata or buffer space. */
-export class WaitingRecord {
+export class UnbatchedRecord {
   readonly record: ProducerRecord
   readonly deadlineMs: number
   /** Resolves when the record has been added to a batch or rejected. */
@@ -65,7 +65,7 @@ interface TopicMetadata {
   readonly partitions: readonly number[]
   /** The leader URL of each partition. Null if the broker is standalone. */
   readonly leaderUrls: ReadonlyMap<number, string | null>
-  readonly slots: SlotTable
+  readonly slots: HashSlotToPartitionTable
   readonly identity: ClientProducerIdentity | null
   readonly loadedAtMs: number
 }
@@ -79,7 +79,7 @@ export class TopicSendQueues {
   readonly #queues = new Map<number, PartitionSendQueue>()
   /** Send queues of deleted partitions that still have unsettled batches. */
   #retiredQueues: readonly PartitionSendQueue[] = []
-  readonly #waiting = new Deque<WaitingRecord>()
+  readonly #waiting = new Deque<UnbatchedRecord>()
   #expiry: ReturnType<typeof setTimeout> | null = null
   #route: TopicMetadata | null = null
   #isLoading = false
@@ -104,7 +104,7 @@ export class TopicSendQueues {
   }
 
   /** The newest waiting record. */
-  get lastWaiting(): WaitingRecord | undefined {
+  get lastWaiting(): UnbatchedRecord | undefined {
     return this.#waiting.last()
   }
 
@@ -115,7 +115,7 @@ export class TopicSendQueues {
   }
 
   /** Queues a record until metadata and buffer space are available, or until its deadline passes. */
-  wait(waiting: WaitingRecord): void {
+  wait(waiting: UnbatchedRecord): void {
     this.#waiting.push(waiting)
     this.#expiry ??= setTimeout(() => this.#expire(), Math.max(waiting.deadlineMs - Date.now(), 0))
     if (this.#route === null) void this.#load()
@@ -174,7 +174,7 @@ export class TopicSendQueues {
       if (!route.partitions.includes(partition)) throw unknownPartitionError(this.name, partition, route)
       lane = this.#queueFor(partition, route)
     } else if (spans.keyStart >= 0) {
-      lane = this.#queueFor(route.slots.partitionOf(slotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
+      lane = this.#queueFor(route.slots.partitionOf(hashSlotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
     } else {
       lane = this.#stickyQueue(route)
     }
@@ -225,7 +225,13 @@ export class TopicSendQueues {
         topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.usableLeaderUrl(leaderUrl)] as const),
       )
       for (const lane of this.#queues.values()) lane.setLeaderUrl(leaderUrls.get(lane.partition) ?? null)
-      this.#route = { partitions, leaderUrls, slots: new SlotTable(partitions), identity, loadedAtMs: Date.now() }
+      this.#route = {
+        partitions,
+        leaderUrls,
+        slots: new HashSlotToPartitionTable(partitions),
+        identity,
+        loadedAtMs: Date.now(),
+      }
     } catch (error) {
       if (!(error instanceof NaruError)) throw error
       // Existing send queues continue with the cached metadata. Only waiting records fail.

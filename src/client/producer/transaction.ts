@@ -3,11 +3,11 @@
 // is applied only once.
 
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
-import type { RecordSpans } from '../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../core/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
-import { recordJsonFields } from './record-text.ts'
+import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
 
 /**
@@ -150,8 +150,8 @@ async function autoCreateTopic(topic: string, context: TransactionContext): Prom
 }
 
 /** Serializes a record for the body of `POST /v1/records`. */
-function recordText(topic: string, record: ProducerRecord, spans: RecordSpans): string {
+function recordText(topic: string, record: ProducerRecord, spans: RecordFieldSpans): string {
   const { partition } = record
   const to = partition === undefined ? '' : `,"partition":${JSON.stringify(partition)}`
-  return `{"topic":${JSON.stringify(topic)}${to}${recordJsonFields(record, spans)}}`
+  return `{"topic":${JSON.stringify(topic)}${to}${formatRecordJsonFields(record, spans)}}`
 }

@@ -3,8 +3,8 @@
 
 import type { Received } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type BrokerResponse, BrokerSelector, type Key } from '../brokers.ts'
-import { type ParseValue, parseWithValueParser } from '../consumer/value-parser.ts'
+import { type BrokerResponse, BrokerSelector, type ApiKeySource } from '../brokers.ts'
+import { type RecordValueParser, parseWithValueParser } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
 
@@ -13,17 +13,17 @@ const WAIT_S = 20
 /** Maximum number of receipts that the broker accepts in one request. */
 export const RECEIPTS_PER_REQUEST_MAX = 1_000
 
-export interface QueueCallsOptions {
+export interface QueueApiClientOptions {
   /** One or more broker URLs. The worker fails over between them. */
   readonly brokers: string | readonly string[]
   /** API key or JWT, if the cluster requires authentication. A function is called for each request. */
-  readonly key?: Key
+  readonly key?: ApiKeySource
   /** The topic that the queue belongs to. */
   readonly topic: string
   /** The name of the queue. The queue must already exist. */
   readonly queue: string
   /** Parses each JSON value. If it throws, the job fails. Default: `JSON.parse`, which rounds integers above 2^53. */
-  readonly parse?: ParseValue
+  readonly parse?: RecordValueParser
 }
 
 export class QueueApiClient {
@@ -31,7 +31,7 @@ export class QueueApiClient {
   readonly #path: string
   readonly #read: (text: string) => unknown
 
-  constructor({ brokers, key, topic, queue, parse }: QueueCallsOptions) {
+  constructor({ brokers, key, topic, queue, parse }: QueueApiClientOptions) {
     this.#brokers = new BrokerSelector(brokers, key)
     this.#path = `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
     this.#read = parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse)

@@ -9,12 +9,12 @@
 import { type ConsumedRecord, toConsumedRecord } from '../consumer/consumed-record.ts'
 import { UnreadableValue } from '../consumer/value-parser.ts'
 import { StopController } from '../stop.ts'
-import { thrownMessage } from '../brokers.ts'
+import { errorMessageOf } from '../brokers.ts'
 import { WorkerLease } from './lease.ts'
-import { QueueApiClient, type QueueCallsOptions, RECEIPTS_PER_REQUEST_MAX } from './queue-calls.ts'
+import { QueueApiClient, type QueueApiClientOptions, RECEIPTS_PER_REQUEST_MAX } from './queue-calls.ts'
 
 /** Options for {@link Worker}. */
-export interface WorkerOptions extends QueueCallsOptions {
+export interface WorkerOptions extends QueueApiClientOptions {
   /** Maximum number of jobs to process concurrently, from 1 to 1,000. Default: 1. */
   concurrency?: number
   /**
@@ -171,7 +171,7 @@ export class Worker {
   }
 
   async #nack(receipt: string, error: unknown): Promise<void> {
-    const reason = thrownMessage(error).slice(0, REASON_CHARS_MAX)
+    const reason = errorMessageOf(error).slice(0, REASON_CHARS_MAX)
     // Remove unpaired UTF-16 surrogates from the reason. They can come from the original error message or from
     // truncating it.
     const body = { receipts: [receipt], reason: reason.replace(/\p{Surrogate}/gu, '') }

@@ -6,7 +6,7 @@
 // is contiguous with the local log: if archiving was disabled and retention has passed the end of the archive, the
 // older records are unreachable.
 
-import type { Lent, BorrowedBytesCallback } from '../base/index.ts'
+import type { Borrowed, BorrowedBytesCallback } from '../base/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchivedPartitionId } from './machine/names.ts'
 import type { ArchivedPart } from './machine/records.ts'
@@ -189,7 +189,7 @@ export class ArchivedLog implements ArchiveTier {
       return { kind: 'below-start', startOffset: this.startOffset }
     }
     if (read.kind !== 'batches') return read
-    use(read.bytes as Lent<Uint8Array>, read.nextOffset)
+    use(read.bytes as Borrowed<Uint8Array>, read.nextOffset)
     return { kind: 'lent' }
   }
 

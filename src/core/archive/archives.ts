@@ -12,7 +12,7 @@ import { archivedPartitionKey, type ArchivedPartitionId } from './machine/names.
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchiveTopicLookup } from './machine/archive-machine.ts'
 import {
-  ARCHIVE_LEVEL,
+  ARCHIVE_FEATURE_LEVEL,
   ARCHIVE_TOPIC,
   type ClusterImage,
   isArchived,
@@ -34,7 +34,7 @@ import { BlockCache } from './block-cache.ts'
 import { ArchiveOwnership } from './ownership.ts'
 import { ArchivedPartReader } from './part-reader.ts'
 import { ArchiveRestore, type ArchiveRestoreRequest, type RestoreProgress } from './restore.ts'
-import { measureUnarchived, type UnarchivedBacklog } from './unarchived.ts'
+import { measureUnarchivedBacklog, type UnarchivedBacklog } from './unarchived.ts'
 import { type PendingUploads, ArchiveUploader } from './uploads.ts'
 import { type ArchivedReplica, ArchiveRetentionTask } from './archive-retention.ts'
 import { type ArchiveVerifyResult, verifyArchivedObjects } from './verify.ts'
@@ -208,7 +208,7 @@ export class ArchiveService {
 
   /** Measures the unarchived records of the partitions that this broker leads. */
   unarchived(): Promise<UnarchivedBacklog> {
-    return measureUnarchived(this.#archivedReplicas(), this.#options.clock)
+    return measureUnarchivedBacklog(this.#archivedReplicas(), this.#options.clock)
   }
 
   #leadsArchivedPartition(): boolean {
@@ -321,7 +321,7 @@ export class ArchiveService {
   }
 
   async #callCoordinator(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
-    if (this.#options.routes.image.featureLevel < ARCHIVE_LEVEL) return EMPTY_ARCHIVE_REPLY
+    if (this.#options.routes.image.featureLevel < ARCHIVE_FEATURE_LEVEL) return EMPTY_ARCHIVE_REPLY
     const here = await this.handleLocally(command)
     return here.kind === 'not-coordinator' ? this.#options.askOther(here, command) : here
   }
@@ -333,7 +333,7 @@ export class ArchiveService {
 
   *#archivedReplicas(): Iterable<ArchivedReplica> {
     const { image } = this.#options.routes
-    if (image.featureLevel < ARCHIVE_LEVEL) return
+    if (image.featureLevel < ARCHIVE_FEATURE_LEVEL) return
     for (const { id } of image.topics()) yield* this.#archivedReplicasOf(id)
   }
 

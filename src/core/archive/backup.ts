@@ -13,7 +13,7 @@ import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
 import type { GroupCoordinator, GroupService } from '../groups/index.ts'
 import type { ArchiveCoordinator } from './archive-coordinator.ts'
 import type { ArchiveStore } from './archive-store.ts'
-import { encodeLineObject } from './line-objects.ts'
+import { encodeLineDelimitedObject } from './line-objects.ts'
 
 export const CLUSTER_METADATA_OBJECT_NAME = 'cluster'
 export const LAST_SEEN_OBJECT_NAME = 'seen'
@@ -134,7 +134,7 @@ export class MetadataBackup implements Expirable {
 
   async #put(name: string, lines: Iterable<Uint8Array>): Promise<void> {
     const { store, clock, codec } = this.#context
-    const bytes = await encodeLineObject(lines, clock, codec)
+    const bytes = await encodeLineDelimitedObject(lines, clock, codec)
     const crc = codec.crc32(bytes)
     if (this.#written.get(name) === crc) return
     await store.put(name, bytes)

@@ -21,7 +21,7 @@ interface Link {
 }
 
 /** Returns the longest contiguous sequence of parts that ends at the highest offset. */
-export function findContiguousParts(found: readonly ListedArchivePart[]): ArchivedPart[] {
+export function findContiguousArchiveParts(found: readonly ListedArchivePart[]): ArchivedPart[] {
   const parts = found.flatMap(({ part }) => (part === null ? [] : [part]))
   parts.sort((a, b) => a.baseOffset - b.baseOffset)
   /** Maps each end offset to the longest sequence of contiguous parts that ends at that offset. */
@@ -45,7 +45,7 @@ export function findContiguousParts(found: readonly ListedArchivePart[]): Archiv
  * - `cutOff` objects are separated from the chain by a corrupt or missing object. Readers cannot reach them, but they
  *   may hold the only remaining copy of their records.
  */
-export function classifyUnchainedObjects(
+export function classifyNonContiguousObjects(
   found: readonly ListedArchivePart[],
   chain: readonly ArchivedPart[],
 ): { readonly spare: readonly string[]; readonly cutOff: readonly string[] } {

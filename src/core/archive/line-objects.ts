@@ -15,7 +15,11 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** Encodes lines as an object with a checksum trailer. The lines must not contain line breaks. */
-export async function encodeLineObject(lines: Iterable<Uint8Array>, clock: Clock, codec: Codec): Promise<Uint8Array> {
+export async function encodeLineDelimitedObject(
+  lines: Iterable<Uint8Array>,
+  clock: Clock,
+  codec: Codec,
+): Promise<Uint8Array> {
   const slices = new TimeSlicer(clock)
   const all = [...lines]
   const bytes = new Uint8Array(all.reduce((sum, { length }) => sum + length + 1, END_BYTES))
@@ -34,7 +38,11 @@ export async function encodeLineObject(lines: Iterable<Uint8Array>, clock: Clock
 }
 
 /** Reads the lines of an object. Returns null if it is truncated or corrupt. Rejects with `ArchiveError`. */
-export async function readLineObject(store: ArchiveStore, name: string, codec: Codec): Promise<Uint8Array[] | null> {
+export async function readLineDelimitedObject(
+  store: ArchiveStore,
+  name: string,
+  codec: Codec,
+): Promise<Uint8Array[] | null> {
   const pieces: Uint8Array[] = []
   for (let at = 0; ; at += READ_BYTES) {
     const piece = await store.read(name, at, at + READ_BYTES)

@@ -3,7 +3,7 @@
 // delete objects and does not delete local segments that it has archived.
 
 import { OWNER_OBJECT_NAME } from './machine/names.ts'
-import { isRecoveryOf } from '../base/index.ts'
+import { isClusterIdRecoveredFrom } from '../base/index.ts'
 import { ARCHIVE_TOPIC, type ClusterImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { ArchiveError, type Events } from '../ports/index.ts'
@@ -37,7 +37,7 @@ export class ArchiveOwnership {
     let owner = await this.owner()
     // After a quorum recovery, the cluster takes over the archive under its new id. This also stops brokers that still
     // have the old cluster id from writing to it.
-    if (isRecoveryOf(clusterId, owner) || (owner === null && image().topicNamed(ARCHIVE_TOPIC) === null)) {
+    if (isClusterIdRecoveredFrom(clusterId, owner) || (owner === null && image().topicNamed(ARCHIVE_TOPIC) === null)) {
       await this.#write()
       owner = await this.owner()
     }

@@ -6,7 +6,7 @@ import type { CoordinatorRefusal } from '../contracts/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import { isUploadAttemptId, isArchivedObjectName } from './machine/names.ts'
 import { isArchivedPart } from './machine/records.ts'
-import { ARCHIVE_REPLIES } from './peer-replies.ts'
+import { ARCHIVE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 type Replies = Record<ArchivedLogCommand['kind'], ArchivedLogReply | CoordinatorRefusal>
 
@@ -23,5 +23,5 @@ export const ARCHIVE_PROTOCOL: PeerProtocol<ArchivedLogCommand> = {
     'raise-archive': { ...ofPartition, leaderEpoch: isWhole, startOffset: isWhole },
     'adopt-parts': { ...ofPartition, parts: listOf(isArchivedPart), dead: listOf(isArchivedObjectName) },
   },
-  replies: ARCHIVE_REPLIES,
+  replies: ARCHIVE_REPLY_SCHEMAS,
 }

@@ -1,14 +1,14 @@
 // Field validators for the replies that an archive coordinator sends to other brokers. `peer-commands.ts` defines the
 // commands.
 
-import type { ReplyChecks } from '../coordinator/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
 import type { ArchivedLogReply } from './machine/commands.ts'
 import { isArchivedPart } from './machine/records.ts'
 
-const { isBoolean, isCount, listOf } = messageChecks
+const { isBoolean, isNonNegativeSafeInteger: isCount, listOf } = messageChecks
 
-export const ARCHIVE_REPLIES: ReplyChecks<ArchivedLogReply> = {
+export const ARCHIVE_REPLY_SCHEMAS: ReplySchemasByKind<ArchivedLogReply> = {
   'archive-read': { startOffset: isCount, parts: listOf(isArchivedPart, 1_000), isMore: isBoolean },
   'upload-begun': {},
   'part-added': {},

@@ -23,11 +23,11 @@ import type { ArchivedPart } from './machine/records.ts'
 import type { ArchivedStartOffset } from './machine/archive-machine.ts'
 import { parseObjectTail, OBJECT_TAIL_BYTES } from './machine/archived-object.ts'
 import {
-  ARCHIVE_LEVEL,
+  ARCHIVE_FEATURE_LEVEL,
   type ClusterImage,
   parseTopicBackup,
-  type LostCluster,
-  type LostTopic,
+  type ClusterMetadataBackup,
+  type BackedUpTopic,
   type TopicCommand,
   type TopicReply,
 } from '../cluster/index.ts'
@@ -43,8 +43,8 @@ import {
   LAST_SEEN_OBJECT_NAME,
   START_OFFSETS_OBJECT_PREFIX,
 } from './backup.ts'
-import { classifyUnchainedObjects, findContiguousParts, type ListedArchivePart } from './found-parts.ts'
-import { readLineObject } from './line-objects.ts'
+import { classifyNonContiguousObjects, findContiguousArchiveParts, type ListedArchivePart } from './found-parts.ts'
+import { readLineDelimitedObject } from './line-objects.ts'
 import type { ArchiveOwnership } from './ownership.ts'
 
 /**
@@ -198,15 +198,15 @@ export class ArchiveRestore {
     }
   }
 
-  async #readLostCluster(): Promise<LostCluster> {
+  async #readLostCluster(): Promise<ClusterMetadataBackup> {
     const { store, codec, clusterId, image } = this.#context
-    if (image().featureLevel < ARCHIVE_LEVEL) {
+    if (image().featureLevel < ARCHIVE_FEATURE_LEVEL) {
       throw new RestoreError('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
     }
     const owner = await this.#retry(`read ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())
     if (owner === clusterId) throw new RestoreError('is-ours', 'this cluster already owns the archive')
     const lines = await this.#retry(`read ${CLUSTER_METADATA_OBJECT_NAME}`, () =>
-      readLineObject(store, CLUSTER_METADATA_OBJECT_NAME, codec),
+      readLineDelimitedObject(store, CLUSTER_METADATA_OBJECT_NAME, codec),
     ).catch((error: unknown) => {
       nullIfMissing(error)
       throw new RestoreError(
@@ -253,7 +253,7 @@ export class ArchiveRestore {
 
   // --- records -------------------------------------------------------------------------------------------------------
 
-  async #adoptAll(lost: LostCluster): Promise<void> {
+  async #adoptAll(lost: ClusterMetadataBackup): Promise<void> {
     const topics = new Map(lost.topics.map((topic) => [topic.id, topic]))
     let found: ListedArchivePart[] = []
     let name: ArchivedPartitionId | null = null
@@ -299,8 +299,8 @@ export class ArchiveRestore {
 
   async #adopt(topic: string, name: ArchivedPartitionId, found: readonly ListedArchivePart[]): Promise<void> {
     const { progress } = this
-    const parts = findContiguousParts(found)
-    const { spare, cutOff } = classifyUnchainedObjects(found, parts)
+    const parts = findContiguousArchiveParts(found)
+    const { spare, cutOff } = classifyNonContiguousObjects(found, parts)
     const bad = found.filter(({ part, object }) => part === null && cutOff.includes(object))
     if (cutOff.length > 0 && !this.#request.acceptDataLoss) {
       const [from, to] = [parts[0]?.baseOffset ?? 0, parts.at(-1)?.nextOffset ?? 0]
@@ -356,7 +356,7 @@ export class ArchiveRestore {
     for await (const page of this.#pages(prefix)) {
       for (const { name } of page) {
         if (!LINES_OBJECT.test(name)) continue
-        const lines = await this.#readObject(name, () => readLineObject(store, name, codec))
+        const lines = await this.#readObject(name, () => readLineDelimitedObject(store, name, codec))
         if (Array.isArray(lines)) yield lines
         else if (this.#request.acceptDataLoss) this.#noteSkipped(name)
         else throw new RestoreError('damaged', `${describeBad(name, lines?.message)}. ${SKIP_ADVICE}`)
@@ -429,7 +429,7 @@ export class ArchiveRestore {
 
   // --- topics and groups ---------------------------------------------------------------------------------------------
 
-  async #restoreTopic(topic: LostTopic): Promise<void> {
+  async #restoreTopic(topic: BackedUpTopic): Promise<void> {
     const { image, submit } = this.#context
     const { id, name, removed, retiring, replicationFactor, config } = topic
     const partitionCount = Math.max(topic.partitionCount, this.#partitionCounts.get(id) ?? 0)
@@ -532,6 +532,6 @@ function topicExistsError(topic: string): RestoreError {
  * Whether a topic is restored with its original id, which is the case only for archived topics. Any other topic
  * restarts empty, so under its old id, offsets that clients have saved would point to different records.
  */
-function keepsId({ config }: LostTopic): boolean {
+function keepsId({ config }: BackedUpTopic): boolean {
   return config.archive !== undefined
 }

@@ -20,7 +20,10 @@ export interface UnarchivedBacklog {
 /** Caches the append time of each leader's first unarchived batch, so that repeated calls do not read the disk. */
 const firstBatches = new WeakMap<Replica, { readonly offset: number; readonly appendedAt: number }>()
 
-export async function measureUnarchived(leaders: Iterable<ArchivedReplica>, clock: Clock): Promise<UnarchivedBacklog> {
+export async function measureUnarchivedBacklog(
+  leaders: Iterable<ArchivedReplica>,
+  clock: Clock,
+): Promise<UnarchivedBacklog> {
   const slices = new TimeSlicer(clock)
   let records = 0
   let oldestMs = 0

@@ -20,7 +20,7 @@ export function recoveredClusterId(clusterId: string, randomLetters: string): st
 }
 
 /** Whether both ids name the same original cluster, and `later` has been through more quorum recoveries. */
-export function isRecoveryOf(later: string | null, earlier: string | null): boolean {
+export function isClusterIdRecoveredFrom(later: string | null, earlier: string | null): boolean {
   if (later === null || earlier === null) return false
   const [a, b] = [parseClusterId(later), parseClusterId(earlier)]
   return a.formed === b.formed && a.recoveries > b.recoveries

@@ -12,7 +12,7 @@ export {
   writeU32,
   writeU64,
 } from './bytes.ts'
-export { isRecoveredClusterId, isRecoveryOf, recoveredClusterId } from './cluster-id.ts'
+export { isRecoveredClusterId, isClusterIdRecoveredFrom, recoveredClusterId } from './cluster-id.ts'
 export { Deque } from './deque.ts'
 export { escapeControlChars, escapeControlCharsPerLine } from './escape-control-chars.ts'
 export {
@@ -23,9 +23,9 @@ export {
   type TopicId,
   topicIdFromRandomBytes,
 } from './ids.ts'
-export type { Lent, BorrowedBytesCallback } from './lent.ts'
+export type { Borrowed, BorrowedBytesCallback } from './lent.ts'
 export * as limits from './limits.ts'
-export { type MapWorkCounter, PersistentMap } from './persistent-map.ts'
+export { type MapNodeVisitCounter, PersistentMap } from './persistent-map.ts'
 export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'
 export { SerialExecutor } from './serial-executor.ts'
 export { TimingWheel, type TimingWheelHandle } from './timing-wheel.ts'

@@ -5,7 +5,7 @@
 
 declare const lent: unique symbol
 
-export type Lent<T> = T & { readonly [lent]: 'until the callback returns' }
+export type Borrowed<T> = T & { readonly [lent]: 'until the callback returns' }
 
 /** A synchronous callback that receives borrowed bytes. It must copy any bytes that it retains. */
-export type BorrowedBytesCallback<T> = (bytes: Lent<T>, nextOffset: number) => undefined
+export type BorrowedBytesCallback<T> = (bytes: Borrowed<T>, nextOffset: number) => undefined

@@ -1,7 +1,7 @@
 // The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
 import { forEachTimeSliced, type TopicId } from '../base/index.ts'
-import { type ClusterImage, RECOVERY_LEVEL, type TopicCommand, type TopicImage } from '../cluster/index.ts'
+import { type ClusterImage, RECOVERY_FEATURE_LEVEL, type TopicCommand, type TopicImage } from '../cluster/index.ts'
 import type { ClusterMember, MetadataReply, ProducerIdResult } from '../control/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
@@ -9,7 +9,7 @@ import type { DataFolderIdentity } from '../volume/index.ts'
 import type { ArchiveService } from '../archive/index.ts'
 import type {
   FetchRequest,
-  WaitManager,
+  FetchWaitManager,
   FetchRefusal,
   RoutingRefusal,
   ProduceRefusal,
@@ -43,7 +43,7 @@ export interface CorruptPartition {
 
 export class Broker {
   readonly codec: Codec
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly traffic: BrokerThroughputMetrics
   readonly groups: GroupService
   /** Retries the records that group members failed to process. */
@@ -171,7 +171,7 @@ export class Broker {
     const isComplete = !replicas.hasUnverified
     await replicas.close()
     await commits.idle()
-    if (isComplete && metadata.image.featureLevel >= RECOVERY_LEVEL) await starts?.recordCleanStop()
+    if (isComplete && metadata.image.featureLevel >= RECOVERY_FEATURE_LEVEL) await starts?.recordCleanStop()
     await cleanStop?.end()
   }
 

@@ -5,7 +5,7 @@
 // opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
 import { limits } from '../base/index.ts'
-import { type InternalTopic, RECOVERY_LEVEL, type TopicDefaults } from '../cluster/index.ts'
+import { type InternalTopic, RECOVERY_FEATURE_LEVEL, type TopicDefaults } from '../cluster/index.ts'
 import {
   type BrokerClusterOptions,
   CleanShutdownMarker,
@@ -30,11 +30,11 @@ import {
 import { replicaIdOf } from '../raft/index.ts'
 import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import { type ArchiveStorageOptions, ArchiveService, ARCHIVE_PROTOCOL } from '../archive/index.ts'
-import { FetchPath } from '../fetch/index.ts'
-import { ARCHIVE_READER_PACING, ReaderScheduler, WaitManager } from '../contracts/index.ts'
+import { FetchService } from '../fetch/index.ts'
+import { ARCHIVE_READER_PACING, ReaderScheduler, FetchWaitManager } from '../contracts/index.ts'
 import { GroupService, GROUP_PROTOCOL } from '../groups/index.ts'
 import {
-  AppendWindows,
+  AppendSendWindows,
   LeaderLocator,
   PeerDataTransport,
   RemoteIdempotencyKeys,
@@ -42,7 +42,7 @@ import {
   RemotePartitionAdmin,
 } from '../remote/index.ts'
 import { PeerRequestHandler } from './peer-handlers/peer-request-handler.ts'
-import { ProducePath } from '../produce/index.ts'
+import { ProduceService } from '../produce/index.ts'
 import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
 import {
   ReplicaMaintenance,
@@ -50,7 +50,7 @@ import {
   TOPICS_FOLDER,
   ReplicaManager,
   type DataFolderState,
-  StartHistory,
+  BrokerStartHistory,
   TopicRoutes,
   BrokerThroughputMetrics,
 } from '../replicas/index.ts'
@@ -127,7 +127,7 @@ export interface BrokerComponents {
   readonly timers: Timers
   readonly space: DiskSpaceMonitor
   readonly commits: GroupCommit
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly traffic: BrokerThroughputMetrics
   readonly metadata: MetadataService
   readonly member: ClusterMember
@@ -139,8 +139,8 @@ export interface BrokerComponents {
   readonly scrubber: Scrubber | null
   readonly routes: TopicRoutes
   readonly topicCommands: TopicCommands
-  readonly producePath: ProducePath
-  readonly fetchPath: FetchPath
+  readonly producePath: ProduceService
+  readonly fetchPath: FetchService
   readonly groups: GroupService
   readonly queues: QueueService
   readonly retries: GroupRetries
@@ -150,7 +150,7 @@ export interface BrokerComponents {
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
   readonly cleanStop: CleanShutdownMarker | null
   /** Records broker starts, to detect a rolled-back data folder. Null on a standalone broker. */
-  readonly starts: StartHistory | null
+  readonly starts: BrokerStartHistory | null
 }
 
 const OFFSETS_RETENTION_MS = 7 * 24 * 60 * 60_000
@@ -169,7 +169,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const timers = new Timers(options.clock)
   const space = new DiskSpaceMonitor(disk, events)
   const commits = new GroupCommit(disk, options.clock, options.meter, halt)
-  const waiting = new WaitManager(options.clock, timers, commits)
+  const waiting = new FetchWaitManager(options.clock, timers, commits)
   const traffic = new BrokerThroughputMetrics()
   const lifecycle = new BrokerLifecycle()
   const isReady = (): boolean => lifecycle.phase === 'ready'
@@ -209,10 +209,10 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     damaged: () => replicas.ineligibleReplicas(),
     uncleanFlush,
   })
-  const starts = isStandalone ? null : new StartHistory(logContext, member.incarnationId)
+  const starts = isStandalone ? null : new BrokerStartHistory(logContext, member.incarnationId)
   if (starts?.exists === true) await starts.recordStart()
   await member.register()
-  if (metadata.image.featureLevel >= RECOVERY_LEVEL) await starts?.recordStart()
+  if (metadata.image.featureLevel >= RECOVERY_FEATURE_LEVEL) await starts?.recordStart()
   const previous = metadata.image.broker(nodeId)?.previousIncarnationId
   const isNew = !isUsed && previous === undefined
   const folderState: DataFolderState = starts === null || isNew ? 'current' : starts.classifyFolder(previous)
@@ -299,9 +299,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   })
   const peerTransport = new PeerDataTransport({ nodeId, peers, clock: options.clock, timers, random })
   const locator = new LeaderLocator(nodeId, () => metadata.image)
-  const remoteDeps = { peers: peerTransport, locator, timers, waiting, windows: new AppendWindows() }
+  const remoteDeps = { peers: peerTransport, locator, timers, waiting, windows: new AppendSendWindows() }
   const reads = new RemoteFetchManager(remoteDeps)
-  const fetchPath = new FetchPath({
+  const fetchPath = new FetchService({
     waiting,
     codec,
     clock,
@@ -312,7 +312,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     trims: new RemotePartitionAdmin(remoteDeps),
     hasLease: () => member.hasLease,
   })
-  const producePath = new ProducePath({
+  const producePath = new ProduceService({
     codec,
     clock,
     timers,

@@ -2,7 +2,7 @@
 
 import type { MetadataService } from '../control/index.ts'
 import type { DiskSpaceMonitor } from '../volume/index.ts'
-import type { WaitManager } from '../contracts/index.ts'
+import type { FetchWaitManager } from '../contracts/index.ts'
 import type { ReplicaManager } from '../replicas/index.ts'
 
 /** The broker's lifecycle phase. All components share one instance. */
@@ -27,7 +27,7 @@ interface StatusSources {
   readonly lifecycle: BrokerLifecycle
   readonly metadata: MetadataService
   readonly replicas: ReplicaManager
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly space: DiskSpaceMonitor
 }
 

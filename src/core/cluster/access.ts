@@ -11,15 +11,15 @@ import {
   ADMIN_PRINCIPAL,
   ANONYMOUS_PRINCIPAL,
   grantsOf,
-  type KeyImage,
+  type ApiKeyImage,
   TOKEN_PRINCIPAL_PREFIX,
 } from './access/access-image.ts'
 import {
-  ACCESS_LEVEL,
+  ACCESS_CONTROL_FEATURE_LEVEL,
   type AccessMode,
-  KEY_QUOTAS_LEVEL,
-  type KeyPutRecord,
-  type KeyRemovedRecord,
+  API_KEY_QUOTAS_FEATURE_LEVEL,
+  type ApiKeyUpsertedRecord,
+  type ApiKeyRemovedRecord,
 } from './access/access-records.ts'
 
 interface AuthenticatedCommand {
@@ -27,7 +27,7 @@ interface AuthenticatedCommand {
   by: string
 }
 
-export interface CreateKey extends AuthenticatedCommand {
+export interface CreateApiKeyCommand extends AuthenticatedCommand {
   kind: 'create-key'
   /**
    * The id of the new key. The broker that received the request generates the key, and reveals its secret only to the
@@ -41,7 +41,7 @@ export interface CreateKey extends AuthenticatedCommand {
   quota?: Quota
 }
 
-export interface AlterKey extends AuthenticatedCommand {
+export interface AlterApiKeyCommand extends AuthenticatedCommand {
   kind: 'alter-key'
   id: string
   name?: string
@@ -52,19 +52,19 @@ export interface AlterKey extends AuthenticatedCommand {
 }
 
 /** Replaces the secret of a key. The old secret stays valid for `overlapMs`. */
-export interface RotateKey extends AuthenticatedCommand {
+export interface RotateApiKeyCommand extends AuthenticatedCommand {
   kind: 'rotate-key'
   id: string
   hash: string
   overlapMs: number
 }
 
-export interface RemoveKey extends AuthenticatedCommand {
+export interface RemoveApiKeyCommand extends AuthenticatedCommand {
   kind: 'remove-key'
   id: string
 }
 
-export interface SetAccess extends AuthenticatedCommand {
+export interface SetAccessPolicyCommand extends AuthenticatedCommand {
   kind: 'set-access'
   mode?: AccessMode
   anonymous?: readonly Grant[]
@@ -72,7 +72,8 @@ export interface SetAccess extends AuthenticatedCommand {
   isFirst?: boolean
 }
 
-export type AccessCommand = CreateKey | AlterKey | RotateKey | RemoveKey | SetAccess
+export type AccessCommand =
+  CreateApiKeyCommand | AlterApiKeyCommand | RotateApiKeyCommand | RemoveApiKeyCommand | SetAccessPolicyCommand
 
 export type AccessRefusalReason =
   | 'not-allowed'
@@ -85,7 +86,7 @@ export type AccessRefusalReason =
   | 'level-too-low'
 
 export type AccessReply =
-  | { kind: 'key'; key: KeyImage }
+  | { kind: 'key'; key: ApiKeyImage }
   | { kind: 'key-gone'; id: string }
   | { kind: 'access'; mode: AccessMode; anonymous: readonly Grant[] }
   | { kind: 'access-refused'; why: AccessRefusalReason }
@@ -95,14 +96,15 @@ export const KEY_ROTATION_OVERLAP_MS_MAX = 7 * 24 * 60 * 60_000
 
 type AccessDecision = Decision<ClusterRecord, AccessReply>
 
-export function decideAccess(
+export function decideAccessCommand(
   access: AccessImage,
   featureLevel: number,
   command: AccessCommand,
   now: number,
 ): AccessDecision {
   const hasQuota = 'quota' in command && command.quota !== undefined
-  if (featureLevel < (hasQuota ? KEY_QUOTAS_LEVEL : ACCESS_LEVEL)) return refused('level-too-low')
+  if (featureLevel < (hasQuota ? API_KEY_QUOTAS_FEATURE_LEVEL : ACCESS_CONTROL_FEATURE_LEVEL))
+    return refused('level-too-low')
   if (!canChangeAccess(access, command.by, now)) return refused('not-allowed')
   if ('grants' in command && command.grants !== undefined && validateGrants(command.grants).length > 0) {
     return refused('bad-grants')
@@ -139,7 +141,7 @@ export function decideAccess(
     case 'remove-key': {
       const { id } = command
       if (access.keys.get(id) === undefined) return refused('unknown-key')
-      const removed: KeyRemovedRecord = { kind: 'key-removed', id }
+      const removed: ApiKeyRemovedRecord = { kind: 'key-removed', id }
       if (wouldLockOut(access, command.by, removed, now)) return refused('would-lock-out')
       return { records: [removed], reply: { kind: 'key-gone', id } }
     }
@@ -148,7 +150,7 @@ export function decideAccess(
   }
 }
 
-function decideMode(access: AccessImage, command: SetAccess, now: number): AccessDecision {
+function decideMode(access: AccessImage, command: SetAccessPolicyCommand, now: number): AccessDecision {
   const { by, mode = access.mode ?? 'open', anonymous = access.anonymous } = command
   // Unauthenticated requests must never have the `access` permission.
   if (validateGrants(anonymous).length > 0 || isClusterActionAllowed(anonymous, 'access')) return refused('bad-grants')
@@ -181,7 +183,12 @@ function canChangeAccess(access: AccessImage, by: string, now: number): boolean 
  * permission would be removed or would expire sooner. Changes made with the admin key file are always allowed, because
  * that key is not stored in the metadata and keeps working.
  */
-function wouldLockOut(access: AccessImage, by: string, change: KeyPutRecord | KeyRemovedRecord, now: number): boolean {
+function wouldLockOut(
+  access: AccessImage,
+  by: string,
+  change: ApiKeyUpsertedRecord | ApiKeyRemovedRecord,
+  now: number,
+): boolean {
   if (access.mode !== 'required' || by === ADMIN_PRINCIPAL) return false
   if (NARU_PLANTS && isBugInjected('remove-last-admin')) return false
   return lastAdminKeyExpiry(applyAccessRecord(access, change), now) < lastAdminKeyExpiry(access, now)
@@ -196,7 +203,7 @@ function lastAdminKeyExpiry({ keys }: AccessImage, now: number): number {
   return last
 }
 
-function keyPut(key: KeyImage): AccessDecision {
+function keyPut(key: ApiKeyImage): AccessDecision {
   return { records: [{ kind: 'key-put', ...key }], reply: { kind: 'key', key } }
 }
 

@@ -1,19 +1,19 @@
 // The cluster metadata state machine. It decides commands against the current image and applies records to
 // `ClusterState`.
 
-import { assert, type MapWorkCounter, type TopicId, unreachable } from '../base/index.ts'
+import { assert, type MapNodeVisitCounter, type TopicId, unreachable } from '../base/index.ts'
 import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
-import { decideAccess } from './access.ts'
+import { decideAccessCommand } from './access.ts'
 import { decideFenceBroker, decideHeartbeat, decideRegisterBroker, brokerSessionTimer } from './brokers/brokers.ts'
 import { decideDrainBroker, decideDrainStep, decideForgetBroker, drainStepTimer } from './brokers/draining.ts'
-import { decideGrowReplicas, growReplicasTimer } from './brokers/growth.ts'
-import { decideAllocateProducerIds, type ProducerIdPrefix } from './brokers/producer-ids.ts'
+import { decideAddMissingReplicas, addMissingReplicasTimer } from './brokers/growth.ts'
+import { decideAllocateProducerIds, type ProducerIdPrefixAllocator } from './brokers/producer-ids.ts'
 import { ClusterState } from './cluster-state.ts'
 import type { ClusterCommand, ClusterReply } from './commands.ts'
 import { decideRaiseFeatureLevel, requiredFeatureLevel } from './feature-level.ts'
 import type { BrokerImage, ClusterImage } from './image.ts'
 import { decideAlterPartition } from './placement/alter-partition.ts'
-import { decideRestoreLeaders, restoreLeadersTimer } from './placement/leader-restore.ts'
+import { decideRestorePreferredLeaders, restorePreferredLeadersTimer } from './placement/leader-restore.ts'
 import {
   autoBalanceTimer,
   decideBalanceLeaders,
@@ -54,9 +54,9 @@ export interface ClusterMachineOptions {
   /** Generates a unique topic id. */
   newTopicId: () => TopicId
   /** Shared by all state machine instances of this process. */
-  producerIdPrefix: ProducerIdPrefix
+  producerIdPrefix: ProducerIdPrefixAllocator
   /** Counts map operations, so that tests can measure the cost of a change. */
-  work?: MapWorkCounter
+  work?: MapNodeVisitCounter
 }
 
 export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {
@@ -106,7 +106,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'fence-broker':
         return decideFenceBroker(image, command, this.#options.nodeId)
       case 'grow-replicas':
-        return decideGrowReplicas(image)
+        return decideAddMissingReplicas(image)
       case 'alter-partition':
         return decideAlterPartition(image, command)
       case 'reassign-partition':
@@ -122,7 +122,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'balance-by-itself':
         return decideAutoBalance(image)
       case 'restore-leaders':
-        return decideRestoreLeaders(image, command)
+        return decideRestorePreferredLeaders(image, command)
       case 'leave-leads':
         return decideResignLeaderships(image, command)
       case 'drain-broker':
@@ -138,7 +138,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'rotate-key':
       case 'remove-key':
       case 'set-access':
-        return decideAccess(image.access, image.featureLevel, command, now)
+        return decideAccessCommand(image.access, image.featureLevel, command, now)
       case 'look':
         return { records: [], reply: { kind: 'done' } }
       default:
@@ -166,7 +166,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
           replicationFactor,
           partitions: topic.partitions.map(clearReplicaCountOverride),
         }))
-        return [growReplicasTimer]
+        return [addMissingReplicasTimer]
       }
       case 'partitions-added':
         state.changeTopic(record.id, (topic) => withAddedPartitions(topic, record.partitionCount))
@@ -191,12 +191,12 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         if (drains === 'replicas') return [drainStepTimer(nodeId)]
         const stops = { timer: drainStepTimer(nodeId).timer, afterMs: null }
         return drains === undefined
-          ? [stops, growReplicasTimer, restoreLeadersTimer(nodeId)]
-          : [stops, growReplicasTimer]
+          ? [stops, addMissingReplicasTimer, restorePreferredLeadersTimer(nodeId)]
+          : [stops, addMissingReplicasTimer]
       }
       case 'broker-forgotten':
         state.forgetBroker(record.nodeId)
-        return [{ timer: drainStepTimer(record.nodeId).timer, afterMs: null }, growReplicasTimer]
+        return [{ timer: drainStepTimer(record.nodeId).timer, afterMs: null }, addMissingReplicasTimer]
       case 'replicas-lost':
         state.loseReplicas(record)
         return NO_TIMERS
@@ -242,5 +242,5 @@ function brokerTimers(broker: BrokerImage, featureLevel: number): readonly Timer
   const session = brokerSessionTimer(broker, featureLevel)
   return broker.isFenced
     ? [session]
-    : [session, growReplicasTimer, autoBalanceTimer, restoreLeadersTimer(broker.nodeId)]
+    : [session, addMissingReplicasTimer, autoBalanceTimer, restorePreferredLeadersTimer(broker.nodeId)]
 }

@@ -4,7 +4,7 @@
 // Each method applies one record and makes no decisions. No version writes a record that refers to a missing topic,
 // partition or broker. Such a record throws `InapplicableRecordError` and leaves the state unchanged.
 
-import { Deque, type MapWorkCounter, PersistentMap, type TopicId } from '../base/index.ts'
+import { Deque, type MapNodeVisitCounter, PersistentMap, type TopicId } from '../base/index.ts'
 import { InapplicableRecordError } from '../machine/index.ts'
 import { type AccessImage, applyAccessRecord, OPEN_ACCESS } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
@@ -60,7 +60,7 @@ export class ClusterState {
   #image: ClusterImage | null = null
 
   /** `work` counts map operations, so that tests can measure the cost of a change. */
-  constructor(work: MapWorkCounter | null) {
+  constructor(work: MapNodeVisitCounter | null) {
     this.#topics = PersistentMap.empty(work)
     this.#topicByName = PersistentMap.empty(work)
     this.#deletions = PersistentMap.empty(work)

@@ -4,7 +4,7 @@
 import type { TopicId } from '../base/index.ts'
 import type { AccessCommand, AccessReply } from './access.ts'
 import type { PartitionImage, TopicImage } from './image.ts'
-import type { DrainStep, OperatorCommand, OperatorReply } from './operations.ts'
+import type { BrokerDrainStepCommand, OperatorCommand, OperatorReply } from './operations.ts'
 import type { PartitionName, PartitionRetiring, TopicCreated } from './records.ts'
 import type { InternalTopic } from './internal-names.ts'
 import type { InvalidField } from './topic-config-check.ts'
@@ -12,7 +12,7 @@ import type { InvalidField } from './topic-config-check.ts'
 /** Topic settings as sent by a client, before validation. */
 export type UnvalidatedTopicConfig = Readonly<Record<string, unknown>>
 
-export interface CreateTopic {
+export interface CreateTopicCommand {
   kind: 'create-topic'
   name: string
   partitions?: number
@@ -26,7 +26,7 @@ export interface CreateTopic {
  * Recreates a topic of a lost cluster from its archive, with the same id and with logs that continue after the archived
  * offsets. Idempotent.
  */
-export interface RestoreTopic extends Omit<TopicCreated, 'kind' | 'begins'> {
+export interface RestoreTopicCommand extends Omit<TopicCreated, 'kind' | 'begins'> {
   kind: 'restore-topic'
   /** The first offset of each partition's log, indexed by partition. */
   begins: readonly number[]
@@ -37,12 +37,12 @@ export interface RestoreTopic extends Omit<TopicCreated, 'kind' | 'begins'> {
   epochAtLeast: number
 }
 
-export interface CreateInternalTopic {
+export interface CreateInternalTopicCommand {
   kind: 'create-internal-topic'
   name: InternalTopic
 }
 
-export interface AlterTopic {
+export interface AlterTopicCommand {
   kind: 'alter-topic'
   name: string
   /** Settings to merge into the topic's configuration. A null value resets a setting to its default. */
@@ -54,19 +54,19 @@ export interface AlterTopic {
   replicationFactor?: number
 }
 
-export interface DeleteTopic {
+export interface DeleteTopicCommand {
   kind: 'delete-topic'
   name: string
 }
 
-export interface AddPartitions {
+export interface AddPartitionsCommand {
   kind: 'add-partitions'
   name: string
   /** The desired number of active partitions. */
   count: number
 }
 
-export interface RetirePartition {
+export interface RetirePartitionCommand {
   kind: 'retire-partition'
   name: string
   partition: number
@@ -75,29 +75,29 @@ export interface RetirePartition {
 }
 
 /** Sent by a controller timer to remove a retired partition. */
-export interface RemovePartition {
+export interface RemovePartitionCommand {
   kind: 'remove-partition'
   id: TopicId
   partition: number
 }
 
-export interface AllocateProducerIds {
+export interface AllocateProducerIdsCommand {
   kind: 'allocate-producer-ids'
   count: number
 }
 
 export type TopicCommand =
-  | CreateTopic
-  | RestoreTopic
-  | CreateInternalTopic
-  | AlterTopic
-  | DeleteTopic
-  | AddPartitions
-  | RetirePartition
-  | AllocateProducerIds
+  | CreateTopicCommand
+  | RestoreTopicCommand
+  | CreateInternalTopicCommand
+  | AlterTopicCommand
+  | DeleteTopicCommand
+  | AddPartitionsCommand
+  | RetirePartitionCommand
+  | AllocateProducerIdsCommand
 
 /** Sent by a broker each time it starts. Idempotent. */
-export interface RegisterBroker {
+export interface RegisterBrokerCommand {
   kind: 'register-broker'
   nodeId: number
   incarnationId: string
@@ -141,26 +141,26 @@ export interface CorruptReplica extends PartitionName {
 }
 
 /** Sent by a controller timer when a broker's session expires. */
-export interface FenceBroker {
+export interface FenceBrokerCommand {
   kind: 'fence-broker'
   nodeId: number
   brokerEpoch: number
 }
 
 /** Sent by a controller timer to add replicas to partitions below their replication factor. */
-export interface GrowReplicas {
+export interface AddMissingReplicasCommand {
   kind: 'grow-replicas'
 }
 
 /** Sent by a controller timer to balance leadership automatically. */
-export interface AutoBalanceLeaders {
+export interface AutoBalanceLeadersCommand {
   kind: 'balance-by-itself'
 }
 
 /**
  * Sent by a controller timer to make a broker the leader again of the partitions for which it is the preferred leader.
  */
-export interface RestoreLeaders {
+export interface RestorePreferredLeadersCommand {
   kind: 'restore-leaders'
   nodeId: number
 }
@@ -176,7 +176,7 @@ export interface BrokerFeatureLevel {
 }
 
 /** Raises the feature level. The controller sends it with the levels that the brokers have reported. Idempotent. */
-export interface RaiseFeatureLevel {
+export interface RaiseFeatureLevelCommand {
   kind: 'raise-feature-level'
   level: number
   able: readonly BrokerFeatureLevel[]
@@ -186,7 +186,7 @@ export interface RaiseFeatureLevel {
  * Sent by a partition leader to propose a new ISR, which must include the leader. Accepted only if the leader epoch and
  * the partition epoch are current. Requires feature level 2.
  */
-export interface AlterPartition {
+export interface AlterPartitionCommand {
   kind: 'alter-partition'
   nodeId: number
   brokerEpoch: number
@@ -210,20 +210,20 @@ export interface ReadBarrierCommand {
 }
 
 export type BrokerCommand =
-  | AutoBalanceLeaders
-  | RestoreLeaders
-  | DrainStep
-  | RegisterBroker
+  | AutoBalanceLeadersCommand
+  | RestorePreferredLeadersCommand
+  | BrokerDrainStepCommand
+  | RegisterBrokerCommand
   | BrokerHeartbeat
-  | FenceBroker
-  | GrowReplicas
-  | RaiseFeatureLevel
-  | AlterPartition
+  | FenceBrokerCommand
+  | AddMissingReplicasCommand
+  | RaiseFeatureLevelCommand
+  | AlterPartitionCommand
   | ReadBarrierCommand
 
-export type ClusterCommand = TopicCommand | BrokerCommand | OperatorCommand | AccessCommand | RemovePartition
+export type ClusterCommand = TopicCommand | BrokerCommand | OperatorCommand | AccessCommand | RemovePartitionCommand
 
-export interface TopicDifference {
+export interface TopicSettingMismatch {
   pointer: string
   given: unknown
   existing: unknown
@@ -235,7 +235,7 @@ export type TopicRefusal =
   | { kind: 'invalid-topic'; errors: readonly InvalidField[] }
   | { kind: 'unknown-topic'; name: string }
   | { kind: 'recently-deleted'; name: string; deletedAt: number; allowedAt: number }
-  | { kind: 'exists-differently'; topic: TopicImage; differences: readonly TopicDifference[] }
+  | { kind: 'exists-differently'; topic: TopicImage; differences: readonly TopicSettingMismatch[] }
   | { kind: 'too-many-topics'; topicsMax: number }
   /** No live broker is available for the topic's replicas. */
   | { kind: 'no-live-broker' }

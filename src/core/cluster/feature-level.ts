@@ -10,9 +10,9 @@
 // ignored needs a new kind, and therefore a new level.
 
 import type { Decision } from '../machine/index.ts'
-import type { BrokerFeatureLevel, BrokerReply, ClusterCommand, RaiseFeatureLevel } from './commands.ts'
+import type { BrokerFeatureLevel, BrokerReply, ClusterCommand, RaiseFeatureLevelCommand } from './commands.ts'
 import type { ClusterImage } from './image.ts'
-import { ACCESS_LEVEL } from './access/access-records.ts'
+import { ACCESS_CONTROL_FEATURE_LEVEL } from './access/access-records.ts'
 import { type ClusterRecord, NEWEST_FEATURE_LEVEL } from './records.ts'
 
 /**
@@ -26,9 +26,9 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'replicas-lost': 2,
   'broker-draining': 2,
   'broker-forgotten': 2,
-  'key-put': ACCESS_LEVEL,
-  'key-removed': ACCESS_LEVEL,
-  'access-set': ACCESS_LEVEL,
+  'key-put': ACCESS_CONTROL_FEATURE_LEVEL,
+  'key-removed': ACCESS_CONTROL_FEATURE_LEVEL,
+  'access-set': ACCESS_CONTROL_FEATURE_LEVEL,
 }
 
 /** The level a cluster must have reached for this record to be written. */
@@ -43,12 +43,12 @@ export function requiredFeatureLevel(record: ClusterRecord): number {
  */
 export function decideRaiseFeatureLevel(
   image: ClusterImage,
-  { level, able }: RaiseFeatureLevel,
+  { level, able }: RaiseFeatureLevelCommand,
   now: number,
 ): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const was = image.featureLevel
   if (level === was) return { records: [], reply: { kind: 'level-raised', level, was } }
-  const unable = brokersWithoutLevelSupport(image, level, able)
+  const unable = brokersNotSupportingFeatureLevel(image, level, able)
   if (level < was || level > NEWEST_FEATURE_LEVEL || unable.length > 0) {
     return { records: [], reply: { kind: 'level-refused', level, was, newest: NEWEST_FEATURE_LEVEL, unable } }
   }
@@ -62,7 +62,7 @@ export function decideRaiseFeatureLevel(
  * Returns the registered brokers, including fenced ones, that have not reported support for `level` under their current
  * broker epoch.
  */
-export function brokersWithoutLevelSupport(
+export function brokersNotSupportingFeatureLevel(
   image: ClusterImage,
   level: number,
   reported: readonly BrokerFeatureLevel[],

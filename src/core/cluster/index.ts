@@ -1,12 +1,12 @@
 export type {
   CorruptReplica,
-  AlterPartition,
+  AlterPartitionCommand,
   BrokerCommand,
   BrokerFeatureLevel,
   BrokerReply,
   ClusterCommand,
   ClusterReply,
-  CreateTopic,
+  CreateTopicCommand,
   TopicCommand,
   TopicRefusal,
   TopicReply,
@@ -22,12 +22,12 @@ export {
   ADMIN_PRINCIPAL,
   ANONYMOUS_PRINCIPAL,
   grantsOf,
-  type KeyImage,
+  type ApiKeyImage,
   OPEN_ACCESS,
   TOKEN_PRINCIPAL_PREFIX,
 } from './access/access-image.ts'
 export {
-  ACCESS_LEVEL,
+  ACCESS_CONTROL_FEATURE_LEVEL,
   type AccessMode,
   isAccessMode,
   isKeyHash,
@@ -37,10 +37,20 @@ export {
 } from './access/access-records.ts'
 export { isBrokerVacant, BROKER_SESSION_TIMEOUT_MS } from './brokers/brokers.ts'
 export { decideForgetBroker } from './brokers/draining.ts'
-export { ProducerIdPrefix } from './brokers/producer-ids.ts'
-export { describeSurvival, soleSurvivorRecords, type TopicSurvival } from './brokers/sole-survivor.ts'
+export { ProducerIdPrefixAllocator } from './brokers/producer-ids.ts'
+export {
+  describeTopicRecoverability,
+  singleBrokerRecoveryRecords,
+  type TopicRecoverability,
+} from './brokers/sole-survivor.ts'
 export { ClusterMachine, type ClusterMachineOptions } from './cluster-machine.ts'
-export type { DrainMode, NamedPartition, OperationRefusalReason, OperatorCommand, OperatorReply } from './operations.ts'
+export type {
+  DrainMode,
+  TopicNameAndPartition,
+  OperationRefusalReason,
+  OperatorCommand,
+  OperatorReply,
+} from './operations.ts'
 export {
   partitionHealth,
   isEligibleReplica,
@@ -50,7 +60,7 @@ export {
   REPLICATION_FEATURE_LEVEL,
 } from './placement/in-sync.ts'
 export { REPLICATION_FACTOR_LEVEL_MESSAGE } from './placement/replication-factor.ts'
-export { brokersWithoutLevelSupport } from './feature-level.ts'
+export { brokersNotSupportingFeatureLevel } from './feature-level.ts'
 export {
   type BrokerImage,
   type ClusterDelta,
@@ -60,25 +70,25 @@ export {
   type TopicImage,
 } from './image.ts'
 export {
-  ARCHIVE_LEVEL,
+  ARCHIVE_FEATURE_LEVEL,
   type ClusterRecord,
   clusterRecordCodec,
-  CURSOR_SPANS_LEVEL,
-  GROUP_START_TIME_LEVEL,
-  REMOTE_SCHEDULING_LEVEL,
+  CURSOR_SPANS_FEATURE_LEVEL,
+  GROUP_START_TIME_FEATURE_LEVEL,
+  REMOTE_SCHEDULING_FEATURE_LEVEL,
   NEWEST_FEATURE_LEVEL,
-  RECOVERY_LEVEL,
-  PRINCIPAL_BINDING_LEVEL,
-  OUTCOME_STREAK_LEVEL,
-  MEMBER_OWNERSHIP_LEVEL,
+  RECOVERY_FEATURE_LEVEL,
+  PRINCIPAL_BINDING_FEATURE_LEVEL,
+  TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
+  MEMBER_OWNERSHIP_FEATURE_LEVEL,
   type PartitionName,
-  QUEUE_ORDER_LEVEL,
-  QUEUES_LEVEL,
-  TRANSACTION_RUNNER_LEVEL,
-  SCHEDULES_LEVEL,
-  TRANSACTIONS_LEVEL,
-  SHARED_HEADERS_LEVEL,
-  TTL_LEVEL,
+  ORDERED_QUEUES_FEATURE_LEVEL,
+  QUEUES_FEATURE_LEVEL,
+  BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL,
+  SCHEDULES_FEATURE_LEVEL,
+  TRANSACTIONS_FEATURE_LEVEL,
+  SHARED_HEADERS_FEATURE_LEVEL,
+  TTL_FEATURE_LEVEL,
 } from './records.ts'
 export {
   ARCHIVE_TOPIC,
@@ -90,7 +100,12 @@ export {
   TRANSACTIONS_TOPIC,
 } from './internal-names.ts'
 export { isArchived, mayBeArchived } from './topics/archiving.ts'
-export { topicBackupRecords, parseTopicBackup, type LostCluster, type LostTopic } from './topics/restoring.ts'
+export {
+  topicBackupRecords,
+  parseTopicBackup,
+  type ClusterMetadataBackup,
+  type BackedUpTopic,
+} from './topics/restoring.ts'
 export { checkTopicConfig, type InvalidField, isStoredTopicConfig } from './topic-config-check.ts'
 export {
   effectiveMinInSyncReplicas,

@@ -6,7 +6,7 @@ import type { PartitionImage } from './image.ts'
 /**
  * Reassigns a partition. New replicas catch up before old ones are removed. `replicas: null` cancels the reassignment.
  */
-export interface ReassignPartition {
+export interface ReassignPartitionCommand {
   kind: 'reassign-partition'
   name: string
   partition: number
@@ -15,7 +15,7 @@ export interface ReassignPartition {
 }
 
 /** Transfers leadership to an in-sync replica. */
-export interface MoveLeader {
+export interface MoveLeaderCommand {
   kind: 'move-leader'
   name: string
   partition: number
@@ -26,7 +26,7 @@ export interface MoveLeader {
  * Performs an unclean leader election. This is the only way to elect a replica outside the ISR and ELR, which may lack
  * committed records.
  */
-export interface RecoverPartition {
+export interface RecoverPartitionCommand {
   kind: 'recover-partition'
   name: string
   partition: number
@@ -35,13 +35,13 @@ export interface RecoverPartition {
 }
 
 /** Returns leadership to the preferred leader (the first replica) of each partition. */
-export interface BalanceLeaders {
+export interface BalanceLeadersCommand {
   kind: 'balance-leaders'
   isDryRun: boolean
 }
 
 /** Moves replicas from brokers that hold many to those that hold few. */
-export interface BalanceReplicas {
+export interface BalanceReplicasCommand {
   kind: 'balance-replicas'
   isDryRun: boolean
 }
@@ -50,7 +50,7 @@ export interface BalanceReplicas {
  * Sent by a broker that is about to stop. Transfers its leaderships where possible, while it keeps serving the other
  * partitions.
  */
-export interface ResignLeaderships {
+export interface ResignLeadershipsCommand {
   kind: 'leave-leads'
   nodeId: number
 }
@@ -61,14 +61,14 @@ export interface ResignLeaderships {
  */
 export type DrainMode = 'none' | 'leaders' | 'replicas'
 
-export interface DrainBroker {
+export interface DrainBrokerCommand {
   kind: 'drain-broker'
   nodeId: number
   drains: DrainMode
 }
 
 /** Sent by a controller timer to move the next replicas off a draining broker. */
-export interface DrainStep {
+export interface BrokerDrainStepCommand {
   kind: 'drain-step'
   nodeId: number
 }
@@ -77,7 +77,7 @@ export interface DrainStep {
  * Removes a broker from the metadata. With `isLost`, its replicas are removed too, because it will never return under
  * this node id.
  */
-export interface ForgetBroker {
+export interface ForgetBrokerCommand {
   kind: 'forget-broker'
   nodeId: number
   isLost: boolean
@@ -95,21 +95,21 @@ export interface ForgetBroker {
 }
 
 export type OperatorCommand =
-  | ReassignPartition
-  | MoveLeader
-  | RecoverPartition
-  | BalanceLeaders
-  | BalanceReplicas
-  | ResignLeaderships
-  | DrainBroker
-  | ForgetBroker
+  | ReassignPartitionCommand
+  | MoveLeaderCommand
+  | RecoverPartitionCommand
+  | BalanceLeadersCommand
+  | BalanceReplicasCommand
+  | ResignLeadershipsCommand
+  | DrainBrokerCommand
+  | ForgetBrokerCommand
 
-export interface NamedPartition {
+export interface TopicNameAndPartition {
   topic: string
   partition: number
 }
 
-export interface LeaderMove extends NamedPartition {
+export interface LeaderMove extends TopicNameAndPartition {
   from: number | null
   to: number
 }
@@ -150,5 +150,5 @@ export type OperatorReply =
       kind: 'operation-refused'
       why: OperationRefusalReason
       nodeIds: readonly number[]
-      partitions: readonly NamedPartition[]
+      partitions: readonly TopicNameAndPartition[]
     }

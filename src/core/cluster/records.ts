@@ -19,56 +19,56 @@ export const NEWEST_FEATURE_LEVEL = 6
  * The feature level that enables detection of rolled-back data folders, recovery of a lost quorum and repair of corrupt
  * batches.
  */
-export const RECOVERY_LEVEL = 6
+export const RECOVERY_FEATURE_LEVEL = 6
 
 /** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
-export const TRANSACTIONS_LEVEL = 3
+export const TRANSACTIONS_FEATURE_LEVEL = 3
 
 /** The feature level that enables queues and their internal topic. */
-export const QUEUES_LEVEL = 3
+export const QUEUES_FEATURE_LEVEL = 3
 
 /** The feature level that enables the archive settings of topics and the `__archive` topic. */
-export const ARCHIVE_LEVEL = 4
+export const ARCHIVE_FEATURE_LEVEL = 4
 
 /** The feature level that enables scheduled records and their internal topic. */
-export const SCHEDULES_LEVEL = 4
+export const SCHEDULES_FEATURE_LEVEL = 4
 /** The feature level that lets queues preserve per-key order and release completed records. */
-export const QUEUE_ORDER_LEVEL = 4
+export const ORDERED_QUEUES_FEATURE_LEVEL = 4
 
 /** The feature level that binds each group member to the principal that joined it. */
-export const MEMBER_OWNERSHIP_LEVEL = 4
+export const MEMBER_OWNERSHIP_FEATURE_LEVEL = 4
 
 /** The feature level that allows a batch to carry a time to live for its records. */
-export const TTL_LEVEL = 5
+export const TTL_FEATURE_LEVEL = 5
 
 /** The feature level that lets a broker forward scheduled records to a coordinator on another broker. */
-export const REMOTE_SCHEDULING_LEVEL = 5
+export const REMOTE_SCHEDULING_FEATURE_LEVEL = 5
 
 /**
  * The feature level from which a resource such as a producer id can be used only by the principal to which it was
  * issued.
  */
-export const PRINCIPAL_BINDING_LEVEL = 5
+export const PRINCIPAL_BINDING_FEATURE_LEVEL = 5
 
 /** The feature level at which a group stores the time when it started consuming. */
-export const GROUP_START_TIME_LEVEL = 5
+export const GROUP_START_TIME_FEATURE_LEVEL = 5
 
 /** The feature level at which a single-request transaction records the broker that runs it. */
-export const TRANSACTION_RUNNER_LEVEL = 5
+export const BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL = 5
 
 /**
  * The feature level from which the cursor of a group poll also contains the offsets at which that poll started reading.
  */
-export const CURSOR_SPANS_LEVEL = 5
+export const CURSOR_SPANS_FEATURE_LEVEL = 5
 
 /**
  * The feature level from which the transaction coordinator stores how many consecutive transactions of a producer id
  * had the same outcome.
  */
-export const OUTCOME_STREAK_LEVEL = 5
+export const TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL = 5
 
 /** The feature level that allows a batch to carry headers shared by all of its records. */
-export const SHARED_HEADERS_LEVEL = 5
+export const SHARED_HEADERS_FEATURE_LEVEL = 5
 
 /** Maximum number of partitions that a topic can ever create. Key routing stores partition numbers in 16 bits. */
 export const LIFETIME_PARTITIONS_MAX = 65_535

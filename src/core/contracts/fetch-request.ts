@@ -90,7 +90,7 @@ export interface FetchPosition extends ReadMode {
    * Set if the requested offset was unreadable and the position was moved to the nearest readable one.
    * `FetchSession.takeJumps` clears it.
    */
-  jump: OffsetJump | null
+  jump: OutOfRangeOffsetReset | null
 }
 
 /**
@@ -109,7 +109,7 @@ export function lastReadEpoch({
 }
 
 /** Describes a move from an unreadable offset to the nearest readable one. */
-export interface OffsetJump {
+export interface OutOfRangeOffsetReset {
   readonly topic: string
   /** Null if the topic was recreated, which affects all partitions. Both offsets are then null too. */
   readonly partition: number | null

@@ -6,12 +6,12 @@ export {
   type FetchRequest,
   type FetchStart,
   type FetchUntil,
-  type OffsetJump,
+  type OutOfRangeOffsetReset,
   resolveReadMode,
   nearestReadableOffset,
   type ReadMode,
 } from './fetch-request.ts'
-export type { StoredKeyPart } from './stored-key-part.ts'
+export type { IdempotencyKeyPartitionRecords } from './stored-key-part.ts'
 export type {
   PartitionWriter,
   PartitionReadResult,
@@ -31,4 +31,4 @@ export {
 export type { TransactionHandle } from './transaction-handle.ts'
 export type { TransactionsRefusal } from './transactions-refusal.ts'
 export { ARCHIVE_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
-export { WaitManager, WaitList, type WakeReason } from './waiting.ts'
+export { FetchWaitManager, WaitList, type WakeReason } from './waiting.ts'

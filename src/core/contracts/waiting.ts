@@ -28,14 +28,14 @@ export class WaitList {
 }
 
 export class FetchWaiter implements Expirable {
-  readonly #waiting: WaitManager
+  readonly #waiting: FetchWaitManager
   readonly #waitLists: readonly WaitList[]
   readonly #resolve: (wake: WakeReason) => void
   /** True once the waiter is queued for wake-up. It may still be on some wait lists. */
   isWoken = false
   #timer: TimerHandle | null = null
 
-  constructor(waiting: WaitManager, waitLists: readonly WaitList[], resolve: (wake: WakeReason) => void) {
+  constructor(waiting: FetchWaitManager, waitLists: readonly WaitList[], resolve: (wake: WakeReason) => void) {
     this.#waiting = waiting
     this.#waitLists = waitLists
     this.#resolve = resolve
@@ -70,7 +70,7 @@ export class FetchWaiter implements Expirable {
   }
 }
 
-export class WaitManager {
+export class FetchWaitManager {
   /** Schedules readers that have used their time slice and have more to read. */
   readonly readerScheduler: ReaderScheduler
   readonly #clock: Clock

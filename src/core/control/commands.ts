@@ -21,16 +21,16 @@ export type VoterChangeRefusalReason =
   | 'not-caught-up'
   | 'would-lose-quorum'
 
-export interface UpgradeCluster {
+export interface UpgradeFeatureLevelCommand {
   readonly kind: 'upgrade-cluster'
   /** The target level. Defaults to the newest level that the controller supports. */
   readonly level?: number
   readonly isDryRun: boolean
 }
 
-export type UpgradeReply = Extract<BrokerReply, { kind: 'level-raised' | 'level-refused' }>
+export type FeatureLevelUpgradeReply = Extract<BrokerReply, { kind: 'level-raised' | 'level-refused' }>
 
-export type ControllerCommand = ClusterCommand | QuorumCommand | UpgradeCluster
+export type ControllerCommand = ClusterCommand | QuorumCommand | UpgradeFeatureLevelCommand
 export type ControllerReply = ClusterReply | QuorumReply
 export type ControllerResponse =
   Exclude<ControllerDecision, { kind: 'decided' }> | { kind: 'decided'; reply: ControllerReply; end: number }

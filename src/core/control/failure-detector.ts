@@ -6,7 +6,12 @@
 //
 // Brokers are fenced this way only from feature level 2 on, when another replica can take over.
 
-import { type ClusterCommand, type ClusterImage, RECOVERY_LEVEL, REPLICATION_FEATURE_LEVEL } from '../cluster/index.ts'
+import {
+  type ClusterCommand,
+  type ClusterImage,
+  RECOVERY_FEATURE_LEVEL,
+  REPLICATION_FEATURE_LEVEL,
+} from '../cluster/index.ts'
 import type { Events, Peers } from '../ports/index.ts'
 import type { Timers } from '../timers/index.ts'
 
@@ -72,7 +77,7 @@ export class BrokerFailureDetector {
     const { metadata, nodeId: ownId } = this.#context
     const { image } = metadata
     const known = image.broker(nodeId)
-    if (image.featureLevel < RECOVERY_LEVEL || known === null) return false
+    if (image.featureLevel < RECOVERY_FEATURE_LEVEL || known === null) return false
     if (known.isFenced || known.incarnationId === incarnationId) return false
     const isAbsent = (id: number): boolean => id !== nodeId && id !== ownId && !connected.has(id)
     if (![...image.liveBrokers()].some((broker) => isAbsent(broker.nodeId))) return false

@@ -4,10 +4,10 @@
 // The reports are soft state of the controller. A new controller receives them from all live brokers within one
 // heartbeat interval. A broker that is down has not reported, so it blocks an upgrade until it returns or is removed.
 
-import type { ControllerResponse, UpgradeCluster, UpgradeReply } from './commands.ts'
+import type { ControllerResponse, UpgradeFeatureLevelCommand, FeatureLevelUpgradeReply } from './commands.ts'
 import {
   type BrokerFeatureLevel,
-  brokersWithoutLevelSupport,
+  brokersNotSupportingFeatureLevel,
   type ClusterCommand,
   type ClusterImage,
   type ClusterReply,
@@ -63,7 +63,7 @@ export class FeatureLevelManager {
   }
 
   /** Raises the level or returns the brokers that block it. A dry run changes nothing. Runs on the controller. */
-  async decide({ level: asked, isDryRun }: UpgradeCluster): Promise<ControllerResponse> {
+  async decide({ level: asked, isDryRun }: UpgradeFeatureLevelCommand): Promise<ControllerResponse> {
     const { image } = this.#metadata
     const level = asked ?? NEWEST_FEATURE_LEVEL
     const able = [...this.#reports.values()].map(({ nodeId, brokerEpoch, level: known }) => ({
@@ -79,9 +79,9 @@ export class FeatureLevelManager {
       return answer
     }
     const was = image.featureLevel
-    const unable = brokersWithoutLevelSupport(image, level, able)
+    const unable = brokersNotSupportingFeatureLevel(image, level, able)
     const isPossible = level >= was && level <= NEWEST_FEATURE_LEVEL && unable.length === 0
-    const reply: UpgradeReply = isPossible
+    const reply: FeatureLevelUpgradeReply = isPossible
       ? { kind: 'level-raised', level, was }
       : { kind: 'level-refused', level, was, newest: NEWEST_FEATURE_LEVEL, unable }
     return { kind: 'decided', reply, end: 0 }
@@ -107,7 +107,7 @@ export class FeatureLevelManager {
     const settled = [...this.#reports.values()].filter(
       ({ sinceMs }) => this.#timers.nowMs() - sinceMs >= AUTO_UPGRADE_DELAY_MS,
     )
-    if (brokersWithoutLevelSupport(image, NEWEST_FEATURE_LEVEL, settled).length > 0) return
+    if (brokersNotSupportingFeatureLevel(image, NEWEST_FEATURE_LEVEL, settled).length > 0) return
     this.#isRaising = true
     try {
       await this.decide({ kind: 'upgrade-cluster', isDryRun: false })

@@ -23,7 +23,7 @@ export type SeedStatus =
   /** The broker did not respond or rejected the probe, so it is unknown whether it belongs to a cluster. */
   | { readonly kind: 'unavailable' }
 
-export type Formation = { readonly kind: 'form' } | { readonly kind: 'join'; readonly clusterId: string }
+export type ClusterFormationDecision = { readonly kind: 'form' } | { readonly kind: 'join'; readonly clusterId: string }
 
 export interface FormationOptions {
   readonly clock: Clock
@@ -53,7 +53,7 @@ type Probed = readonly (readonly [address: string, status: SeedStatus])[]
  * Probes until the broker can join or form a cluster. The caller must stop reporting itself as empty when this
  * resolves.
  */
-export async function findCluster(options: FormationOptions): Promise<Formation> {
+export async function findCluster(options: FormationOptions): Promise<ClusterFormationDecision> {
   const { clock, mayForm } = options
   const seeds = [...new Set(options.seeds)].sort()
   const listenUntilMs = clock.monotonic() + FORMATION_LISTEN_MS

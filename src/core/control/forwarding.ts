@@ -10,8 +10,8 @@ import type {
   QuorumCommand,
   QuorumReply,
   ControllerReply,
-  UpgradeCluster,
-  UpgradeReply,
+  UpgradeFeatureLevelCommand,
+  FeatureLevelUpgradeReply,
 } from './commands.ts'
 import type {
   AccessCommand,
@@ -113,7 +113,7 @@ export class CommandForwarder implements PeerListener {
   submit(command: QuorumCommand): Promise<QuorumReply | MetadataRefusal>
   submit(command: OperatorCommand): Promise<OperatorReply | MetadataRefusal>
   submit(command: AccessCommand): Promise<AccessReply | MetadataRefusal>
-  submit(command: UpgradeCluster): Promise<UpgradeReply | MetadataRefusal>
+  submit(command: UpgradeFeatureLevelCommand): Promise<FeatureLevelUpgradeReply | MetadataRefusal>
   async submit(command: ControllerCommand): Promise<ControllerReply | MetadataRefusal> {
     const { timers } = this.#deps
     if (this.#isClosed) return { kind: 'closing' }

@@ -3,11 +3,11 @@
 
 import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, PartitionName } from '../cluster/index.ts'
 import type { Events, Peers, Random } from '../ports/index.ts'
-import { StartRefused } from '../quorum/index.ts'
+import { StartupRefusedError } from '../quorum/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
 import { BrokerFailureDetector } from './failure-detector.ts'
 import { FeatureLevelManager, type FeatureUpgradePolicy } from './feature-levels.ts'
-import type { QuorumCommand, QuorumReply, UpgradeCluster, UpgradeReply } from './commands.ts'
+import type { QuorumCommand, QuorumReply, UpgradeFeatureLevelCommand, FeatureLevelUpgradeReply } from './commands.ts'
 import { CommandForwarder } from './forwarding.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import { BrokerRegistration } from './registration.ts'
@@ -42,7 +42,7 @@ export interface ClusterMemberDeps {
   readonly raisePolicy: FeatureUpgradePolicy
   /** Lists the partitions whose local replica is unusable, so that the controller elects other leaders. */
   readonly damaged: () => Iterable<PartitionName>
-  /** See `RegisterBroker`. */
+  /** See `RegisterBrokerCommand`. */
   readonly uncleanFlush: 'group' | 'os' | null
 }
 
@@ -126,7 +126,7 @@ export class ClusterMember {
   }
 
   /** Raises the cluster's feature level, or returns the brokers that block the upgrade. */
-  upgrade(command: UpgradeCluster): Promise<UpgradeReply | MetadataRefusal> {
+  upgrade(command: UpgradeFeatureLevelCommand): Promise<FeatureLevelUpgradeReply | MetadataRefusal> {
     return this.forwarding.submit(command)
   }
 
@@ -143,17 +143,17 @@ export class ClusterMember {
       const { unreadable } = this.#deps.metadata
       if (unreadable !== null) throw unreadable
       if (reply.kind === 'registered' && this.#registration.isCaughtUp) return this.#raiseLevelAtStartup()
-      if (reply.kind === 'level-too-low') throw new StartRefused(levelTooLow(reply.knows, reply.level))
-      if (reply.kind === 'epoch-out-of-bounds') throw new StartRefused(epochOutOfBounds(reply))
+      if (reply.kind === 'level-too-low') throw new StartupRefusedError(levelTooLow(reply.knows, reply.level))
+      if (reply.kind === 'epoch-out-of-bounds') throw new StartupRefusedError(epochOutOfBounds(reply))
       if (reply.kind === 'foreign-directory') {
         const { nodeId, address } = reply
-        if (cluster === null) throw new StartRefused(foreignDirectory(nodeId, address))
+        if (cluster === null) throw new StartupRefusedError(foreignDirectory(nodeId, address))
         if (!awaitsReplacement)
           events.error('replacement-required', { nodeId, command: `naru cluster replace ${nodeId}` })
         awaitsReplacement = true
       }
       if (reply.kind === 'no-space' && cluster === null) {
-        throw new StartRefused(
+        throw new StartupRefusedError(
           'cannot write the metadata log because the disk is full. Free some disk space and restart the broker.',
         )
       }

@@ -13,15 +13,15 @@ import {
   clusterRecordCodec,
   type ClusterReply,
   EMPTY_CLUSTER,
-  ProducerIdPrefix,
-  RECOVERY_LEVEL,
+  ProducerIdPrefixAllocator,
+  RECOVERY_FEATURE_LEVEL,
   type TopicDefaults,
   type TopicReply,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
-import { StateMachineRuntime, StoredRecordError, type SubmitResult, createUnkeyedCodec } from '../machine/index.ts'
+import { StateMachineRuntime, RecordReplayError, type SubmitResult, createUnkeyedCodec } from '../machine/index.ts'
 import type { Clock, Peers, Random } from '../ports/index.ts'
-import { RaftStateLog, StartRefused } from '../quorum/index.ts'
+import { RaftStateLog, StartupRefusedError } from '../quorum/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
 
@@ -84,7 +84,7 @@ export class MetadataService {
   #waiting: { readonly end: number; readonly resolve: () => void }[] = []
   readonly #clock: Clock
   readonly #halt: (why: string, error: unknown) => void
-  #unreadable: StartRefused | null = null
+  #unreadable: StartupRefusedError | null = null
   #wasController = false
   /** Called when the access control state changes. */
   onAccess: (() => void) | null = null
@@ -101,14 +101,14 @@ export class MetadataService {
 
   /**
    * Loads the image. A standalone broker loads all committed records, and a cluster member loads those that it knows to
-   * be committed. Rejects with `StartRefused` if a stored record cannot be applied.
+   * be committed. Rejects with `StartupRefusedError` if a stored record cannot be applied.
    */
   static async open(setup: MetadataSetup): Promise<MetadataService> {
     const { world, random, nodeId, defaults, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
     const metadata = new MetadataService(journal, world.clock, halt)
     const idBytes = new Uint8Array(20)
-    const producerIdPrefix = new ProducerIdPrefix(() => random.u32())
+    const producerIdPrefix = new ProducerIdPrefixAllocator(() => random.u32())
     const opening = StateMachineRuntime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
       create: () =>
         new ClusterMachine({
@@ -141,7 +141,7 @@ export class MetadataService {
    * such an error aborts the start. After startup, it halts the process, because the broker would otherwise keep
    * leading partitions with stale metadata.
    */
-  get unreadable(): StartRefused | null {
+  get unreadable(): StartupRefusedError | null {
     return this.#unreadable
   }
 
@@ -296,7 +296,7 @@ export class MetadataService {
   #followImage(image: ClusterImage): void {
     const before = this.#image
     this.#image = image
-    if (image.featureLevel >= RECOVERY_LEVEL) this.quorum.reportToWitnesses()
+    if (image.featureLevel >= RECOVERY_FEATURE_LEVEL) this.quorum.reportToWitnesses()
     if (image.access !== before.access) this.onAccess?.()
     if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
     if (this.#follow === null || this.#isFollowDue) return
@@ -318,9 +318,9 @@ export class MetadataService {
  * Converts an error about an unreadable metadata record into a startup error with advice for the operator. Returns null
  * for any other error.
  */
-function toStartupError(error: unknown): StartRefused | null {
-  if (!(error instanceof StoredRecordError)) return null
-  return new StartRefused(
+function toStartupError(error: unknown): StartupRefusedError | null {
+  if (!(error instanceof RecordReplayError)) return null
+  return new StartupRefusedError(
     `cannot load the metadata in this data directory: ${error.message}. Start the broker with the newest ` +
       `version of Naru that has opened this directory or, ${UNUSABLE_FOLDER_ADVICE}`,
   )

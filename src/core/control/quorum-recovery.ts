@@ -9,15 +9,15 @@ import { recoveredClusterId, topicIdFromRandomBytes } from '../base/index.ts'
 import {
   ClusterMachine,
   clusterRecordCodec,
-  describeSurvival,
-  ProducerIdPrefix,
-  soleSurvivorRecords,
-  type TopicSurvival,
+  describeTopicRecoverability,
+  ProducerIdPrefixAllocator,
+  singleBrokerRecoveryRecords,
+  type TopicRecoverability,
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { InapplicableRecordError, createUnkeyedCodec, UnreadableRecordError } from '../machine/index.ts'
 import type { Random } from '../ports/index.ts'
-import { OfflineMetadata, StartRefused } from '../quorum/index.ts'
+import { OfflineMetadata, StartupRefusedError } from '../quorum/index.ts'
 import { nodeIdOf, replicaIdOf } from '../raft/index.ts'
 import { DataFolder } from '../volume/index.ts'
 import { METADATA_FOLDER } from './metadata.ts'
@@ -30,7 +30,7 @@ export interface QuorumRecoveryReport {
   /** The voters before the recovery. */
   readonly voters: readonly number[]
   readonly removedBrokers: readonly number[]
-  readonly topics: readonly TopicSurvival[]
+  readonly topics: readonly TopicRecoverability[]
 }
 
 export interface QuorumRecoveryOptions {
@@ -44,7 +44,7 @@ export interface QuorumRecoveryOptions {
 const CLUSTER_ID_LETTERS = 6
 
 /**
- * Runs the recovery. The folder must have an identity and be locked. Rejects with `StartRefused` or `StorageRefusal` if
+ * Runs the recovery. The folder must have an identity and be locked. Rejects with `StartupRefusedError` or `StorageRefusal` if
  * it cannot be recovered.
  */
 export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<QuorumRecoveryReport> {
@@ -57,7 +57,7 @@ export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<Quo
     const machine = await loadMachine(metadata, nodeId, random)
     const image = machine.view()
     if (image.broker(nodeId)?.directoryId !== directoryId)
-      throw new StartRefused(
+      throw new StartupRefusedError(
         `broker ${nodeId} is not a member of the cluster in this data directory: use another directory`,
       )
     const report = {
@@ -66,10 +66,10 @@ export async function recoverQuorum(options: QuorumRecoveryOptions): Promise<Quo
       newClusterId: isDryRun ? null : recoveredClusterId(clusterId, randomId(random).slice(0, CLUSTER_ID_LETTERS)),
       voters: metadata.voters.map(nodeIdOf),
       removedBrokers: [...image.brokers()].map((broker) => broker.nodeId).filter((id) => id !== nodeId),
-      topics: describeSurvival(image, nodeId),
+      topics: describeTopicRecoverability(image, nodeId),
     }
     if (report.newClusterId === null) return report
-    for (const record of soleSurvivorRecords(image, nodeId)) machine.apply(record)
+    for (const record of singleBrokerRecoveryRecords(image, nodeId)) machine.apply(record)
     await folder.replaceClusterId(report.newClusterId)
     for (const name of peerFiles) disk.remove(name)
     await disk.syncFolder('')
@@ -88,14 +88,14 @@ async function loadMachine(metadata: OfflineMetadata, nodeId: number, random: Ra
     nodeId,
     defaults: { partitions: 1, replicationFactor: 1, config: {} },
     newTopicId: () => randomId(random),
-    producerIdPrefix: new ProducerIdPrefix(() => random.u32()),
+    producerIdPrefix: new ProducerIdPrefixAllocator(() => random.u32()),
   })
   const records = createUnkeyedCodec(clusterRecordCodec)
   try {
     await metadata.read((record) => void machine.apply(records.decode(record)))
   } catch (error) {
     if (!(error instanceof UnreadableRecordError || error instanceof InapplicableRecordError)) throw error
-    throw new StartRefused(
+    throw new StartupRefusedError(
       `the metadata cannot be read: ${error.message}; use the newest version of naru that has run on this folder`,
     )
   }

@@ -6,7 +6,7 @@ import type { QuorumReply } from './commands.ts'
 import type { ClusterMember } from './member.ts'
 import type { MetadataRefusal } from './metadata.ts'
 
-export type ReplaceReply = OperatorReply | Extract<QuorumReply, { kind: 'voters-refused' }> | MetadataRefusal
+export type ReplaceBrokerReply = OperatorReply | Extract<QuorumReply, { kind: 'voters-refused' }> | MetadataRefusal
 
 /** Removes the broker's vote and then frees its node id. Resolves to `forgotten` on success. */
 export async function replaceBroker(
@@ -14,7 +14,7 @@ export async function replaceBroker(
   image: () => ClusterImage,
   nodeId: number,
   acceptDataLoss: boolean,
-): Promise<ReplaceReply> {
+): Promise<ReplaceBrokerReply> {
   const behind = await member.catchUp()
   if (behind !== null) return behind
   const command = { kind: 'forget-broker', nodeId, isLost: true, isReplaced: true, acceptDataLoss } as const

@@ -3,7 +3,7 @@
 // broker without a rack counts as a rack of its own. A broker that is down still counts, so a failure alone never
 // changes the voters.
 
-import { majorityOf } from '../raft/index.ts'
+import { majorityQuorumSize } from '../raft/index.ts'
 
 export interface VoterCandidate {
   readonly nodeId: number
@@ -29,7 +29,7 @@ export function targetVoterCount(brokers: readonly VoterCandidate[]): number {
 /** Returns a rack whose loss would leave no majority of `voters`, or null if there is none. */
 export function rackWithMajority(voters: readonly VoterCandidate[]): string | null {
   const critical = voters.find(
-    (voter) => voter.rack !== null && voters.length - countInRack(voters, voter) < majorityOf(voters.length),
+    (voter) => voter.rack !== null && voters.length - countInRack(voters, voter) < majorityQuorumSize(voters.length),
   )
   return critical?.rack ?? null
 }

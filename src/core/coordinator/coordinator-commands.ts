@@ -21,14 +21,14 @@ export interface PeerCommand {
 }
 
 /** The field validators for each kind of reply. */
-export type ReplyChecks<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: MessageSchema }
+export type ReplySchemasByKind<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: MessageSchema }
 
 /** The commands and replies that the coordinators of one feature exchange with other brokers. */
 export interface PeerProtocol<Command extends PeerCommand> {
   /** Field checks by command kind. A command with any other field is malformed. */
   readonly commands: { readonly [Kind in Command['kind']]: StoredFieldValidators }
   /** Field validators for the replies, excluding `CoordinatorRefusal`, which every coordinator may return. */
-  readonly replies: ReplyChecks<CommandReply>
+  readonly replies: ReplySchemasByKind<CommandReply>
   /** Converts a command to the form that is sent, if the two differ. */
   normalize?(command: Command): Command
 }
@@ -48,7 +48,13 @@ export type RemoteCoordinatorCall<
  */
 type LocalCommandHandler<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
 
-const { isCount, isPartition, isText, nullable, shaped } = messageChecks
+const {
+  isNonNegativeSafeInteger: isCount,
+  isPartitionNumber: isPartition,
+  isText,
+  nullable,
+  objectMatchingSchema: shaped,
+} = messageChecks
 
 const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: MessageSchema } = {
   'coordinator-loading': {},

@@ -3,7 +3,7 @@
 // machine has its own instance, with its own topic and `open` factory.
 
 import type { InternalTopic } from '../cluster/index.ts'
-import { slotOfKey } from '../record/index.ts'
+import { hashSlotOfKey } from '../record/index.ts'
 import { type FollowerReplica, type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator.ts'
 
@@ -213,7 +213,7 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
     const topic = this.#context.routes.image.topicNamed(this.#topic)
     if (topic === null) return null
     const bytes = encoder.encode(name)
-    return slotOfKey(bytes, 0, bytes.length) % topic.nextPartition
+    return hashSlotOfKey(bytes, 0, bytes.length) % topic.nextPartition
   }
 
   /** Requests topic creation from the controller. Concurrent calls share one request. */

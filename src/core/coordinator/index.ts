@@ -3,7 +3,7 @@ export {
   isTopicIdField,
   PeerCommandRegistry,
   type PeerProtocol,
-  type ReplyChecks,
+  type ReplySchemasByKind,
 } from './coordinator-commands.ts'
 export { RemoteCommandHandler, type RemoteCommandHandlerContext } from './remote-command-handler.ts'
 export { Coordinator, type CoordinatorRefusal, type NotCoordinatorRefusal } from './coordinator.ts'
@@ -11,7 +11,7 @@ export { CoordinatorRegistry, type CoordinatorRegistryContext, type InternalTopi
 export { FollowerSnapshotter } from './follower-snapshots.ts'
 export { StateBatchEncoder } from './state-batch-encoder.ts'
 export {
-  LowestOffsets,
+  MinOffsetTracker,
   type RequiredOffsets,
   type RequiredOffsetsRequest,
   queryRequiredOffsets,

@@ -42,7 +42,7 @@ export async function queryRequiredOffsets(
 }
 
 /** Tracks the lowest offset added for each partition. */
-export class LowestOffsets {
+export class MinOffsetTracker {
   readonly #offsets = new Map<number, number>()
 
   add(partition: number, offset: number): void {

@@ -2,9 +2,9 @@
 // and used synchronously.
 
 import { assert } from '../base/index.ts'
-import type { StoredRecord, StoredRunVisitor } from '../machine/index.ts'
+import type { StoredRecord, ConsecutiveRecordsVisitor } from '../machine/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
-import { BatchBuilder, RecordAttribute, RecordSpans } from '../record/index.ts'
+import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../record/index.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
@@ -12,7 +12,7 @@ export class StateBatchEncoder {
   readonly codec: Codec
   readonly #clock: Clock
   readonly #builder: BatchBuilder
-  readonly #spans = new RecordSpans()
+  readonly #spans = new RecordFieldSpans()
 
   constructor(codec: Codec, clock: Clock) {
     this.codec = codec
@@ -23,7 +23,7 @@ export class StateBatchEncoder {
   /** Encodes all records of one decision as a single batch. The runtime limits their size, so they always fit. */
   encodeBatch(records: readonly StoredRecord[]): Uint8Array {
     const now = this.#clock.now()
-    const add: StoredRunVisitor = (key, keyEnd, value, valueStart, valueEnd) =>
+    const add: ConsecutiveRecordsVisitor = (key, keyEnd, value, valueStart, valueEnd) =>
       this.#add(now, 0, key, keyEnd, value, valueStart, valueEnd)
     for (const { key, value, run, isBinary = false } of records) {
       const attributes = value === null ? RecordAttribute.tombstone : isBinary ? 0 : RecordAttribute.json

@@ -12,7 +12,7 @@ import {
   type FetchPosition,
   type FetchRequest,
   resolveReadMode,
-  type WaitManager,
+  type FetchWaitManager,
 } from '../contracts/index.ts'
 import { type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import type { RemoteFetchManager, RemotePartitionAdmin } from '../remote/index.ts'
@@ -23,13 +23,13 @@ import {
   resolvePartitionPosition,
   resolvePositions,
 } from './positions.ts'
-import { type FetchHost, FetchSession } from './session.ts'
+import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
 /** How long a trim waits for followers. It is shorter than the timeout of a broker that forwarded the trim. */
 const TRIM_TIMEOUT_MS = 8_000
 
 interface FetchPathContext {
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly codec: Codec
   readonly clock: Pick<Clock, 'now'>
   readonly routes: TopicRoutes
@@ -42,8 +42,8 @@ interface FetchPathContext {
   isReady(): boolean
 }
 
-export class FetchPath implements FetchHost {
-  readonly waiting: WaitManager
+export class FetchService implements FetchSessionDependencies {
+  readonly waiting: FetchWaitManager
   readonly codec: Codec
   readonly #context: FetchPathContext
 

@@ -1,12 +1,16 @@
 export { isBatchExpired } from './expiry.ts'
-export { FetchPath } from './fetch-path.ts'
+export { FetchService } from './fetch-path.ts'
 export { resolveReplicaPosition } from './positions.ts'
 export {
   applyTimeBound,
-  type FetchHost,
+  type FetchSessionDependencies,
   FetchSession,
   type FetchSlice,
   toFetchRefusal,
   type FetchReadOutcome,
 } from './session.ts'
-export { type TimedUnreadPosition, type GroupUnreadPosition, UnreadTimeCache } from './unread-times.ts'
+export {
+  type UnreadOffsetWithAppendTime,
+  type GroupFirstUnreadOffset,
+  OldestUnreadTimestampCache,
+} from './unread-times.ts'

@@ -14,10 +14,10 @@ import {
   lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
-  type OffsetJump,
+  type OutOfRangeOffsetReset,
   resolveReadMode,
   nearestReadableOffset,
-  type WaitManager,
+  type FetchWaitManager,
   type WaitList,
   type WakeReason,
 } from '../contracts/index.ts'
@@ -25,7 +25,7 @@ import type { TopicRoute } from '../replicas/index.ts'
 import { type FetchBounds, createStartPosition } from './positions.ts'
 import { hideExpiredBatches } from './expiry.ts'
 
-const NO_JUMPS: readonly OffsetJump[] = []
+const NO_JUMPS: readonly OutOfRangeOffsetReset[] = []
 
 export interface FetchSlice {
   position: FetchPosition
@@ -47,8 +47,8 @@ export interface ReadProgress {
 }
 
 /** The broker services that a fetch session depends on. */
-export interface FetchHost {
-  readonly waiting: WaitManager
+export interface FetchSessionDependencies {
+  readonly waiting: FetchWaitManager
   readonly codec: Codec
   nowMs(): number
   monotonicMs(): number
@@ -68,7 +68,7 @@ export class FetchSession {
   readonly positions: FetchPosition[]
   /** If true, expired records are returned, and the caller handles them itself. */
   includesExpired = false
-  readonly #host: FetchHost
+  readonly #host: FetchSessionDependencies
   readonly #picksUpNew: boolean
   /** The routes from which `positions` were built. */
   readonly #routes: TopicRoute[]
@@ -83,7 +83,7 @@ export class FetchSession {
   #cancelWait: (() => void) | null = null
 
   constructor(
-    host: FetchHost,
+    host: FetchSessionDependencies,
     positions: FetchPosition[],
     routes: readonly TopicRoute[],
     picksUpNew: boolean,
@@ -256,8 +256,8 @@ export class FetchSession {
   }
 
   /** Returns and clears the offset jumps since the last call, so that each is reported to the client once. */
-  takeJumps(): readonly OffsetJump[] {
-    let jumps: OffsetJump[] | null = null
+  takeJumps(): readonly OutOfRangeOffsetReset[] {
+    let jumps: OutOfRangeOffsetReset[] | null = null
     for (const position of this.positions) {
       if (position.jump === null) continue
       jumps ??= []

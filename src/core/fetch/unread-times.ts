@@ -4,16 +4,16 @@
 import type { TopicId } from '../base/index.ts'
 import { appendedAtOf } from '../record/index.ts'
 import type { FetchRequest } from '../contracts/index.ts'
-import { type FetchHost, FetchSession } from './session.ts'
+import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
-export interface UnreadPosition {
+export interface FirstUnreadOffset {
   readonly topicId: TopicId
   readonly partition: number
   readonly nextOffset: number
 }
 
 /** The position of a group that has unread records in a partition. */
-export interface GroupUnreadPosition extends UnreadPosition {
+export interface GroupFirstUnreadOffset extends FirstUnreadOffset {
   readonly group: string
   /** The time at which the group committed this offset. */
   readonly committedAt: number
@@ -24,7 +24,7 @@ interface WithAppendTime {
   readonly appendedAt: number
 }
 
-export type TimedUnreadPosition = GroupUnreadPosition & WithAppendTime
+export type UnreadOffsetWithAppendTime = GroupFirstUnreadOffset & WithAppendTime
 
 /** Maximum number of concurrent lookups. */
 const LOOKUP_CONCURRENCY = 16
@@ -38,17 +38,17 @@ const LOOKUP_REQUEST: Omit<FetchRequest, 'start'> = {
   isStanding: true,
 }
 
-export class UnreadTimeCache {
-  readonly #host: FetchHost
+export class OldestUnreadTimestampCache {
+  readonly #host: FetchSessionDependencies
   /** Cached append times, keyed by topic id, partition and offset. */
   #cache = new Map<string, number>()
 
-  constructor(host: FetchHost) {
+  constructor(host: FetchSessionDependencies) {
     this.#host = host
   }
 
   /** Adds the append time to each position. Omits positions whose time cannot currently be read. */
-  async lookUp<Place extends UnreadPosition>(positions: readonly Place[]): Promise<(Place & WithAppendTime)[]> {
+  async lookUp<Place extends FirstUnreadOffset>(positions: readonly Place[]): Promise<(Place & WithAppendTime)[]> {
     const before = this.#cache
     this.#cache = new Map()
     const aged: (Place & WithAppendTime)[] = []
@@ -70,8 +70,8 @@ export class UnreadTimeCache {
 
 /** Returns the append time from the header of the batch at the offset, or null if it cannot be read. */
 async function appendedAtOffset(
-  host: FetchHost,
-  { topicId, partition, nextOffset: offset }: UnreadPosition,
+  host: FetchSessionDependencies,
+  { topicId, partition, nextOffset: offset }: FirstUnreadOffset,
 ): Promise<number | null> {
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return null

@@ -3,9 +3,9 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
-import type { PartitionEnd } from './machine/commands.ts'
+import type { PartitionEndOffset } from './machine/commands.ts'
 import type { FetchRequest, FetchRefusal } from '../contracts/index.ts'
-import type { FetchHost } from '../fetch/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
 import type { GroupsRefusal } from './requests.ts'
 import { leaderEpochBeforeOffset } from './fetch-positions.ts'
 
@@ -30,7 +30,7 @@ export interface ConsumerOffsetBounds {
 
 /** Fetches the start and end offsets of a partition from its leader. */
 export async function fetchOffsetBounds(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   topicId: TopicId,
   partition: number,
 ): Promise<ConsumerOffsetBounds | FetchRefusal> {
@@ -50,11 +50,11 @@ export async function fetchOffsetBounds(
  * `Join.ends`.
  */
 export async function fetchRemoteEndOffsets(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   topics: GroupTopicLookup,
   names: readonly string[],
-): Promise<ReadonlyMap<string, PartitionEnd> | GroupsRefusal> {
-  const ends = new Map<string, PartitionEnd>()
+): Promise<ReadonlyMap<string, PartitionEndOffset> | GroupsRefusal> {
+  const ends = new Map<string, PartitionEndOffset>()
   for (const name of names) {
     const topic = topics.topicNamed(name)
     if (topic === null) continue

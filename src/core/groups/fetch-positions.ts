@@ -5,7 +5,7 @@
 
 import type { GroupReply, AssignedPosition, OffsetCommit } from './machine/commands.ts'
 import type { FetchPosition, FetchRequest, FetchStart, PartitionReader, FetchRefusal } from '../contracts/index.ts'
-import type { FetchHost } from '../fetch/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupsRefusal } from './requests.ts'
 
@@ -22,7 +22,7 @@ export interface AssignedFetchPositions {
  * duration of the poll.
  */
 export async function openAssignedPositions(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   polled: GroupPollReply,
   isUncommitted: boolean,
 ): Promise<AssignedFetchPositions | GroupsRefusal> {
@@ -56,7 +56,7 @@ export async function openAssignedPositions(
 
 /** Opens one position. Returns null if the topic or partition was removed or is not open on this broker. */
 async function openPosition(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   { topicId, partition, nextOffset, leaderEpoch }: AssignedPosition,
   how: Pick<FetchRequest, 'clamp' | 'isUncommitted'>,
 ): Promise<FetchPosition | FetchRefusal | null> {

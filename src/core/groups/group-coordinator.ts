@@ -4,7 +4,7 @@
 
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Expirable, Timers } from '../timers/index.ts'
-import type { GroupCommand, GroupReply, Membership, UndecidedPartition } from './machine/commands.ts'
+import type { GroupCommand, GroupReply, Membership, PartitionWithPendingOffset } from './machine/commands.ts'
 import { GroupMachine } from './machine/group-machine.ts'
 import { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 import type { GroupsView } from './machine/view.ts'
@@ -14,11 +14,11 @@ import {
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
-  LowestOffsets,
+  MinOffsetTracker,
   type RequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type WaitManager, WaitList } from '../contracts/index.ts'
+import { type FetchWaitManager, WaitList } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupLagTracker } from './group-lag.ts'
 import type { GroupMetrics } from './group-metrics.ts'
@@ -27,7 +27,7 @@ import type { GroupMetrics } from './group-metrics.ts'
 export interface GroupCoordinatorContext {
   readonly clock: Clock
   readonly events: Events
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly pen: StateBatchEncoder
   readonly timers: Timers
   readonly topics: GroupTopicLookup
@@ -134,7 +134,7 @@ export class GroupCoordinator implements Expirable {
   async needed({ id, name, partitions }: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> {
     const loading = await this.#coordinator.confirmLeadership()
     if (loading !== null) return loading
-    const lowest = new LowestOffsets()
+    const lowest = new MinOffsetTracker()
     const committedIn = new Map<string, Set<number>>()
     for (const group of this.groups.values()) {
       const isReader = [...group.members.values()].some(({ topics }) => topics.includes(name))
@@ -161,7 +161,7 @@ export class GroupCoordinator implements Expirable {
    * Creates a watcher that is woken when the member's status differs from `told`, or when the pending transactional
    * offset of a partition in `undecided` is resolved. The caller must end the watcher.
    */
-  watch(told: Membership, undecided: readonly UndecidedPartition[] = []): MembershipWatcher {
+  watch(told: Membership, undecided: readonly PartitionWithPendingOffset[] = []): MembershipWatcher {
     const watcher = new MembershipWatcher(told, undecided, (ended) => this.#forget(ended))
     const watchers = this.#watchers.get(told.group)
     if (watchers === undefined) this.#watchers.set(told.group, new Set([watcher]))
@@ -274,10 +274,14 @@ export class MembershipWatcher {
   readonly waitList = new WaitList()
   isChanged = false
   readonly told: Membership
-  readonly undecided: readonly UndecidedPartition[]
+  readonly undecided: readonly PartitionWithPendingOffset[]
   readonly #onEnd: (watcher: MembershipWatcher) => void
 
-  constructor(told: Membership, undecided: readonly UndecidedPartition[], onEnd: (watcher: MembershipWatcher) => void) {
+  constructor(
+    told: Membership,
+    undecided: readonly PartitionWithPendingOffset[],
+    onEnd: (watcher: MembershipWatcher) => void,
+  ) {
     this.told = told
     this.undecided = undecided
     this.#onEnd = onEnd

@@ -11,7 +11,7 @@ import type { FetchRefusal } from '../contracts/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type { ConsumerOffsetBounds } from './end-offsets.ts'
 import { computeConsumerLag } from './group-positions.ts'
-import type { TimedUnreadPosition, GroupUnreadPosition } from '../fetch/index.ts'
+import type { UnreadOffsetWithAppendTime, GroupFirstUnreadOffset } from '../fetch/index.ts'
 
 /** Idle time after which a tracked group may be evicted in favour of another. */
 const IDLE_EVICTION_MS = 10 * 60_000
@@ -46,7 +46,7 @@ export interface CommittedOffsetSource {
 interface RemotePartitionOffsets {
   readonly topicId: TopicId
   readonly partition: number
-  readonly groups: Pick<GroupUnreadPosition, 'group' | 'nextOffset' | 'committedAt'>[]
+  readonly groups: Pick<GroupFirstUnreadOffset, 'group' | 'nextOffset' | 'committedAt'>[]
 }
 
 export interface GroupLagContext {
@@ -58,7 +58,7 @@ export interface GroupLagContext {
     partition: number,
   ): Promise<Pick<ConsumerOffsetBounds, 'logStartOffset' | 'visibleEnd'> | FetchRefusal>
   /** Determines how long each position has had unread records. */
-  agesOf(unread: readonly GroupUnreadPosition[]): Promise<readonly TimedUnreadPosition[]>
+  agesOf(unread: readonly GroupFirstUnreadOffset[]): Promise<readonly UnreadOffsetWithAppendTime[]>
   readonly clock: Clock
   /** Returns the monotonic time. */
   nowMs(): number
@@ -76,7 +76,7 @@ export class GroupLagTracker {
   #untrackedLags = 0
   #unmeasured = 0
   #byGroup: ReadonlyMap<string, GroupLagTotal> = new Map()
-  #unread: readonly TimedUnreadPosition[] = []
+  #unread: readonly UnreadOffsetWithAppendTime[] = []
   #measuredAtMs = Number.NEGATIVE_INFINITY
 
   constructor(context: GroupLagContext) {
@@ -109,7 +109,7 @@ export class GroupLagTracker {
   }
 
   /** The lagging group partitions and their ages at the last measurement, limited to `UNREAD_MAX` entries. */
-  get unread(): readonly TimedUnreadPosition[] {
+  get unread(): readonly UnreadOffsetWithAppendTime[] {
     return this.#unread
   }
 
@@ -241,9 +241,9 @@ export class GroupLagTracker {
 class LagSums {
   readonly byGroup = new Map<string, Map<TopicId, number>>()
 
-  readonly unread: GroupUnreadPosition[] = []
+  readonly unread: GroupFirstUnreadOffset[] = []
 
-  add(place: GroupUnreadPosition, records: number): void {
+  add(place: GroupFirstUnreadOffset, records: number): void {
     const { group, topicId } = place
     if (records > 0 && this.unread.length < UNREAD_MAX) this.unread.push(place)
     let byTopic = this.byGroup.get(group)

@@ -5,7 +5,7 @@ import type { TopicId } from '../base/index.ts'
 import type { Assignment, MemberView } from './machine/view.ts'
 import type { CommittedOffset, GroupReply, PendingOffset } from './machine/commands.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
-import type { FetchHost } from '../fetch/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
 import type { Replica, TopicRoutes } from '../replicas/index.ts'
 import type { GroupPartitionPosition, GroupsRefusal, OffsetResetRequest, PartitionResetResult } from './requests.ts'
 import { LATEST_FETCH_REQUEST, fetchOffsetBounds } from './end-offsets.ts'
@@ -111,7 +111,7 @@ function* partitionsOwnedBy({ assignment, revoke }: MemberView): Iterable<[Topic
  * Resolves the new offset of each partition for a reset, clamping it to the log. Returns an error if any lookup fails.
  */
 export async function resolveResetOffsets(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   places: readonly GroupPartitionPosition[],
   { group, to, only }: OffsetResetRequest,
 ): Promise<PartitionResetResult[] | GroupsRefusal> {
@@ -141,7 +141,7 @@ export async function resolveResetOffsets(
  * respond.
  */
 export async function addRemoteEndOffsets(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   places: readonly GroupPartitionPosition[],
 ): Promise<GroupPartitionPosition[]> {
   const known: GroupPartitionPosition[] = []
@@ -156,7 +156,10 @@ export async function addRemoteEndOffsets(
 }
 
 /** Completes one position with the offsets reported by the partition leader. */
-async function addRemoteEndOffset(host: FetchHost, place: GroupPartitionPosition): Promise<GroupPartitionPosition> {
+async function addRemoteEndOffset(
+  host: FetchSessionDependencies,
+  place: GroupPartitionPosition,
+): Promise<GroupPartitionPosition> {
   if (place.highWatermark !== null) return place
   const end = await fetchOffsetBounds(host, place.topicId, place.partition)
   if ('kind' in end) return place
@@ -171,7 +174,7 @@ async function addRemoteEndOffset(host: FetchHost, place: GroupPartitionPosition
  * group's partitions.
  */
 function selectResetPartitions(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   places: readonly GroupPartitionPosition[],
   only: OffsetResetRequest['only'],
 ): Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'nextOffset'>[] {

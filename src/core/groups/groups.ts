@@ -5,7 +5,7 @@
 // edge is responsible for forwarding the request.
 
 import { isValidResourceName, limits, type TopicId } from '../base/index.ts'
-import { GROUP_START_TIME_LEVEL, GROUPS_TOPIC, TRANSACTIONS_LEVEL } from '../cluster/index.ts'
+import { GROUP_START_TIME_FEATURE_LEVEL, GROUPS_TOPIC, TRANSACTIONS_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Assignment, GroupView } from './machine/view.ts'
 import type {
@@ -15,7 +15,7 @@ import type {
   JoinCommand,
   Membership,
   PollCommand,
-  PutPlanCommand,
+  SubmitAssignmentPlanCommand,
 } from './machine/commands.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
@@ -29,7 +29,7 @@ import {
   type RequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchHost, FetchSession, UnreadTimeCache } from '../fetch/index.ts'
+import { type FetchSessionDependencies, FetchSession, OldestUnreadTimestampCache } from '../fetch/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type {
   OffsetCommitRequest,
@@ -40,7 +40,7 @@ import type {
   GroupMemberRequest,
   OffsetResetRequest,
   PartitionResetResult,
-  SettleOffsetsRequest,
+  ResolvePendingOffsetsRequest,
   MembershipResult,
 } from './requests.ts'
 import { GroupCoordinator } from './group-coordinator.ts'
@@ -57,7 +57,7 @@ import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './p
 /** The broker services and settings that the group service depends on. */
 export interface GroupServiceOptions extends CoordinatorRegistryContext, TransactionResolver {
   nodeId: number
-  fetchPath: FetchHost
+  fetchPath: FetchSessionDependencies
   clock: Clock
   codec: Codec
   events: Events
@@ -86,7 +86,7 @@ type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind
 export class GroupService {
   readonly #routes: TopicRoutes
   readonly #hasLease: () => boolean
-  readonly #fetchPath: FetchHost
+  readonly #fetchPath: FetchSessionDependencies
   readonly #timers: Timers
   readonly #topics: GroupTopicLookup
   readonly coordinators: CoordinatorRegistry<GroupCoordinator>
@@ -109,7 +109,7 @@ export class GroupService {
     const topics = createGroupTopicLookup(routes, nodeId)
     this.#topics = topics
     const { waiting } = fetchPath
-    const times = new UnreadTimeCache(fetchPath)
+    const times = new OldestUnreadTimestampCache(fetchPath)
     this.lag = new GroupLagTracker({
       agesOf: (unread) => times.lookUp(unread),
       routes,
@@ -133,7 +133,7 @@ export class GroupService {
       offsetsRetentionMs,
       traffic: this.traffic,
       lag: this.lag,
-      knowsBegun: () => routes.image.featureLevel >= GROUP_START_TIME_LEVEL,
+      knowsBegun: () => routes.image.featureLevel >= GROUP_START_TIME_FEATURE_LEVEL,
       groupCount: () => this.#groupCount(),
       hasLease: options.hasLease,
       notCoordinator: (partition: number) => this.coordinators.notCoordinator(partition),
@@ -313,7 +313,9 @@ export class GroupService {
   }
 
   /** Submits the assignment plan that the group leader computed. */
-  plan(request: Omit<PutPlanCommand, 'kind'>): Promise<{ kind: 'planned'; epoch: number } | GroupsRefusal> {
+  plan(
+    request: Omit<SubmitAssignmentPlanCommand, 'kind'>,
+  ): Promise<{ kind: 'planned'; epoch: number } | GroupsRefusal> {
     return this.#request({ kind: 'put-plan', ...request }, 'planned')
   }
 
@@ -365,7 +367,7 @@ export class GroupService {
    * Commits or discards the offsets that an ended transaction has pending in the group. The call is idempotent and must
    * be retried until it succeeds.
    */
-  async settle(request: SettleOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
+  async settle(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     const remoteCoordinator = this.remoteCoordinator(request.group)
     return remoteCoordinator === null
@@ -387,7 +389,7 @@ export class GroupService {
     return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
   }
 
-  settleLocally(request: SettleOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
+  settleLocally(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
     return this.#request({ ...request, kind: 'settle' }, 'settled', true)
   }
 
@@ -492,7 +494,7 @@ export class GroupService {
    * while this is false, the local metadata is stale.
    */
   get #supportsTransactions(): boolean {
-    return this.#routes.image.featureLevel >= TRANSACTIONS_LEVEL
+    return this.#routes.image.featureLevel >= TRANSACTIONS_FEATURE_LEVEL
   }
 
   #groupCount(): number {

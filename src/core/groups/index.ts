@@ -20,7 +20,7 @@ export type {
   OffsetCommit,
   PendingOffset,
   AssignmentPlanError,
-  PlanRequest,
+  LeaderAssignmentPlanRequest,
   PollCommand,
 } from './machine/commands.ts'
 export { GroupMachine, type GroupMachineOptions } from './machine/group-machine.ts'

@@ -12,7 +12,7 @@ import type { MembershipWatcher } from './group-coordinator.ts'
 import { leaderEpochBeforeOffset, type GroupPollReply } from './fetch-positions.ts'
 
 /** The group operations that a poll depends on. */
-export interface PollHost {
+export interface MemberPollDependencies {
   standingOf(membership: Membership): Promise<MembershipResult>
   claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupsRefusal>
   touch(membership: Membership): void
@@ -30,7 +30,7 @@ export class MemberPoll {
   readonly undecided: GroupsRefusal | null
   /** The tags to filter records by, or null to deliver all records. */
   readonly tags: ReadonlySet<string> | null
-  readonly #host: PollHost
+  readonly #host: MemberPollDependencies
   readonly #watcher: MembershipWatcher
   /** Whether the request may wait, in which case the session timer restarts when the response is sent. */
   readonly #isParked: boolean
@@ -38,7 +38,7 @@ export class MemberPoll {
   readonly initialOffsets: readonly number[]
 
   constructor(
-    host: PollHost,
+    host: MemberPollDependencies,
     polled: GroupPollReply,
     watcher: MembershipWatcher,
     session: FetchSession,

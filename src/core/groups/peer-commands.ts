@@ -2,11 +2,12 @@
 
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
-import type { GroupsRefusal, TransactionalOffsetCommitRequest, SettleOffsetsRequest } from './requests.ts'
-import { GROUP_REPLIES } from './peer-replies.ts'
+import type { GroupsRefusal, TransactionalOffsetCommitRequest, ResolvePendingOffsetsRequest } from './requests.ts'
+import { GROUP_REPLY_SCHEMAS } from './peer-replies.ts'
 
 export type GroupPeerCommand =
-  ({ readonly kind: 'hold' } & TransactionalOffsetCommitRequest) | ({ readonly kind: 'settle' } & SettleOffsetsRequest)
+  | ({ readonly kind: 'hold' } & TransactionalOffsetCommitRequest)
+  | ({ readonly kind: 'settle' } & ResolvePendingOffsetsRequest)
 
 export interface GroupPeerReplies {
   hold: { kind: 'held' } | GroupsRefusal
@@ -40,7 +41,7 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
     },
     settle: { group: isText, producerId: isWhole, producerEpoch: isWhole, isCommitted: isFlag },
   },
-  replies: GROUP_REPLIES,
+  replies: GROUP_REPLY_SCHEMAS,
   normalize(command) {
     if (command.kind !== 'hold') return command
     const offsets = command.offsets.map(({ leaderEpoch = null, metadata = null, from = null, ...place }) => {

@@ -1,16 +1,24 @@
 // Field validators for the replies that a group coordinator sends to other brokers. `peer-commands.ts` defines the
 // commands. An error reply can repeat values that the client sent.
 
-import type { ReplyChecks } from '../coordinator/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
 import type { GroupsRefusal } from './requests.ts'
 
-const { isCount, isId, isNumber, isPartition, isText, nullable, shaped } = messageChecks
+const {
+  isNonNegativeSafeInteger: isCount,
+  isValidTopicIdField: isId,
+  isNumber,
+  isPartitionNumber: isPartition,
+  isText,
+  nullable,
+  objectMatchingSchema: shaped,
+} = messageChecks
 
 const isTransaction = shaped({ producerId: isCount, producerEpoch: isCount, coordinator: isPartition })
 const inGroup = { group: isText, topicId: isId, partition: isNumber }
 
-export const GROUP_REPLIES: ReplyChecks<{ kind: 'held' | 'settled' } | GroupsRefusal> = {
+export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<{ kind: 'held' | 'settled' } | GroupsRefusal> = {
   held: {},
   settled: {},
   'unknown-group': { group: isText },

@@ -9,7 +9,7 @@ import type {
   Membership,
   OffsetCommit,
   PendingOffset,
-  SettleOffsetsCommand,
+  ResolvePendingOffsetsCommand,
 } from './machine/commands.ts'
 import type { GroupStateName, GroupView } from './machine/view.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
@@ -125,7 +125,7 @@ export interface TransactionalOffsetCommitRequest extends OffsetCommitRequest {
 }
 
 /** A request to apply the outcome of a transaction to the pending offsets of one group. */
-export type SettleOffsetsRequest = Omit<SettleOffsetsCommand, 'kind'>
+export type ResolvePendingOffsetsRequest = Omit<ResolvePendingOffsetsCommand, 'kind'>
 
 /** The current membership of a member, or the error that prevented reading it. */
 export type MembershipResult = Membership | GroupsRefusal

@@ -2,7 +2,7 @@
 
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
-import type { TimedUnreadPosition } from '../fetch/index.ts'
+import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
 import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** Age at which an open transaction is reported. Most transactions end within their one-minute timeout. */
@@ -24,7 +24,7 @@ export async function collectCoordinatorFindings(broker: Broker): Promise<Findin
  */
 function groupFindings(broker: Broker): Finding[] {
   const { groups, image } = broker
-  const worst = new Map<string, TimedUnreadPosition>()
+  const worst = new Map<string, UnreadOffsetWithAppendTime>()
   for (const position of groups.lag.unread) {
     const known = worst.get(position.group)
     if (known === undefined || stuckSince(position) < stuckSince(known)) worst.set(position.group, position)
@@ -35,7 +35,7 @@ function groupFindings(broker: Broker): Finding[] {
     const topic = image.topicById(position.topicId)?.name
     if (forMs < GROUP_STUCK_MS || topic === undefined || findings.length === FINDINGS_PER_CODE_MAX) continue
     const { group, topicId } = position
-    const isStuckToo = (one: TimedUnreadPosition): boolean =>
+    const isStuckToo = (one: UnreadOffsetWithAppendTime): boolean =>
       one.group === group && one.topicId === topicId && broker.nowMs() - stuckSince(one) >= GROUP_STUCK_MS
     const partitions = groups.lag.unread.filter(isStuckToo).map(({ partition }) => partition)
     partitions.sort((a, b) => a - b)
@@ -52,7 +52,7 @@ function groupFindings(broker: Broker): Finding[] {
 }
 
 /** Returns the time since which the group has had unread records and has not committed. */
-function stuckSince({ appendedAt, committedAt }: TimedUnreadPosition): number {
+function stuckSince({ appendedAt, committedAt }: UnreadOffsetWithAppendTime): number {
   return Math.max(appendedAt, committedAt)
 }
 

@@ -2,7 +2,7 @@
 
 import type { RecoveryCheckpointFields } from './recovery-checkpoint.ts'
 
-export interface LogPoint {
+export interface LogEndPosition {
   end: number
   segmentBase: number
   segmentBytes: number
@@ -10,7 +10,10 @@ export interface LogPoint {
   epoch: number
 }
 
-export function copyLogPoint(into: LogPoint, { end, segmentBase, segmentBytes, appendedAtMax, epoch }: LogPoint): void {
+export function copyLogEndPosition(
+  into: LogEndPosition,
+  { end, segmentBase, segmentBytes, appendedAtMax, epoch }: LogEndPosition,
+): void {
   into.end = end
   into.segmentBase = segmentBase
   into.segmentBytes = segmentBytes
@@ -22,7 +25,7 @@ export function copyLogPoint(into: LogPoint, { end, segmentBase, segmentBytes, a
  * Moves `point` to a new segment, so that the next batch starts a new file, even after a restart. A truncated file is
  * never extended, because truncated blocks that reappear after a crash could be mistaken for newer batches.
  */
-export function movePointToNewSegment(point: { segmentBase: number; segmentBytes: number }, end: number): void {
+export function moveLogEndToNewSegment(point: { segmentBase: number; segmentBytes: number }, end: number): void {
   point.segmentBase = end
   point.segmentBytes = 0
 }
@@ -30,7 +33,7 @@ export function movePointToNewSegment(point: { segmentBase: number; segmentBytes
 /** Builds the recovery checkpoint fields for a log that is synced up to `point`. */
 export function buildCheckpointFields(
   startOffset: number,
-  point: LogPoint,
+  point: LogEndPosition,
   segmentCount: number,
 ): RecoveryCheckpointFields {
   return {
@@ -45,6 +48,6 @@ export function buildCheckpointFields(
   }
 }
 
-export function emptyLogPoint(offset: number): LogPoint {
+export function emptyLogEndPosition(offset: number): LogEndPosition {
   return { end: offset, segmentBase: offset, segmentBytes: 0, appendedAtMax: 0, epoch: -1 }
 }

@@ -19,13 +19,13 @@ import type { RecoveryCheckpoint, RecoveryCheckpointFields } from './recovery-ch
 import type { LeaderEpochCache } from './epochs.ts'
 import { LogClock } from './log-clock.ts'
 import type { LogConfig } from './log-config.ts'
-import { movePointToNewSegment, emptyLogPoint, type LogPoint, buildCheckpointFields } from './log-point.ts'
+import { moveLogEndToNewSegment, emptyLogEndPosition, type LogEndPosition, buildCheckpointFields } from './log-point.ts'
 import type { LogContext, LogListener } from './log-context.ts'
 import { findSegmentGaps } from './read/gaps.ts'
 import type { BorrowedLogReadResult, LogReadResult, BatchVisitor } from './read/log-read.ts'
 import { LogReader } from './read/log-reader.ts'
 import { findTruncationPoint } from './read/truncation-point.ts'
-import type { TruncationFlag } from './recover/truncation-flag.ts'
+import type { TruncationMarkerFile } from './recover/truncation-flag.ts'
 import { finishTruncation } from './recover/truncation.ts'
 import { createOfflineLogState } from './recover/offline.ts'
 import { recoverLog, type RecoveredLogState } from './recover/recovery.ts'
@@ -44,7 +44,7 @@ export class Log implements CompactableLog, RepairableLog {
   readonly #epochs: LeaderEpochCache
   readonly #reader: LogReader
   readonly #damages: LogCorruptionList
-  readonly #cutNote: TruncationFlag
+  readonly #cutNote: TruncationMarkerFile
   readonly #tail: LogTail
   #startOffset: number
   /** True while a higher start offset is written to the checkpoint but not yet synced. */
@@ -451,10 +451,10 @@ export class Log implements CompactableLog, RepairableLog {
   async #reset(offset: number): Promise<void> {
     await this.#tail.settled()
     await this.compactor.clearCheckpoint()
-    await this.#truncate(emptyLogPoint(offset), offset)
+    await this.#truncate(emptyLogEndPosition(offset), offset)
   }
 
-  async #truncate(point: LogPoint, startOffset: number): Promise<void> {
+  async #truncate(point: LogEndPosition, startOffset: number): Promise<void> {
     const { commits } = this.#context
     const segmentCount = this.segments.countWithin(startOffset, point.end)
     const fields: RecoveryCheckpointFields = {
@@ -462,7 +462,7 @@ export class Log implements CompactableLog, RepairableLog {
       state: 'truncating',
     }
     const rest = await finishTruncation(this.segments, this.#checkpoint, fields, this.#epochs, this.folder, commits)
-    movePointToNewSegment(point, point.end)
+    moveLogEndToNewSegment(point, point.end)
     this.#tail.restart(rest, point)
     this.#reader.clearCachedPositions()
     this.#startOffset = startOffset

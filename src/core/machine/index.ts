@@ -6,12 +6,12 @@ export {
   NO_TIMERS,
   type RecordCodec,
   type StoredRecord,
-  StoredRecordError,
-  type StoredRecordRun,
+  RecordReplayError,
+  type ConsecutiveStoredRecords,
   type TimerChange,
   createUnkeyedCodec,
   UnreadableRecordError,
-  type StoredRunVisitor,
+  type ConsecutiveRecordsVisitor,
 } from './machine.ts'
 export { type StoredFieldValidators, storedFieldValidators, parseStoredJson } from './stored-json.ts'
 export { StateMachineRuntime, type SubmitResult } from './runtime.ts'

@@ -58,22 +58,22 @@ export interface StoredRecord {
    * If set, this object is only a placeholder, and the records in `run` are written to the log instead. Reads and
    * snapshots never contain such placeholders.
    */
-  readonly run?: StoredRecordRun
+  readonly run?: ConsecutiveStoredRecords
 }
 
 /**
  * A sequence of non-JSON records that a state machine handles as one unit. This avoids allocating an object for each of
  * thousands of records.
  */
-export interface StoredRecordRun {
+export interface ConsecutiveStoredRecords {
   readonly count: number
   /** Upper bound on the combined size of the keys and values. */
   readonly bytes: number
-  each(visit: StoredRunVisitor): void
+  each(visit: ConsecutiveRecordsVisitor): void
 }
 
 /** Visits one record of a run. The key is `key[0, keyEnd)`, and its buffer is reused for the next record. */
-export type StoredRunVisitor = (
+export type ConsecutiveRecordsVisitor = (
   key: Uint8Array,
   keyEnd: number,
   value: Uint8Array,
@@ -115,7 +115,7 @@ export class InapplicableRecordError extends Error {
  * Wraps any error from decoding or applying a stored record. Every later load would fail at the same record, so the
  * state machine's owner reports the error instead of crashing the process.
  */
-export class StoredRecordError extends Error {
+export class RecordReplayError extends Error {
   /** The record's offset, or null if it is part of the snapshot. */
   readonly offset: number | null
 

@@ -22,7 +22,7 @@ import {
   type StateMachine,
   type RecordCodec,
   type StoredRecord,
-  StoredRecordError,
+  RecordReplayError,
   type TimerChange,
 } from './machine.ts'
 
@@ -461,7 +461,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
 }
 
 /**
- * Decodes and applies a stored record, wrapping any error in `StoredRecordError`. `offset` is null for a snapshot
+ * Decodes and applies a stored record, wrapping any error in `RecordReplayError`. `offset` is null for a snapshot
  * record.
  */
 function applyStoredRecord<Command, Rec>(
@@ -473,6 +473,6 @@ function applyStoredRecord<Command, Rec>(
   try {
     return machine.apply(records.decode(stored), offset ?? 0)
   } catch (error) {
-    throw new StoredRecordError(offset, error)
+    throw new RecordReplayError(offset, error)
   }
 }

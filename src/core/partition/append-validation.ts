@@ -13,7 +13,7 @@ import {
   lastOffsetDeltaOf,
   producerEpochOf,
   producerIdOf,
-  readIdempotency,
+  readIdempotencyEntry,
 } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 import { findIdempotencyEntry, type ProducerState } from './producers/producer-state.ts'
@@ -69,7 +69,7 @@ function checkProducerSequence(
 function checkIdempotencyKey(state: ProducerState, batch: Uint8Array): AppendSuccess | AppendRefusal | null {
   const at = findIdempotencyEntry(batch, 0)
   if (at < 0) return null
-  const verdict = state.keys.check(readIdempotency(batch, at), lastOffsetDeltaOf(batch, 0) + 1)
+  const verdict = state.keys.check(readIdempotencyEntry(batch, at), lastOffsetDeltaOf(batch, 0) + 1)
   if (verdict.kind === 'next') return null
   if (verdict.kind !== 'duplicate') return verdict
   const { baseOffset, lastOffset, count, appendedAt } = verdict.range

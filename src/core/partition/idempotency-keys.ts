@@ -5,7 +5,7 @@
 import { limits, readU32 } from '../base/index.ts'
 import type { IdempotencyEntry } from '../record/index.ts'
 import { IdempotencyKeyIndex } from './key-index.ts'
-import { type RangeCapture, RangeRing, STORED_WORDS_PER_RANGE } from './range-ring.ts'
+import { type IdempotencyRangeSnapshot, IdempotencyRangeRingBuffer, STORED_WORDS_PER_RANGE } from './range-ring.ts'
 
 export interface IdempotencyKeyRange {
   firstOrdinal: number
@@ -45,7 +45,7 @@ const GUARANTEED_RANGES = 1_000
 const NEXT: IdempotencyCheckResult = { kind: 'next' }
 
 export class IdempotencyKeys {
-  readonly #ring = new RangeRing()
+  readonly #ring = new IdempotencyRangeRingBuffer()
   readonly #index = new IdempotencyKeyIndex(this.#ring)
   readonly #budget: IdempotencyKeyBudget
   readonly #rangesMax: number
@@ -116,7 +116,7 @@ export class IdempotencyKeys {
     this.#budget.ranges -= this.#ring.count
   }
 
-  capture(): RangeCapture {
+  capture(): IdempotencyRangeSnapshot {
     return this.#ring.capture()
   }
 

@@ -53,7 +53,7 @@ export interface FollowerLogOffsets {
  * The end offset and last leader epoch of a replica's log, used to compare replicas. `lastEpoch` is -1 for an empty
  * log.
  */
-export interface DivergentEnd {
+export interface ComparableLogEnd {
   readonly lastEpoch: number
   readonly endOffset: number
 }
@@ -150,7 +150,7 @@ export class InSyncSet {
   }
 
   /** Returns the end of a follower's log if it is not a prefix of the leader's, and null otherwise. */
-  divergentEndOf(nodeId: number): DivergentEnd | null {
+  divergentEndOf(nodeId: number): ComparableLogEnd | null {
     const follower = this.#followers.get(nodeId)
     if (follower?.divergentEpoch === undefined) return null
     return { lastEpoch: follower.divergentEpoch, endOffset: follower.syncedEnd }

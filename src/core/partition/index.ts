@@ -6,13 +6,13 @@ export { type IdempotencyKeyState, IdempotencyKeyBudget } from './idempotency-ke
 export {
   singleReplicaAssignment,
   type LeaderAssignment,
-  type DivergentEnd,
+  type ComparableLogEnd,
   type InSyncProposal,
   type ReplicaLagLimits,
   type IsrProposalOutcome,
 } from './in-sync-set.ts'
 export { Partition } from './partition.ts'
-export type { CommitPoint, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
+export type { HighWatermarkWithEpoch, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
 export type { FetchPositionCheck } from './partition-reads.ts'
 export { SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
 export type { ProducerStatePart, ProducerStateStream } from './producers/state-parts.ts'

@@ -4,7 +4,7 @@
 // entry's number (mod 2^32 − 1, plus 1), or 0 if it is empty. The key hash is stored with the entry, in the ring buffer
 // of range-ring.ts.
 
-import type { RangeRing } from './range-ring.ts'
+import type { IdempotencyRangeRingBuffer } from './range-ring.ts'
 
 const SHARDS = 256
 const SLOTS_MIN = 8
@@ -17,11 +17,11 @@ class Shard {
 }
 
 export class IdempotencyKeyIndex {
-  readonly #ring: RangeRing
+  readonly #ring: IdempotencyRangeRingBuffer
   /** Allocated on first use, because most partitions have no keys. */
   #shards: (Shard | undefined)[] | null = null
 
-  constructor(ring: RangeRing) {
+  constructor(ring: IdempotencyRangeRingBuffer) {
     this.#ring = ring
   }
 

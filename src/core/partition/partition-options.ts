@@ -8,7 +8,7 @@ import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
 
 /** A high watermark and the leader epoch of the preceding record, which ties the offset to one history of the log. */
-export interface CommitPoint {
+export interface HighWatermarkWithEpoch {
   readonly offset: number
   readonly epoch: number
 }
@@ -42,7 +42,7 @@ export interface PartitionOptions {
    * The high watermark that was checkpointed before the restart. It is ignored if the log no longer contains the last
    * record that it covers.
    */
-  committed?: CommitPoint | undefined
+  committed?: HighWatermarkWithEpoch | undefined
   /** The limit on tracked idempotency keys that all partitions of a broker share. */
   keyBudget?: IdempotencyKeyBudget
 }

@@ -10,7 +10,7 @@ import type {
   LogReadResult,
   RepairListener,
   RepairSource,
-  VerifyStep,
+  LogVerificationStepResult,
   BatchVisitor,
 } from '../log/index.ts'
 import { isControlBatch } from '../record/index.ts'
@@ -35,7 +35,7 @@ const GOOD: FetchPositionCheck = { kind: 'good' }
 const NO_BYTES = new Uint8Array(0)
 const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
 
-export abstract class PartitionReads {
+export abstract class ReadablePartition {
   protected readonly context: LogContext
   protected readonly keeper: ProducerStateManager
   protected config: PartitionConfig
@@ -181,7 +181,7 @@ export abstract class PartitionReads {
   }
 
   /** Verifies a few MiB of the log on disk, starting at `from`. */
-  verify(from: number): Promise<VerifyStep> {
+  verify(from: number): Promise<LogVerificationStepResult> {
     return this.log.repairer.verify(from)
   }
 

@@ -21,20 +21,20 @@ import { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import { type LeaderAssignment, type FollowerLogOffsets, InSyncSet } from './in-sync-set.ts'
 import { validateAppend } from './append-validation.ts'
 import type {
-  CommitPoint,
+  HighWatermarkWithEpoch,
   PartitionChange,
   PartitionAppendOptions,
   PartitionOptions,
   PartitionStatus,
 } from './partition-options.ts'
-import { PartitionReads } from './partition-reads.ts'
-import { setAside } from './set-aside.ts'
+import { ReadablePartition } from './partition-reads.ts'
+import { backUpDivergentLogTail } from './set-aside.ts'
 import { ProducerStateManager } from './producer-state-manager.ts'
 
 type Role =
   { readonly kind: 'leader'; readonly inSync: InSyncSet } | { readonly kind: 'follower'; readonly of: FollowerState }
 
-export class Partition extends PartitionReads implements LogListener {
+export class Partition extends ReadablePartition implements LogListener {
   readonly #nodeId: number
   readonly #onChange: (change: PartitionChange) => void
   #housekeeping!: PartitionMaintenance
@@ -87,7 +87,7 @@ export class Partition extends PartitionReads implements LogListener {
     )
   }
 
-  #restoredWatermark(point: CommitPoint | undefined): number {
+  #restoredWatermark(point: HighWatermarkWithEpoch | undefined): number {
     const { log } = this
     if (point === undefined || log.damage !== null) return log.startOffset
     const isInLog = point.offset > log.startOffset && point.offset <= log.durableEnd
@@ -98,7 +98,7 @@ export class Partition extends PartitionReads implements LogListener {
    * The high watermark and its leader epoch, for the checkpoint file. Null if no record in the log is known to be
    * committed.
    */
-  get commitPoint(): CommitPoint | null {
+  get commitPoint(): HighWatermarkWithEpoch | null {
     const offset = this.highWatermark
     return offset > this.log.startOffset ? { offset, epoch: this.log.epochAt(offset - 1) } : null
   }
@@ -196,7 +196,7 @@ export class Partition extends PartitionReads implements LogListener {
       cuts: this.#truncations,
       highWatermark: () => this.highWatermark,
       lossAcceptedEpoch,
-      setAside: (from) => setAside(this.context, this.log, from, leaderEpoch),
+      setAside: (from) => backUpDivergentLogTail(this.context, this.log, from, leaderEpoch),
       onBegun: () => this.#onLogReset(),
       onCommittedLost: () => this.#onCommittedLost(),
       onCut: () => this.#onTruncated(),

@@ -13,7 +13,7 @@ export const STORED_WORDS_PER_RANGE = 12
 const RANGES_PER_PAGE = 256
 const TWO_32 = 0x1_0000_0000
 
-export class RangeRing {
+export class IdempotencyRangeRingBuffer {
   readonly #pages = new Deque<Uint32Array>()
   /** `first` is the number of the oldest range, and `next` is the number of the next one to be added. */
   first = 0
@@ -56,7 +56,7 @@ export class RangeRing {
   }
 
   /** Captures the current ranges. Later changes to the ring do not affect the capture. */
-  capture(): RangeCapture {
+  capture(): IdempotencyRangeSnapshot {
     const pages: Uint32Array[] = []
     for (let i = 0; i < this.#pages.count; i++) pages.push(this.#pages.at(i))
     return { pages, firstAt: this.first % RANGES_PER_PAGE, count: this.count }
@@ -67,7 +67,7 @@ export class RangeRing {
   }
 }
 
-export interface RangeCapture {
+export interface IdempotencyRangeSnapshot {
   pages: readonly Uint32Array[]
   /** The index of the first range within the first page. */
   firstAt: number
@@ -75,12 +75,12 @@ export interface RangeCapture {
 }
 
 /** Counts the captured ranges whose base offset is below `offset`, using binary search. */
-export function countRangesBelow(capture: RangeCapture, offset: number): number {
+export function countRangesBelowOffset(capture: IdempotencyRangeSnapshot, offset: number): number {
   let low = 0
   let high = capture.count
   while (low < high) {
     const middle = (low + high) >>> 1
-    const { page, at } = capturedRange(capture, middle)
+    const { page, at } = locateSnapshotRange(capture, middle)
     if (page[at + 4] + page[at + 5] * TWO_32 < offset) low = middle + 1
     else high = middle
   }
@@ -88,7 +88,10 @@ export function countRangesBelow(capture: RangeCapture, offset: number): number 
 }
 
 /** The page and position of the `index`th captured range. */
-export function capturedRange(capture: RangeCapture, index: number): { page: Uint32Array; at: number } {
+export function locateSnapshotRange(
+  capture: IdempotencyRangeSnapshot,
+  index: number,
+): { page: Uint32Array; at: number } {
   const from = capture.firstAt + index
   return { page: capture.pages[Math.floor(from / RANGES_PER_PAGE)], at: (from % RANGES_PER_PAGE) * RANGE_WORDS }
 }

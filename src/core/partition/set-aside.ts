@@ -12,7 +12,7 @@ const READ_BYTES = 1 << 20
  * Copies the log from `from` to its end, durably. Resolves to the path of the file, or to null if the disk is full or the
  * records cannot be read. `leaderEpoch` is the epoch of the leader that lacks the records.
  */
-export async function setAside(
+export async function backUpDivergentLogTail(
   context: LogContext,
   log: Log,
   from: number,

@@ -14,7 +14,7 @@ import {
 } from '../contracts/index.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
-import type { AppendedBatch, ProduceHost, ProduceRequest } from './request.ts'
+import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
 
 /** A pending commit that determines the outcome of the records from `firstRecord` onwards. */
 interface PendingCommit {
@@ -32,7 +32,7 @@ export class AppendQueue {
   /** Number of records that this request has stored. */
   storedCount = 0
   hasAppended = false
-  readonly #host: ProduceHost
+  readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
   readonly #topic: TopicImage
   readonly #buffers: PartitionBuffer[]
@@ -47,7 +47,7 @@ export class AppendQueue {
   #appended: Promise<void> | null = null
   #isAppending = false
 
-  constructor(host: ProduceHost, request: ProduceRequest, topic: TopicImage, lanes: PartitionBuffer[]) {
+  constructor(host: ProduceSessionDependencies, request: ProduceRequest, topic: TopicImage, lanes: PartitionBuffer[]) {
     this.#host = host
     this.#request = request
     this.#topic = topic

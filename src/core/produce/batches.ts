@@ -25,7 +25,7 @@ import {
 } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import { validateTtlSupport } from './record-refusal.ts'
-import type { ProduceHost, ProduceOutcome, ProduceRequest } from './request.ts'
+import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 
 /**
  * Bytes of records to validate before yielding to the event loop, which takes a few milliseconds. A single batch may be
@@ -39,7 +39,7 @@ const YIELD_AFTER_BYTES = 2 * 1024 * 1024
  */
 export async function validateBatches(
   bytes: Uint8Array,
-  { codec, featureLevel }: Pick<ProduceHost, 'codec' | 'featureLevel'>,
+  { codec, featureLevel }: Pick<ProduceSessionDependencies, 'codec' | 'featureLevel'>,
   { topic, config }: TopicRoute,
   transaction: TransactionIdentity | null,
   turn: () => Promise<void>,
@@ -88,7 +88,7 @@ interface Append {
 }
 
 export async function appendBatches(
-  host: ProduceHost,
+  host: ProduceSessionDependencies,
   route: TopicRoute,
   writer: PartitionWriter,
   request: ProduceRequest,
@@ -150,7 +150,7 @@ class PendingCommits {
   }
 
   /** Resolves when all batches have an outcome, or after `timeoutMs`. */
-  async waitForOutcomes(host: ProduceHost, timeoutMs: number | null): Promise<void> {
+  async waitForOutcomes(host: ProduceSessionDependencies, timeoutMs: number | null): Promise<void> {
     if (this.#waiters.size === 0) return
     const settled = new Promise<void>((resolve) => (this.#onSettled = resolve))
     if (timeoutMs === null) await settled
@@ -197,7 +197,7 @@ function outcomeOf(
  * batches can be in flight.
  */
 export async function appendInSequence(
-  host: ProduceHost,
+  host: ProduceSessionDependencies,
   writer: PartitionWriter,
   batch: Uint8Array,
   expectOffset: number | null,

@@ -3,7 +3,7 @@
 
 import { readU32, type TopicId } from '../base/index.ts'
 import type { IdempotencyKeyState } from '../partition/index.ts'
-import type { PartitionResult, ProduceRefusal, StoredKeyPart } from '../contracts/index.ts'
+import type { PartitionResult, ProduceRefusal, IdempotencyKeyPartitionRecords } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 
 /**
@@ -11,13 +11,13 @@ import type { Replica } from '../replicas/index.ts'
  * reports records that could still be lost. Returns an error with an unknown outcome if they cannot be committed
  * because the ISR is too small or leadership was lost. No records are appended under the key meanwhile.
  */
-export async function findStoredKeyParts(
+export async function findRecordsByIdempotencyKey(
   replicas: readonly Replica[],
   keyHash: Uint8Array,
-): Promise<StoredKeyPart[] | ProduceRefusal> {
+): Promise<IdempotencyKeyPartitionRecords[] | ProduceRefusal> {
   for (;;) {
     if (replicas.some(({ isLoading }) => isLoading)) return { kind: 'loading' }
-    const parts: StoredKeyPart[] = []
+    const parts: IdempotencyKeyPartitionRecords[] = []
     const commits: Promise<ProduceRefusal | null>[] = []
     for (const replica of replicas) {
       const held = replica.findStoredKey(keyHash)
@@ -39,7 +39,7 @@ export async function findStoredKeyParts(
   }
 }
 
-export class PreviousAttempt {
+export class PreviousProduceAttempt {
   readonly hasStoredRecords: boolean
   /**
    * The topic's partition count when the key was first used. A retry is routed by this count even if the topic has
@@ -52,7 +52,7 @@ export class PreviousAttempt {
   readonly #byPartition: ReadonlyMap<number, IdempotencyKeyState>
 
   /** `partitionCount` is the topic's current count, which is used if no records are stored under the key. */
-  constructor(parts: readonly StoredKeyPart[], partitionCount: number, keyHash: Uint8Array) {
+  constructor(parts: readonly IdempotencyKeyPartitionRecords[], partitionCount: number, keyHash: Uint8Array) {
     this.spread = readU32(keyHash, 0)
     this.#byPartition = new Map(parts.map(({ partition, held }) => [partition, held]))
     this.partitionCount = parts.at(-1)?.held.partitionCount ?? partitionCount

@@ -1,8 +1,14 @@
 export { appendInSequence, appendResultToRefusal } from './batches.ts'
 export { BatchBuilderPool } from './builder-pool.ts'
-export { findStoredKeyParts, IdempotencyKeyLocks } from './idempotency.ts'
+export { findRecordsByIdempotencyKey, IdempotencyKeyLocks } from './idempotency.ts'
 export { awaitCommittedAppend } from './committed-append.ts'
-export { ProducePath } from './produce-path.ts'
+export { ProduceService } from './produce-path.ts'
 export { validateRecordForTopic } from './record-refusal.ts'
-export type { AppendedBatch, ProduceHost, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
+export type {
+  AppendedBatch,
+  ProduceSessionDependencies,
+  ProduceOutcome,
+  ProduceRequest,
+  IdempotencyKeyInfo,
+} from './request.ts'
 export { ProduceSession } from './session.ts'

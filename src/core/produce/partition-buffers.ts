@@ -3,13 +3,13 @@
 // without a key are distributed in blocks if the request has an Idempotency-Key. Otherwise they go to a sticky
 // partition, which changes with each batch of a stream.
 
-import { SHARED_HEADERS_LEVEL } from '../cluster/index.ts'
-import { type BatchBuilder, type RecordSpans, slotOfKey } from '../record/index.ts'
+import { SHARED_HEADERS_FEATURE_LEVEL } from '../cluster/index.ts'
+import { type BatchBuilder, type RecordFieldSpans, hashSlotOfKey } from '../record/index.ts'
 import type { PartitionResult, PartitionWriter } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { PreviousAttempt } from './idempotency.ts'
+import type { PreviousProduceAttempt } from './idempotency.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
-import type { ProduceHost, ProduceRequest } from './request.ts'
+import type { ProduceSessionDependencies, ProduceRequest } from './request.ts'
 
 const IDEMPOTENT_BLOCK_RECORDS = 1_000
 
@@ -38,9 +38,9 @@ export class PartitionBuffers {
   readonly list: PartitionBuffer[] = []
   /** The partition that was not found in the last failed lookup. */
   missing = -1
-  readonly #host: ProduceHost
+  readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
-  readonly #previousAttempt: PreviousAttempt | null
+  readonly #previousAttempt: PreviousProduceAttempt | null
   #route: TopicRoute
   readonly #byPartition: (PartitionBuffer | undefined)[] = []
   /** Caches the buffer of the latest record, because most requests use only one. */
@@ -48,7 +48,12 @@ export class PartitionBuffers {
   #sticky: PartitionBuffer | null = null
   #areBuildersReleased = false
 
-  constructor(host: ProduceHost, request: ProduceRequest, route: TopicRoute, held: PreviousAttempt | null) {
+  constructor(
+    host: ProduceSessionDependencies,
+    request: ProduceRequest,
+    route: TopicRoute,
+    held: PreviousProduceAttempt | null,
+  ) {
     this.#host = host
     this.#request = request
     this.#route = route
@@ -60,12 +65,12 @@ export class PartitionBuffers {
   }
 
   /** Returns the buffer for the record at `index`. Returns null and sets `missing` if the partition does not exist. */
-  bufferFor(record: RecordSpans, index: number): PartitionBuffer | null {
+  bufferFor(record: RecordFieldSpans, index: number): PartitionBuffer | null {
     const { active } = this.#route
     if (this.#request.partition !== null) return this.#latest ?? this.#open(this.#request.partition)
     if (active.length === 1) return this.#latest ?? this.#at(active[0])
     if (record.keyStart >= 0) {
-      return this.#at(this.#route.slots.partitionOf(slotOfKey(record.key, record.keyStart, record.keyEnd)))
+      return this.#at(this.#route.slots.partitionOf(hashSlotOfKey(record.key, record.keyStart, record.keyEnd)))
     }
     if (this.#previousAttempt !== null) {
       const block = Math.floor(index / IDEMPOTENT_BLOCK_RECORDS)
@@ -80,7 +85,7 @@ export class PartitionBuffers {
    * it did so, in which case the caller must choose a partition for `record` again. Applies only to records without a
    * key.
    */
-  rotateSticky(full: PartitionBuffer, record: RecordSpans): boolean {
+  rotateSticky(full: PartitionBuffer, record: RecordFieldSpans): boolean {
     if (this.#sticky !== full || !this.#request.streaming || record.keyStart >= 0) return false
     this.#sticky = null
     return true
@@ -133,7 +138,7 @@ export class PartitionBuffers {
       transaction === null
         ? found
         : new TransactionalPartitionWriter(this.#host, this.#route.topic.id, found, transaction)
-    const { headers = null } = this.#host.featureLevel < SHARED_HEADERS_LEVEL ? {} : this.#request
+    const { headers = null } = this.#host.featureLevel < SHARED_HEADERS_FEATURE_LEVEL ? {} : this.#request
     const buffer = new PartitionBuffer(place, this.#host.builders.take(headers))
     if (this.#request.idempotency !== null) buffer.digest = this.#request.idempotency.bodySeed
     this.list.push(buffer)

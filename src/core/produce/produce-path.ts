@@ -1,6 +1,6 @@
 // The broker's produce path. It opens produce sessions, creates topics if allowed, and appends prebuilt batches. It
 // performs the checks that need no records (unknown topic, unallocated producer id, too few replicas) and serializes
-// requests that share an Idempotency-Key. It also implements `ProduceHost` for its sessions.
+// requests that share an Idempotency-Key. It also implements `ProduceSessionDependencies` for its sessions.
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicCommand, TopicImage } from '../cluster/index.ts'
@@ -10,7 +10,7 @@ import type { Clock, Codec } from '../ports/index.ts'
 import { type BatchCompression, batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
 import type { DiskSpaceMonitor } from '../volume/index.ts'
 import type {
-  WaitManager,
+  FetchWaitManager,
   WakeReason,
   PartitionWriter,
   RoutingRefusal,
@@ -19,24 +19,24 @@ import type {
   PartitionLimitRefusal,
 } from '../contracts/index.ts'
 import {
-  AppendPipe,
-  type AppendPipeContext,
+  RemoteAppendStream,
+  type RemoteAppendStreamContext,
   type IdempotencyKeyRequest,
   type RemoteIdempotencyKeys,
 } from '../remote/index.ts'
 import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
-import { findStoredKeyParts, PreviousAttempt, IdempotencyKeyLocks } from './idempotency.ts'
+import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLocks } from './idempotency.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
-import type { ProduceHost, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
+import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
 
 interface ProducePathContext {
   readonly codec: Codec
   readonly clock: Clock
   readonly timers: Timers
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly space: DiskSpaceMonitor
   readonly producerIds: ProducerIdAllocator
   /** Whether producing to a nonexistent topic creates the topic. */
@@ -45,10 +45,10 @@ interface ProducePathContext {
   isReady(): boolean
   readonly routes: TopicRoutes
   /** Dependencies for forwarding batches to partitions that other brokers lead. */
-  readonly pipes: AppendPipeContext
+  readonly pipes: RemoteAppendStreamContext
   readonly keys: RemoteIdempotencyKeys
   submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal>
-  joinTransaction: ProduceHost['joinTransaction']
+  joinTransaction: ProduceSessionDependencies['joinTransaction']
   /**
    * Returns an error if the transaction does not accept records. Returns null if it does, if the request has no
    * transaction, or if this request begins the transaction.
@@ -56,7 +56,7 @@ interface ProducePathContext {
   refusalIn: (transaction: TransactionHandle | null) => Promise<ProduceRefusal | null>
 }
 
-export class ProducePath implements ProduceHost {
+export class ProduceService implements ProduceSessionDependencies {
   readonly codec: Codec
   readonly builders: BatchBuilderPool
   readonly #context: ProducePathContext
@@ -217,7 +217,11 @@ export class ProducePath implements ProduceHost {
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
       const held = route instanceof TopicRoute ? await this.#findPreviousAttempt(route, keyRequest) : route
-      if (route instanceof TopicRoute && held instanceof PreviousAttempt && hasSamePartitionCount(route, topic)) {
+      if (
+        route instanceof TopicRoute &&
+        held instanceof PreviousProduceAttempt &&
+        hasSamePartitionCount(route, topic)
+      ) {
         const lost = held.hasStoredRecords ? await this.#checkTransactionOutcome(request.transaction ?? null) : null
         if (lost !== null) return lost
         session = this.#sessionOn(route, request, created, held)
@@ -250,22 +254,22 @@ export class ProducePath implements ProduceHost {
   async #findPreviousAttempt(
     route: TopicRoute,
     keyRequest: IdempotencyKeyRequest,
-  ): Promise<PreviousAttempt | ProduceRefusal> {
+  ): Promise<PreviousProduceAttempt | ProduceRefusal> {
     const { topic } = route
-    const localParts = await findStoredKeyParts(route.replicas, keyRequest.keyHash)
+    const localParts = await findRecordsByIdempotencyKey(route.replicas, keyRequest.keyHash)
     if ('kind' in localParts) return localParts
     const remoteParts = route.hasRemotePartitions
       ? await this.#context.keys.findRemoteParts(topic, (partition) => route.replica(partition) === null, keyRequest)
       : []
     if ('kind' in remoteParts) return remoteParts
-    return new PreviousAttempt([...localParts, ...remoteParts], topic.nextPartition, keyRequest.keyHash)
+    return new PreviousProduceAttempt([...localParts, ...remoteParts], topic.nextPartition, keyRequest.keyHash)
   }
 
   #sessionOn(
     route: TopicRoute,
     request: ProduceRequest,
     created: boolean,
-    held: PreviousAttempt | null,
+    held: PreviousProduceAttempt | null,
   ): ProduceSession {
     const isRepeat = held !== null && held.hasStoredRecords
     const routed = isRepeat ? route.asOf(held.partitionCount, held.firstAppendedAt) : route
@@ -299,10 +303,12 @@ export class ProducePath implements ProduceHost {
   openRemoteWriter({ topic }: TopicRoute, partition: number, request: ProduceRequest): PartitionWriter | null {
     const { routes, pipes } = this.#context
     const isRemote = routes.forwardsPerPartition && topic.partitions.some((one) => one.partition === partition)
-    return isRemote ? new AppendPipe(pipes, topic, partition, request) : null
+    return isRemote ? new RemoteAppendStream(pipes, topic, partition, request) : null
   }
 
-  joinTransaction(...joining: Parameters<ProduceHost['joinTransaction']>): Promise<ProduceRefusal | null> {
+  joinTransaction(
+    ...joining: Parameters<ProduceSessionDependencies['joinTransaction']>
+  ): Promise<ProduceRefusal | null> {
     return this.#context.joinTransaction(...joining)
   }
 

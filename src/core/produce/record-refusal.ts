@@ -1,7 +1,7 @@
 // Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
-import { TTL_LEVEL } from '../cluster/index.ts'
-import type { RecordSpans } from '../record/index.ts'
+import { TTL_FEATURE_LEVEL } from '../cluster/index.ts'
+import type { RecordFieldSpans } from '../record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 
@@ -13,7 +13,7 @@ type RecordRefusal = Extract<ProduceRefusal, { record: number }>
  */
 export function validateRecordForTopic(
   { topic: { name: topic }, config: { recordBytesMax: bytesMax, cleanup } }: TopicRoute,
-  record: RecordSpans,
+  record: RecordFieldSpans,
   index: number,
   featureLevel: number,
   isCopy = false,
@@ -33,5 +33,5 @@ export function validateTtlSupport(
 ): RecordRefusal | null {
   // After the record expired, readers would mistake the previous record for the key's latest value.
   if (cleanup !== 'delete') return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
-  return featureLevel < TTL_LEVEL ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
+  return featureLevel < TTL_FEATURE_LEVEL ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
 }

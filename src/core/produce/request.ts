@@ -75,7 +75,7 @@ export interface AppendedBatch extends PartitionResult {
 }
 
 /** The broker services that a produce session depends on. */
-export interface ProduceHost {
+export interface ProduceSessionDependencies {
   readonly codec: Codec
   nowMs(): number
   /** The cluster's current feature level. */

@@ -7,14 +7,14 @@
 
 import { assert } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { BatchCompression, BatchFields, RecordSpans } from '../record/index.ts'
+import type { BatchCompression, BatchFields, RecordFieldSpans } from '../record/index.ts'
 import { mergePartitionResults, type PartitionResult, type ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import { AppendQueue } from './append-queue.ts'
-import type { PreviousAttempt } from './idempotency.ts'
+import type { PreviousProduceAttempt } from './idempotency.ts'
 import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
 import { validateRecordForTopic } from './record-refusal.ts'
-import type { AppendedBatch, ProduceHost, ProduceOutcome, ProduceRequest } from './request.ts'
+import type { AppendedBatch, ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 
 export class ProduceSession {
   readonly topic: TopicImage
@@ -22,9 +22,9 @@ export class ProduceSession {
   recordCount = 0
   /** Called once when the request finishes or is abandoned. */
   onEnd: (() => void) | null = null
-  readonly #host: ProduceHost
+  readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
-  readonly #previousAttempt: PreviousAttempt | null
+  readonly #previousAttempt: PreviousProduceAttempt | null
   readonly #compression: BatchCompression
   readonly #nowMs: number
   readonly #buffers: PartitionBuffers
@@ -35,12 +35,12 @@ export class ProduceSession {
   #hasEnded = false
 
   constructor(
-    host: ProduceHost,
+    host: ProduceSessionDependencies,
     request: ProduceRequest,
     route: TopicRoute,
     created: boolean,
     compression: BatchCompression,
-    held: PreviousAttempt | null,
+    held: PreviousProduceAttempt | null,
   ) {
     assert(request.producer === null || !request.streaming, 'batches of a stream depend on time, numbers must not')
     this.#host = host
@@ -81,7 +81,7 @@ export class ProduceSession {
   }
 
   /** Validates a record without adding it, so that the caller can skip it. Returns null if the topic accepts it. */
-  refusalOf(record: RecordSpans): (ProduceRefusal & { record: number }) | null {
+  refusalOf(record: RecordFieldSpans): (ProduceRefusal & { record: number }) | null {
     return validateRecordForTopic(
       this.#buffers.route,
       record,
@@ -95,7 +95,7 @@ export class ProduceSession {
    * Adds a record. `start` and `end` delimit its original bytes in `source`, which a retry with the same
    * Idempotency-Key must match.
    */
-  add(record: RecordSpans, source: Uint8Array, start: number, end: number): void {
+  add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
     if (this.#queue.refusal !== null) return
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
     const refusal = this.refusalOf(record)
@@ -187,7 +187,7 @@ export class ProduceSession {
     }
   }
 
-  #bufferFor(record: RecordSpans, index: number): PartitionBuffer | null {
+  #bufferFor(record: RecordFieldSpans, index: number): PartitionBuffer | null {
     const buffer = this.#buffers.bufferFor(record, index)
     if (buffer === null) this.#queue.refuse(this.#buffers.route.missingPartitionRefusal(this.#buffers.missing), index)
     return buffer
@@ -196,7 +196,7 @@ export class ProduceSession {
   /**
    * Finishes the full batch and returns the buffer to use next. A stream of keyless records moves to another partition.
    */
-  #nextBuffer(full: PartitionBuffer, record: RecordSpans, index: number): PartitionBuffer {
+  #nextBuffer(full: PartitionBuffer, record: RecordFieldSpans, index: number): PartitionBuffer {
     this.#finishBatch(full)
     return this.#buffers.rotateSticky(full, record) ? (this.#bufferFor(record, index) ?? full) : full
   }
@@ -234,7 +234,7 @@ export class ProduceSession {
 
   /** Updates the digest, and returns true if an earlier attempt has already stored this record. */
   #isAlreadyStored(
-    held: PreviousAttempt,
+    held: PreviousProduceAttempt,
     buffer: PartitionBuffer,
     source: Uint8Array,
     start: number,
@@ -263,7 +263,7 @@ export class ProduceSession {
     if (!held.isCoveredBy(reached)) this.#refuseConflict(held)
   }
 
-  #refuseConflict(held: PreviousAttempt): void {
+  #refuseConflict(held: PreviousProduceAttempt): void {
     this.#queue.refuse({ kind: 'key-conflict', first: held.results() }, 0)
   }
 }

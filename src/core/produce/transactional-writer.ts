@@ -6,19 +6,24 @@ import { markBatchTransactional, isTransactional } from '../record/index.ts'
 import type { PartitionWriter, PartitionAppendResult, ProduceRefusal, TransactionHandle } from '../contracts/index.ts'
 import { appendInSequence } from './batches.ts'
 import { awaitCommittedAppend } from './committed-append.ts'
-import type { ProduceHost } from './request.ts'
+import type { ProduceSessionDependencies } from './request.ts'
 
 export class TransactionalPartitionWriter implements PartitionWriter {
   readonly partition: number
   readonly isLocal: boolean
   readonly waitList: PartitionWriter['waitList']
-  readonly #host: ProduceHost
+  readonly #host: ProduceSessionDependencies
   readonly #writer: PartitionWriter
   readonly #topicId: TopicId
   readonly #transaction: TransactionHandle
   #joining: Promise<ProduceRefusal | null> | null = null
 
-  constructor(host: ProduceHost, topicId: TopicId, writer: PartitionWriter, transaction: TransactionHandle) {
+  constructor(
+    host: ProduceSessionDependencies,
+    topicId: TopicId,
+    writer: PartitionWriter,
+    transaction: TransactionHandle,
+  ) {
     this.partition = writer.partition
     this.isLocal = writer.isLocal
     this.waitList = writer.waitList

@@ -5,10 +5,10 @@
 import { isBugInjected } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Events } from '../ports/index.ts'
-import type { DeadRecordGroup, QueueState } from './machine/queue.ts'
+import type { DeadLetterGroup, QueueState } from './machine/queue.ts'
 import type { QueueName } from './machine/commands.ts'
-import type { FeedCoordinator } from './queue-feed.ts'
-import { type CopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
+import type { QueueFeedCoordinator } from './queue-feed.ts'
+import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext {
   readonly timers: Timers
@@ -26,7 +26,7 @@ const BACKOFF_MS_MIN = 10
 const BACKOFF_MS_MAX = 1_000
 
 export class DeadLetterWriter {
-  readonly #coordinator: FeedCoordinator
+  readonly #coordinator: QueueFeedCoordinator
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
   /**
@@ -34,7 +34,7 @@ export class DeadLetterWriter {
    */
   readonly #copying = new Map<string, boolean>()
 
-  constructor(coordinator: FeedCoordinator, context: DeadLetterWriterContext) {
+  constructor(coordinator: QueueFeedCoordinator, context: DeadLetterWriterContext) {
     this.#coordinator = coordinator
     this.#context = context
     this.#copier = new RecordCopier(context)
@@ -72,7 +72,7 @@ export class DeadLetterWriter {
   }
 
   /** Copies the given dead records. Resolves to false if some must be retried later. */
-  async #copySome(queue: QueueState, topic: string, deaths: readonly DeadRecordGroup[]): Promise<boolean> {
+  async #copySome(queue: QueueState, topic: string, deaths: readonly DeadLetterGroup[]): Promise<boolean> {
     const { name } = queue
     // Use `describe` as a read barrier, because the change that marked the records as dead may be uncommitted and could
     // be rolled back. If the command fails, retry later: a briefly disconnected broker rejects it but may remain the
@@ -93,7 +93,7 @@ export class DeadLetterWriter {
     return !copied.includes(RETRY_LATER)
   }
 
-  async #copyOne(queue: QueueState, topic: string, death: DeadRecordGroup): Promise<CopyOutcome> {
+  async #copyOne(queue: QueueState, topic: string, death: DeadLetterGroup): Promise<CopyOutcome> {
     const { topicId, queue: name } = queue.name
     const { partition, records } = death
     const route = this.#context.fetchPath.route(topicId)
@@ -147,7 +147,7 @@ function headersOf(
   attempts: number,
   reason: string | null,
   now: number,
-): CopyHeaders {
+): RecordCopyHeaders {
   return [
     ['naru-dead-topic', topic],
     ['naru-dead-partition', String(partition)],

@@ -8,7 +8,7 @@ import type { QueueName, QueueRefusal } from './machine/commands.ts'
 import {
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
-  LowestOffsets,
+  MinOffsetTracker,
   type RequiredOffsets,
   type RequiredOffsetsRequest,
 } from '../coordinator/index.ts'
@@ -107,7 +107,7 @@ export class AcknowledgedRecordTrimmer implements Expirable {
     const groups = await this.#collectRequiredOffsets(topicId, 'groups')
     if (queues.kind !== 'needed' || groups.kind !== 'needed') return false
     if (queues.queues.some(({ deletesDone }) => !deletesDone)) return true
-    const unread = new LowestOffsets()
+    const unread = new MinOffsetTracker()
     for (const { partition, offset } of groups.offsets) unread.add(partition, offset)
     let isComplete = true
     for (const { partition, offset } of queues.offsets) {
@@ -130,7 +130,7 @@ export class AcknowledgedRecordTrimmer implements Expirable {
         ? asked.neededHere(ask)
         : askOther(remoteCoordinator, { kind: 'needed-offsets', ...ask })
     })
-    const lowest = new LowestOffsets()
+    const lowest = new MinOffsetTracker()
     const queues: RequiredOffsets['queues'][number][] = []
     for (const response of await Promise.all(responses)) {
       if (response.kind !== 'needed') return response

@@ -1,5 +1,5 @@
 export type {
-  AppendedRange,
+  AppendTimeRange,
   PartitionDelivery,
   QueueDelivery,
   DescribedQueue,

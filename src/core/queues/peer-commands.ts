@@ -9,7 +9,7 @@ import {
 } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
-import { QUEUE_REPLIES } from './peer-replies.ts'
+import { QUEUE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 type QueuePeerCommand = { readonly kind: 'needed-offsets' } & RequiredOffsetsRequest
 
@@ -24,5 +24,5 @@ export const QUEUE_PROTOCOL: PeerProtocol<QueuePeerCommand> = {
   commands: {
     'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isWhole, topicId: isTopicIdField },
   },
-  replies: QUEUE_REPLIES,
+  replies: QUEUE_REPLY_SCHEMAS,
 }

@@ -14,7 +14,7 @@ import {
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
-  LowestOffsets,
+  MinOffsetTracker,
   type RequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
@@ -32,7 +32,7 @@ import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.t
 import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import { type FeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
+import { type QueueFeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext extends QueueFeedContext, DeadLetterWriterContext, QueueMachineOptions {
@@ -49,7 +49,7 @@ const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
 const IDLE_FEED_CHECK_MS = 30_000
 
-export class QueueCoordinator implements FeedCoordinator, Expirable {
+export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
   /** The most recently loaded state machine. */
@@ -110,7 +110,7 @@ export class QueueCoordinator implements FeedCoordinator, Expirable {
   async needed({ id, partitions }: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })
     if (listed.kind !== 'listed') return listed as CoordinatorRefusal
-    const lowest = new LowestOffsets()
+    const lowest = new MinOffsetTracker()
     for (const { places } of listed.views) {
       const begun = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
       for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)

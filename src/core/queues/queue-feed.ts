@@ -21,7 +21,7 @@ export interface QueueFeedContext extends QueueSourceContext {
 }
 
 /** The coordinator operations that a queue feed depends on. */
-export interface FeedCoordinator {
+export interface QueueFeedCoordinator {
   /** Returns the applied state of a queue, or null if it does not exist. */
   queue(name: QueueName): QueueState | null
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal>
@@ -43,13 +43,13 @@ interface Receiver {
 export class QueueFeed {
   readonly #name: QueueName
   readonly #context: QueueFeedContext
-  readonly #coordinator: FeedCoordinator
+  readonly #coordinator: QueueFeedCoordinator
   #receivers: Receiver[] = []
   readonly #waitList = new WaitList()
   #source: QueueSource | null = null
   #isRunning = false
 
-  constructor(name: QueueName, coordinator: FeedCoordinator, context: QueueFeedContext) {
+  constructor(name: QueueName, coordinator: QueueFeedCoordinator, context: QueueFeedContext) {
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context

@@ -5,16 +5,16 @@
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
 import type { Budget } from '../base/index.ts'
-import type { NextQueueRecords } from './machine/commands.ts'
+import type { NextDeliverableRecords } from './machine/commands.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { FetchPosition, WaitList, FetchRefusal } from '../contracts/index.ts'
-import { type FetchHost, FetchSession } from '../fetch/index.ts'
+import { type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import {
   type RecordSlice,
   type RecordSlicer,
   type RecordSelection,
-  readSlicerAtPosition,
+  readIntoRecordSlicer,
   readRecordsAtOffsets,
   fetchRequestAtOffset,
 } from '../redelivery/index.ts'
@@ -32,7 +32,7 @@ export interface LeaseCandidates {
   readonly gone: readonly number[]
   /** Offsets whose TTL has expired, if the queue treats expired records as dead. */
   readonly expired: readonly number[]
-  readonly next: NextQueueRecords | null
+  readonly next: NextDeliverableRecords | null
 }
 
 /** Number of skipped offsets after which the queue's position is stored even though no record was found. */
@@ -46,7 +46,7 @@ const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
 
 export interface QueueSourceContext {
-  readonly fetchPath: FetchHost
+  readonly fetchPath: FetchSessionDependencies
   /** Budget for bytes that were read but not delivered, shared by all queues of this broker. */
   readonly readAhead: Budget
 }
@@ -56,7 +56,7 @@ export class QueueSource {
   readonly queue: QueueState
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
-  readonly #host: FetchHost
+  readonly #host: FetchSessionDependencies
   readonly #session: FetchSession
   /** For each partition, the queue's position once all proposed records are accepted. */
   readonly #expectedOffsets: Map<number, number>
@@ -230,7 +230,7 @@ export class QueueSource {
       return left
     }
     this.#releaseBuffer(position)
-    const cut = await readSlicerAtPosition(this.#host, this.#session, position)
+    const cut = await readIntoRecordSlicer(this.#host, this.#session, position)
     if (cut === null) return null
     this.#buffers.set(position, cut)
     this.#readAhead.take(cut.sizeBytes)

@@ -6,7 +6,12 @@
 // edge is responsible for forwarding the request.
 
 import { Budget, isInternalName, isValidResourceName, limits } from '../base/index.ts'
-import { QUEUE_ORDER_LEVEL, QUEUES_LEVEL, QUEUES_TOPIC, TTL_LEVEL } from '../cluster/index.ts'
+import {
+  ORDERED_QUEUES_FEATURE_LEVEL,
+  QUEUES_FEATURE_LEVEL,
+  QUEUES_TOPIC,
+  TTL_FEATURE_LEVEL,
+} from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, Events, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
@@ -21,14 +26,14 @@ import {
   type RequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchPath, type FetchHost, UnreadTimeCache } from '../fetch/index.ts'
+import { type FetchService, type FetchSessionDependencies, OldestUnreadTimestampCache } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
-import type { ProducePath } from '../produce/index.ts'
+import type { ProduceService } from '../produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { TransactionService } from '../transactions/index.ts'
 import {
-  type AppendedRange,
+  type AppendTimeRange,
   type QueueDelivery,
   type QueuePartitionDescription,
   type DescribedQueue,
@@ -50,11 +55,11 @@ import type { QueueCommandSender } from './peer-commands.ts'
 
 /** The broker services that the queue service depends on. */
 export interface QueueServiceOptions extends CoordinatorRegistryContext {
-  readonly producePath: ProducePath
+  readonly producePath: ProduceService
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
   readonly createTopic: (name: string) => Promise<unknown>
-  readonly fetchPath: FetchHost & Pick<FetchPath, 'trim'>
+  readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
   readonly groups: RequiredOffsetSources
   readonly askOther: QueueCommandSender
   readonly clock: Clock
@@ -70,13 +75,13 @@ type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind
 
 export class QueueService {
   readonly #routes: TopicRoutes
-  readonly #fetchPath: FetchHost
+  readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
   readonly #timers: Timers
   readonly #coordinators: CoordinatorRegistry<QueueCoordinator>
   readonly #trimmer: AcknowledgedRecordTrimmer
   /** Caches append times for metrics, which request the same offsets repeatedly. */
-  readonly #times: UnreadTimeCache
+  readonly #times: OldestUnreadTimestampCache
 
   constructor(options: QueueServiceOptions) {
     const { routes, fetchPath, clock, codec } = options
@@ -84,7 +89,7 @@ export class QueueService {
     this.#fetchPath = fetchPath
     this.#random = options.random
     this.#timers = options.timers
-    this.#times = new UnreadTimeCache(fetchPath)
+    this.#times = new OldestUnreadTimestampCache(fetchPath)
     this.#trimmer = new AcknowledgedRecordTrimmer({
       queues: this,
       groups: options.groups,
@@ -165,8 +170,8 @@ export class QueueService {
   /** Creates `__queues` if it does not exist. Resolves to null on success. */
   async ensureTopic(): Promise<QueuesRefusal | null> {
     const { featureLevel } = this.#routes.image
-    return featureLevel < QUEUES_LEVEL
-      ? queueUpgradeRefusal(featureLevel, QUEUES_LEVEL)
+    return featureLevel < QUEUES_FEATURE_LEVEL
+      ? queueUpgradeRefusal(featureLevel, QUEUES_FEATURE_LEVEL)
       : this.#coordinators.ensureTopic()
   }
 
@@ -196,7 +201,7 @@ export class QueueService {
       if (reply.kind === 'put') {
         const { isNew, view } = reply
         const { deleteDone } = view.settings
-        const isChecked = this.#routes.image.featureLevel >= QUEUE_ORDER_LEVEL
+        const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
         if (differing?.kind !== 'queue-differs') return { isNew, queue: await this.#describeView(view) }
@@ -219,9 +224,12 @@ export class QueueService {
     previousDeleteDone: boolean | null,
   ): Promise<QueuesRefusal | null> {
     const { featureLevel } = this.#routes.image
-    if (deadLetterExpired === true && featureLevel < TTL_LEVEL) return queueUpgradeRefusal(featureLevel, TTL_LEVEL)
-    if (featureLevel < QUEUE_ORDER_LEVEL) {
-      return order === 'key' || deleteDone === true ? queueUpgradeRefusal(featureLevel, QUEUE_ORDER_LEVEL) : null
+    if (deadLetterExpired === true && featureLevel < TTL_FEATURE_LEVEL)
+      return queueUpgradeRefusal(featureLevel, TTL_FEATURE_LEVEL)
+    if (featureLevel < ORDERED_QUEUES_FEATURE_LEVEL) {
+      return order === 'key' || deleteDone === true
+        ? queueUpgradeRefusal(featureLevel, ORDERED_QUEUES_FEATURE_LEVEL)
+        : null
     }
     if (previousDeleteDone !== null && (deleteDone ?? previousDeleteDone) === previousDeleteDone) return null
     return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
@@ -336,7 +344,7 @@ export class QueueService {
     address: QueueAddress,
     kind: 'redrive' | 'discard-dead',
     limit: number,
-    range: AppendedRange = {},
+    range: AppendTimeRange = {},
   ): Promise<{ readonly count: number; readonly isMore: boolean } | QueuesRefusal> {
     const from = range.from === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, range.from)
     if ('kind' in from) return from
@@ -436,7 +444,9 @@ export class QueueService {
   }
 
   async #describeView(view: QueueView): Promise<DescribedQueue> {
-    return (await this.#withOldestTime([await this.#withBacklog(view)], new UnreadTimeCache(this.#fetchPath)))[0]
+    return (
+      await this.#withOldestTime([await this.#withBacklog(view)], new OldestUnreadTimestampCache(this.#fetchPath))
+    )[0]
   }
 
   /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */
@@ -455,7 +465,7 @@ export class QueueService {
   /** Adds to each queue the append time of its oldest record that is neither acknowledged nor dead. */
   async #withOldestTime<Counted extends CountedQueue>(
     queues: readonly Counted[],
-    times: UnreadTimeCache,
+    times: OldestUnreadTimestampCache,
   ): Promise<(Counted & Pick<DescribedQueue, 'oldestAt'>)[]> {
     const oldest = queues.flatMap(({ topicId, places }, queue) =>
       places

@@ -37,7 +37,7 @@ export interface QueueAddress {
 export type QueueStart = Exclude<FetchStart, { kind: 'cursor' }>
 
 /** Selects the records appended from `from` up to but excluding `until`. Both bounds are optional. */
-export interface AppendedRange {
+export interface AppendTimeRange {
   readonly from?: QueueStart
   readonly until?: QueueStart
 }

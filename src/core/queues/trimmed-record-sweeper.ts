@@ -4,12 +4,12 @@
 
 import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueuePartitionPosition, QueueView } from './machine/commands.ts'
-import type { FetchHost } from '../fetch/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
-import type { FeedCoordinator } from './queue-feed.ts'
+import type { QueueFeedCoordinator } from './queue-feed.ts'
 
 export interface TrimmedRecordSweeperContext {
-  readonly fetchPath: FetchHost
+  readonly fetchPath: FetchSessionDependencies
   readonly timers: Timers
 }
 
@@ -18,14 +18,18 @@ const SWEEP_INTERVAL_MS = 10_000
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
 export class TrimmedRecordSweeper implements Expirable {
-  readonly #coordinator: FeedCoordinator
+  readonly #coordinator: QueueFeedCoordinator
   readonly #context: TrimmedRecordSweeperContext
   readonly #views: () => readonly QueueView[]
   #timer: TimerHandle | null = null
   #isClosed = false
 
   /** `views` returns the views of the coordinator's queues. */
-  constructor(coordinator: FeedCoordinator, context: TrimmedRecordSweeperContext, views: () => readonly QueueView[]) {
+  constructor(
+    coordinator: QueueFeedCoordinator,
+    context: TrimmedRecordSweeperContext,
+    views: () => readonly QueueView[],
+  ) {
     this.#coordinator = coordinator
     this.#context = context
     this.#views = views

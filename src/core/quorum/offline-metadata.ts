@@ -7,7 +7,7 @@ import { RecordReader } from '../record/index.ts'
 import { RaftFolder } from './raft-folder.ts'
 import { copyStoredRecord } from './raft-records.ts'
 import { removeRollbackFiles } from './rollback-files.ts'
-import { StartRefused } from './startup-checks.ts'
+import { StartupRefusedError } from './startup-checks.ts'
 
 const READ_BYTES = 1 << 20
 
@@ -24,7 +24,7 @@ export class OfflineMetadata {
     this.#store = store
   }
 
-  /** Rejects with `StartRefused` if the metadata is missing or corrupt. */
+  /** Rejects with `StartupRefusedError` if the metadata is missing or corrupt. */
   static async open(folder: string, replica: ReplicaId, context: LogContext): Promise<OfflineMetadata> {
     const store = await RaftFolder.open({ folder, replica, forms: [], isUsed: true }, context)
     return new OfflineMetadata(folder, replica, context, store)
@@ -66,7 +66,7 @@ export class OfflineMetadata {
     await store.saveVote({ term, votedFor: this.#replica })
     const head = { index: store.lastIndex() + 1, term, voters: [this.#replica] }
     if (!(await store.supersedeLog(head, records)))
-      throw new StartRefused('the disk is full: free some space and run the command again')
+      throw new StartupRefusedError('the disk is full: free some space and run the command again')
   }
 
   close(): Promise<void> {

@@ -6,7 +6,7 @@
 //   <offset>.snapshot   the two newest snapshots
 //
 // A replica may participate only if it still has everything that it acknowledged. Otherwise a majority could lose
-// committed entries. Opening therefore throws `StartRefused`, with advice for the operator, if synced log data is
+// committed entries. Opening therefore throws `StartupRefusedError`, with advice for the operator, if synced log data is
 // corrupt, the vote is lost, or there is a gap between the snapshot and the log. Unsynced data was never acknowledged,
 // and core/log truncates or rewrites it during recovery.
 //
@@ -31,7 +31,7 @@ import {
   type RaftStoreListener,
   type ReplicaId,
   type SnapshotChunk,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   type VoteState,
 } from '../raft/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
@@ -41,7 +41,7 @@ import {
   FIRST_RAFT_INDEX,
   openVoteFile,
   unusableFolderError,
-  StartRefused,
+  StartupRefusedError,
 } from './startup-checks.ts'
 import { VoteFile } from './vote-file.ts'
 
@@ -61,7 +61,7 @@ const CONFIG: LogConfig = {
 /** A queued write from Raft. `seq` identifies it in `onStored`. */
 type PendingWrite =
   | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly RaftEntry[] }
-  | { readonly kind: 'install'; readonly seq: number; readonly head: SnapshotHead }
+  | { readonly kind: 'install'; readonly seq: number; readonly head: RaftSnapshotMetadata }
 
 export interface RaftFolderOptions {
   readonly folder: string
@@ -82,7 +82,7 @@ export class RaftFolder implements RaftStore, LogListener {
   /** The voter sets in the log's entries, in log order. */
   #memberships: RaftMembership[] = []
   /** The newest snapshot. The log contains all entries that follow it. */
-  #snapshot: SnapshotHead | null
+  #snapshot: RaftSnapshotMetadata | null
   #listener: RaftStoreListener | null = null
   /** The last synced index. Raft does not count entries above it as stored. */
   #durableLast: number
@@ -107,7 +107,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#durableLast = log.endOffset - 1
   }
 
-  /** Opens or initializes the folder. Rejects with `StartRefused` if its state is missing or corrupt. */
+  /** Opens or initializes the folder. Rejects with `StartupRefusedError` if its state is missing or corrupt. */
   static async open(options: RaftFolderOptions, context: LogContext): Promise<RaftFolder> {
     const { folder, replica, forms, isUsed } = options
     const relay = new ListenerRelay()
@@ -145,7 +145,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#voteFile.vote
   }
 
-  snapshot(): SnapshotHead | null {
+  snapshot(): RaftSnapshotMetadata | null {
     return this.#snapshot
   }
 
@@ -231,7 +231,7 @@ export class RaftFolder implements RaftStore, LogListener {
     this.#processQueue()
   }
 
-  install(seq: number, head: SnapshotHead): void {
+  install(seq: number, head: RaftSnapshotMetadata): void {
     this.#work.push({ kind: 'install', seq, head })
     this.#processQueue()
   }
@@ -284,7 +284,7 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 
   /** Replaces the entire log with a received snapshot. */
-  async #install(seq: number, head: SnapshotHead): Promise<void> {
+  async #install(seq: number, head: RaftSnapshotMetadata): Promise<void> {
     await this.#snapshots.install(head)
     await this.#log.resetTo(head.index + 1)
     this.#index.reset(head.index + 1)
@@ -354,7 +354,7 @@ export class RaftFolder implements RaftStore, LogListener {
    * never requests deleted entries.
    */
   saveSnapshot(
-    head: SnapshotHead,
+    head: RaftSnapshotMetadata,
     records: Iterable<StoredRecord>,
     onMade: () => void,
   ): Promise<'saved' | 'disk-full'> {
@@ -363,7 +363,11 @@ export class RaftFolder implements RaftStore, LogListener {
     return saving
   }
 
-  async #save(head: SnapshotHead, records: Iterable<StoredRecord>, onMade: () => void): Promise<'saved' | 'disk-full'> {
+  async #save(
+    head: RaftSnapshotMetadata,
+    records: Iterable<StoredRecord>,
+    onMade: () => void,
+  ): Promise<'saved' | 'disk-full'> {
     const made = await this.#snapshots.create(head, records)
     if (made !== 'made') return made === 'disk-full' ? made : 'saved'
     // A newer snapshot may have been installed while this one was being renamed.
@@ -382,7 +386,7 @@ export class RaftFolder implements RaftStore, LogListener {
    * Writes a snapshot that makes the next `open` discard the log. Only `close` may be called afterwards. Returns false
    * if the disk is full.
    */
-  async supersedeLog(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<boolean> {
+  async supersedeLog(head: RaftSnapshotMetadata, records: Iterable<StoredRecord>): Promise<boolean> {
     assert(head.index > this.lastIndex(), 'the snapshot lies beyond the log')
     return (await this.#snapshots.create(head, records)) === 'made'
   }
@@ -395,7 +399,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return chunk
   }
 
-  beginReceiving(head: SnapshotHead): void {
+  beginReceiving(head: RaftSnapshotMetadata): void {
     this.#snapshots.beginReceiving(head)
   }
 
@@ -403,7 +407,7 @@ export class RaftFolder implements RaftStore, LogListener {
     return this.#snapshots.receive(from, bytes)
   }
 
-  verifyReceived(head: SnapshotHead): Promise<boolean> {
+  verifyReceived(head: RaftSnapshotMetadata): Promise<boolean> {
     return this.#snapshots.verifyReceived(head)
   }
 
@@ -449,7 +453,7 @@ export class RaftFolder implements RaftStore, LogListener {
       this.#listener = {
         onStored: () => resolve(),
         onEntriesAvailable: () => {},
-        onRefused: () => reject(new StartRefused('the disk is full: the metadata log cannot be written')),
+        onRefused: () => reject(new StartupRefusedError('the disk is full: the metadata log cannot be written')),
       }
       this.append(1, [{ index: FIRST_RAFT_INDEX, count: 1, term, body: { kind: 'voters', voters } }])
     })

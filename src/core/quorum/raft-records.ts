@@ -3,7 +3,7 @@
 
 import { assert } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
-import { type BatchBuilder, RecordAttribute, RecordSpans, assignLeaderHeader } from '../record/index.ts'
+import { type BatchBuilder, RecordAttribute, RecordFieldSpans, assignLeaderHeader } from '../record/index.ts'
 
 /** The values for a batch's leader-assigned header. */
 export interface RaftBatchHeader {
@@ -18,7 +18,7 @@ export function encodeRecordsBatch(
   builder: BatchBuilder,
   { index, term, nowMs }: RaftBatchHeader,
 ): Uint8Array {
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   spans.attributes = RecordAttribute.json
   for (const { key, value } of records) {
     assert(key === null && value !== null, 'what a snapshot stands for needs no keys')
@@ -33,6 +33,6 @@ export function encodeRecordsBatch(
 }
 
 /** Copies a record's value, because the reader reuses its buffer. */
-export function copyStoredRecord({ value, valueStart, valueEnd }: RecordSpans): StoredRecord {
+export function copyStoredRecord({ value, valueStart, valueEnd }: RecordFieldSpans): StoredRecord {
   return { key: null, value: value.slice(valueStart, valueEnd) }
 }

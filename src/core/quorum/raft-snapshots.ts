@@ -15,7 +15,7 @@ import {
   encodeControlBatch,
   parseControlBatch,
   type RaftLogPosition,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   parseVoters,
 } from '../raft/index.ts'
 import { BatchBuilder, batchBytesOf, isControlBatch, RecordReader, validateStoredBatch } from '../record/index.ts'
@@ -32,7 +32,7 @@ export class RaftSnapshots {
   readonly #folder: string
   readonly #context: LogContext
   /** The heads of the readable snapshots, oldest first. */
-  #heads: SnapshotHead[]
+  #heads: RaftSnapshotMetadata[]
   /** The snapshot that another broker is sending. */
   #receiving: DiskFile | null = null
   #receivingPath = ''
@@ -41,7 +41,7 @@ export class RaftSnapshots {
    */
   #sending: DiskFile | null = null
 
-  private constructor(folder: string, context: LogContext, heads: SnapshotHead[]) {
+  private constructor(folder: string, context: LogContext, heads: RaftSnapshotMetadata[]) {
     this.#folder = folder
     this.#context = context
     this.#heads = heads
@@ -50,7 +50,7 @@ export class RaftSnapshots {
   /** Lists the snapshots in a folder. Corrupt ones are logged and skipped. */
   static open(folder: string, context: LogContext): RaftSnapshots {
     const { disk, codec, events } = context
-    const heads: SnapshotHead[] = []
+    const heads: RaftSnapshotMetadata[] = []
     for (const name of disk.list(folder)) {
       if (!NAME.test(name)) continue
       const path = `${folder}/${name}`
@@ -61,11 +61,11 @@ export class RaftSnapshots {
     return new RaftSnapshots(folder, context, heads)
   }
 
-  get newest(): SnapshotHead | null {
+  get newest(): RaftSnapshotMetadata | null {
     return this.#heads.at(-1) ?? null
   }
 
-  get oldest(): SnapshotHead | null {
+  get oldest(): RaftSnapshotMetadata | null {
     return this.#heads[0] ?? null
   }
 
@@ -73,7 +73,7 @@ export class RaftSnapshots {
    * Visits the records of the newest snapshot, one batch per event-loop tick. Throws if the file has become unreadable
    * since it was listed.
    */
-  async read(visit: (record: StoredRecord) => void): Promise<SnapshotHead | null> {
+  async read(visit: (record: StoredRecord) => void): Promise<RaftSnapshotMetadata | null> {
     const head = this.newest
     if (head === null) return null
     const { disk, codec, clock } = this.#context
@@ -90,7 +90,10 @@ export class RaftSnapshots {
   }
 
   /** Writes a snapshot of the local state. Returns `overtaken` if a newer snapshot was installed in the meantime. */
-  async create(head: SnapshotHead, records: Iterable<StoredRecord>): Promise<'made' | 'overtaken' | 'disk-full'> {
+  async create(
+    head: RaftSnapshotMetadata,
+    records: Iterable<StoredRecord>,
+  ): Promise<'made' | 'overtaken' | 'disk-full'> {
     const { disk, commits } = this.#context
     const path = `${this.#pathOf(head)}.new`
     const file = await this.#write(path, head, records)
@@ -140,7 +143,7 @@ export class RaftSnapshots {
   }
 
   /** Starts receiving a snapshot and abandons any transfer in progress. */
-  beginReceiving(head: SnapshotHead): void {
+  beginReceiving(head: RaftSnapshotMetadata): void {
     this.#endReceiving()
     this.#receivingPath = `${this.#pathOf(head)}.received`
   }
@@ -163,7 +166,7 @@ export class RaftSnapshots {
   }
 
   /** Checks that the received file is complete and matches `head`. It is durable if this resolves to true. */
-  async verifyReceived(head: SnapshotHead): Promise<boolean> {
+  async verifyReceived(head: RaftSnapshotMetadata): Promise<boolean> {
     const { disk, codec, commits } = this.#context
     const file = this.#receiving
     if (file === null) return false
@@ -174,7 +177,7 @@ export class RaftSnapshots {
   }
 
   /** Durably renames a verified snapshot to its final name. */
-  async install(head: SnapshotHead): Promise<void> {
+  async install(head: RaftSnapshotMetadata): Promise<void> {
     this.#endReceiving()
     await this.#publish(`${this.#pathOf(head)}.received`, head)
   }
@@ -191,7 +194,7 @@ export class RaftSnapshots {
   }
 
   /** Renames a synced file to its final name, then deletes the files that the two newest snapshots supersede. */
-  async #publish(path: string, head: SnapshotHead): Promise<void> {
+  async #publish(path: string, head: RaftSnapshotMetadata): Promise<void> {
     const { disk, commits } = this.#context
     disk.rename(path, this.#pathOf(head))
     await commits.syncNow([], [this.#folder])
@@ -206,7 +209,7 @@ export class RaftSnapshots {
   }
 
   /** Writes a snapshot file. If the disk is full, deletes the file and returns null. */
-  async #write(path: string, head: SnapshotHead, records: Iterable<StoredRecord>): Promise<DiskFile | null> {
+  async #write(path: string, head: RaftSnapshotMetadata, records: Iterable<StoredRecord>): Promise<DiskFile | null> {
     const { disk, clock, codec } = this.#context
     const builder = new BatchBuilder(codec)
     const { index, term, voters } = head
@@ -239,18 +242,18 @@ export class RaftSnapshots {
     }
   }
 
-  #pathOf(head: SnapshotHead): string {
+  #pathOf(head: RaftSnapshotMetadata): string {
     return `${this.#folder}/${nameOf(head)}`
   }
 }
 
-function nameOf({ index }: SnapshotHead): string {
+function nameOf({ index }: RaftSnapshotMetadata): string {
   return `${String(index + 1).padStart(20, '0')}.snapshot`
 }
 
 /** Validates a snapshot and returns its head, or null if it is incomplete or corrupt. */
-function parseSnapshotHead(bytes: Uint8Array, codec: Codec): SnapshotHead | null {
-  let head: SnapshotHead | null = null
+function parseSnapshotHead(bytes: Uint8Array, codec: Codec): RaftSnapshotMetadata | null {
+  let head: RaftSnapshotMetadata | null = null
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
     if (validateStoredBatch(bytes, at, bytes.length, codec) !== null) return null
     if (!isControlBatch(bytes, at)) {

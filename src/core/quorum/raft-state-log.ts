@@ -14,14 +14,14 @@ import {
   RaftDriver,
   type RaftOptions,
   type ReplicaId,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   type RaftSoftState,
 } from '../raft/index.ts'
 import { BatchBuilder, RecordReader } from '../record/index.ts'
 import { RaftFolder } from './raft-folder.ts'
 import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 import { RollbackFiles } from './rollback-files.ts'
-import { unusableFolderError, StartRefused } from './startup-checks.ts'
+import { unusableFolderError, StartupRefusedError } from './startup-checks.ts'
 
 /** The duration of one Raft tick. */
 const TICK_MS = 50
@@ -85,7 +85,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
 
   /**
    * Opens the log. If this replica is the sole voter and its folder was neither copied nor rolled back, it is the
-   * leader under a durable term when this resolves. Rejects with `StartRefused` if the folder is unusable.
+   * leader under a durable term when this resolves. Rejects with `StartupRefusedError` if the folder is unusable.
    */
   static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup
@@ -261,7 +261,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   }
 
   /** Called after a snapshot from another broker has replaced the log. */
-  onRestored({ index }: SnapshotHead): void {
+  onRestored({ index }: RaftSnapshotMetadata): void {
     this.#listener?.onRestored(index + 1)
   }
 
@@ -270,7 +270,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
    * unknown.
    */
   onRefused(mayBeReplicated: boolean): void {
-    this.#firstLeadership?.reject(new StartRefused('the disk is full: the metadata log cannot be written'))
+    this.#firstLeadership?.reject(new StartupRefusedError('the disk is full: the metadata log cannot be written'))
     this.#stopLeading(mayBeReplicated ? 'unknown' : 'none')
   }
 

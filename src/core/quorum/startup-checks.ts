@@ -13,7 +13,7 @@ export const FIRST_RAFT_INDEX = 1
  * Thrown if a broker must not start on its data folder. The message includes the remedy, and the CLI prints it and
  * exits.
  */
-export class StartRefused extends Error {}
+export class StartupRefusedError extends Error {}
 
 /**
  * Loads the vote file, or creates it in a new folder. A used folder must have one, or the replica could vote twice in a
@@ -29,14 +29,14 @@ export async function openVoteFile(voteFile: VoteFile, log: Log, isFresh: boolea
         )
       // A broker that has joined a cluster but has not received any entries yet must not form a new cluster.
       if (isFresh && forms && found.state.vote.term !== 1)
-        throw new StartRefused(
+        throw new StartupRefusedError(
           'this data directory belongs to a cluster: pass the address of one of its brokers with --seeds or --join',
         )
       return
     case 'absent':
       if (isFresh) return voteFile.create({ term: forms ? 1 : 0, votedFor: null })
       if (log.startOffset === 0)
-        throw new StartRefused(
+        throw new StartupRefusedError(
           `the metadata in ${log.folder} was written by an unsupported pre-release build: start with an empty data directory`,
         )
       throw unusableFolderError(`the vote file in ${log.folder} is missing`)
@@ -67,6 +67,6 @@ export async function alignLogWithSnapshot(log: Log, snapshots: RaftSnapshots, f
   if (!continuesSnapshot) await log.resetTo(head.index + 1)
 }
 
-export function unusableFolderError(why: string): StartRefused {
-  return new StartRefused(`${why}; ${UNUSABLE_FOLDER_ADVICE}`)
+export function unusableFolderError(why: string): StartupRefusedError {
+  return new StartupRefusedError(`${why}; ${UNUSABLE_FOLDER_ADVICE}`)
 }

@@ -26,7 +26,7 @@ import { Raft } from './replica/raft.ts'
 import type { Ready, RaftSoftState } from './ready.ts'
 import { SnapshotTransfer } from './replica/snapshot-transfer.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
-import type { SnapshotHead } from './driver/storage.ts'
+import type { RaftSnapshotMetadata } from './driver/storage.ts'
 import type { RaftStore, RaftStoreListener, RollbackStore } from './driver/store.ts'
 
 export interface RaftDriverDeps {
@@ -49,7 +49,7 @@ export interface RaftDriverListener {
   /** All entries below `end` are committed and locally durable. */
   onCommitted(end: number): void
   /** An installed snapshot has replaced the log. All entries up to its head are committed. */
-  onRestored(head: SnapshotHead): void
+  onRestored(head: RaftSnapshotMetadata): void
   /** The disk is full. If `mayBeReplicated`, the proposed entries may have reached another voter. */
   onRefused(mayBeReplicated: boolean): void
 }

@@ -13,7 +13,7 @@ export {
   isPositionBefore,
   type RaftLogPosition,
   type RaftStorage,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   type VoteState,
 } from './driver/storage.ts'
 export type { RaftStore, RaftStoreListener, RollbackStore, SnapshotChunk } from './driver/store.ts'
@@ -31,6 +31,6 @@ export type { RaftMessage, RaftMessageBody, RaftMessageOf } from './messages/mes
 export { voterSetDistance, type RaftMembership } from './membership.ts'
 export { defaultRaftOptions, type RaftOptions } from './replica/options.ts'
 export type { InjectedRaftBug } from './replica/injected-bugs.ts'
-export { majorityOf } from './replica/quorum.ts'
+export { majorityQuorumSize } from './replica/quorum.ts'
 export { Raft } from './replica/raft.ts'
 export type { Ready, RaftSoftState, RaftWrite } from './ready.ts'

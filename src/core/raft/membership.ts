@@ -88,7 +88,7 @@ export function voterSetDistance(a: readonly ReplicaId[], b: readonly ReplicaId[
 export type MembershipChange =
   { readonly kind: 'add'; readonly replica: ReplicaId } | { readonly kind: 'remove'; readonly replica: ReplicaId }
 
-export type VotersRefusal =
+export type VoterChangeRefusal =
   | { readonly kind: 'already-voter' }
   | { readonly kind: 'not-a-voter' }
   /** Another data folder of the same node is a voter and must be removed first. */
@@ -99,7 +99,7 @@ export type VotersRefusal =
 export function applyMembershipChange(
   voters: readonly ReplicaId[],
   change: MembershipChange,
-): readonly ReplicaId[] | VotersRefusal {
+): readonly ReplicaId[] | VoterChangeRefusal {
   if (change.kind === 'remove') {
     if (!voters.includes(change.replica)) return { kind: 'not-a-voter' }
     if (voters.length === 1) return { kind: 'last-voter' }

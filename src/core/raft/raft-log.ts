@@ -8,7 +8,7 @@
 // because another write may have overwritten it on disk in between.
 
 import { assert } from '../base/index.ts'
-import type { RaftStorage, SnapshotHead } from './driver/storage.ts'
+import type { RaftStorage, RaftSnapshotMetadata } from './driver/storage.ts'
 import { MembershipHistory } from './membership.ts'
 import type { RaftWrite } from './ready.ts'
 import { type RaftEntry, entryBytes, lastIndexOf } from './log/entry.ts'
@@ -17,7 +17,7 @@ interface InFlightWrite {
   readonly seq: number
   /** The last index that this write makes durable, lowered by any later truncation. */
   last: number
-  readonly install: SnapshotHead | null
+  readonly install: RaftSnapshotMetadata | null
 }
 
 export class RaftLog {
@@ -26,9 +26,9 @@ export class RaftLog {
   #durable: number
   #tail: RaftEntry[] = []
   #submitted: number
-  #installing: SnapshotHead | null = null
+  #installing: RaftSnapshotMetadata | null = null
   #isInstallSubmitted = false
-  #restorable: SnapshotHead | null = null
+  #restorable: RaftSnapshotMetadata | null = null
   #inFlightWrites: InFlightWrite[] = []
   #seq = 0
   #commit: number
@@ -79,7 +79,7 @@ export class RaftLog {
   }
 
   /** The newest snapshot to send to a follower. */
-  get snapshot(): SnapshotHead | null {
+  get snapshot(): RaftSnapshotMetadata | null {
     return this.#installing === null ? this.#storage.snapshot() : null
   }
 
@@ -173,7 +173,7 @@ export class RaftLog {
   }
 
   /** Discards the entire log in favour of a snapshot. */
-  restore(head: SnapshotHead): void {
+  restore(head: RaftSnapshotMetadata): void {
     this.#tail = []
     this.#installing = head
     this.#isInstallSubmitted = false
@@ -222,7 +222,7 @@ export class RaftLog {
     if (this.#installing === null) this.#tail.splice(0, first === -1 ? this.#tail.length : first)
   }
 
-  takeRestore(): SnapshotHead | null {
+  takeRestore(): RaftSnapshotMetadata | null {
     if (this.#restorable === null || this.#applying > this.#applied) return null
     const head = this.#restorable
     this.#restorable = null

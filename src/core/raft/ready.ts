@@ -6,7 +6,7 @@
 // durable. Every message in a `Ready` can therefore be sent immediately.
 
 import type { ReplicaId } from './replica-id.ts'
-import type { SnapshotHead, VoteState } from './driver/storage.ts'
+import type { RaftSnapshotMetadata, VoteState } from './driver/storage.ts'
 import type { RaftEntry } from './log/entry.ts'
 import type { RaftMessage } from './messages/message.ts'
 
@@ -22,7 +22,7 @@ export type RaftWrite =
   /** Appends entries, after truncating the log at the index of the first one. */
   | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly RaftEntry[] }
   /** Installs the received snapshot and resets the log to start after it. */
-  | { readonly kind: 'install'; readonly seq: number; readonly head: SnapshotHead }
+  | { readonly kind: 'install'; readonly seq: number; readonly head: RaftSnapshotMetadata }
 
 export interface Ready {
   /** Set if the role, term or leader changed. Uncommitted proposals of an ended leadership have an unknown outcome. */
@@ -33,7 +33,7 @@ export interface Ready {
   readonly writes: readonly RaftWrite[]
   readonly messages: readonly RaftMessage[]
   /** An installed snapshot that must replace the application state. Call `applied(head.index)` afterwards. */
-  readonly restore: SnapshotHead | null
+  readonly restore: RaftSnapshotMetadata | null
   /** Committed and locally durable entries to apply in order. Call `applied` with the last index afterwards. */
   readonly committed: readonly RaftEntry[]
   /** The ids of reads that can be served once `committed` has been applied. */

@@ -11,7 +11,7 @@ import { limits } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { validateClientMetaSection } from './meta/meta.ts'
 import { ClientRecordValidator } from './record/record-validator.ts'
-import { hasUnknownAttributes, readRecord, RecordSpans } from './record/record.ts'
+import { hasUnknownAttributes, readRecord, RecordFieldSpans } from './record/record.ts'
 import { validateBatchFrame, validateBatchHeader } from './batch-check.ts'
 import { type BatchValidationError, batchStructureError, batchVersionError } from './batch/batch-error.ts'
 import {
@@ -169,7 +169,7 @@ function validateRecords(
 ): BatchValidationError | null {
   const recordCount = recordCountOf(batch, batchAt)
   const firstTimestamp = firstTimestampOf(batch, batchAt)
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   const claims = new ClientRecordValidator(records, codec, recordBytesMax)
   let maxTimestamp = Number.NEGATIVE_INFINITY
   let at = start

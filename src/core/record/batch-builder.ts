@@ -13,7 +13,7 @@ import {
   writeMetaSection,
 } from './meta/meta.ts'
 import { TagTable } from './meta/tag-table.ts'
-import { NO_TIMESTAMP, recordBytesBound, type RecordSpans, writeRecord } from './record/record.ts'
+import { NO_TIMESTAMP, maxEncodedRecordBytes, type RecordFieldSpans, writeRecord } from './record/record.ts'
 import { BATCH_HEADER_BYTES, BATCH_MAGIC, BatchCodec } from './batch/batch.ts'
 import { isWithinInflationLimits } from './batch/decompression.ts'
 
@@ -76,8 +76,8 @@ export class BatchBuilder {
    * Adds a record. Returns false if the batch is full or its records have a different TTL. The first record always
    * fits. `nowMs` is used if the record has no timestamp.
    */
-  add(record: RecordSpans, nowMs: number): boolean {
-    const bound = recordBytesBound(record)
+  add(record: RecordFieldSpans, nowMs: number): boolean {
+    const bound = maxEncodedRecordBytes(record)
     if (this.recordCount > 0 && !this.#fits(record, bound)) return false
     if (this.#recordsBytes + bound > this.#records.length) this.#grow(bound)
     const timestamp = record.timestamp === NO_TIMESTAMP ? nowMs : record.timestamp
@@ -142,7 +142,7 @@ export class BatchBuilder {
     return metaSectionBytes(this.#tags.bytesFor(this.recordCount), idempotency, this.#ttlMs, this.headers)
   }
 
-  #fits(record: RecordSpans, bound: number): boolean {
+  #fits(record: RecordFieldSpans, bound: number): boolean {
     if (this.recordCount >= limits.BATCH_RECORDS_MAX || record.ttlMs !== this.#ttlMs) return false
     let bytes = FIXED_BYTES + this.#recordsBytes + bound
     if (this.headers !== null) bytes += META_ENTRY_HEADER_BYTES + this.headers.length

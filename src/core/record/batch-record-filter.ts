@@ -5,7 +5,7 @@
 import { limits, writeU16, writeU32 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import { readDeleteHorizon, filterMetaSection } from './meta/meta.ts'
-import { readRecord, RecordSpans } from './record/record.ts'
+import { readRecord, RecordFieldSpans } from './record/record.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
@@ -29,7 +29,7 @@ export class BatchRecordFilter {
   droppedCount = 0
   /** The time from which the batch's tombstones may be removed, or null if it is not set. */
   deleteHorizon: number | null = null
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   readonly #isKept = new Uint8Array(limits.BATCH_RECORDS_MAX)
   #batch: Uint8Array = NO_BYTES
   #batchAt = 0
@@ -72,7 +72,7 @@ export class BatchRecordFilter {
    * Returns the next record, or null after the last one. The object is reused. The record is retained unless `drop` is
    * called before the next call.
    */
-  next(): RecordSpans | null {
+  next(): RecordFieldSpans | null {
     const ordinal = this.keptCount + this.droppedCount
     if (ordinal >= this.#recordCount) return null
     const record = this.#record

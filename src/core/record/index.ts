@@ -44,10 +44,10 @@ export {
   type IdempotencyEntry,
   MetaType,
   readDeleteHorizon,
-  readIdempotency,
+  readIdempotencyEntry,
   ttlMsOf,
 } from './meta/meta.ts'
-export { type HeaderText, SharedHeaderMerger, encodeSharedHeaders } from './meta/shared-headers.ts'
+export { type HeaderNameValuePair, SharedHeaderMerger, encodeSharedHeaders } from './meta/shared-headers.ts'
 export { type TagMask, TagReader } from './meta/tag-reader.ts'
 export {
   isJson,
@@ -72,8 +72,8 @@ export {
   NO_TIMESTAMP,
   readRecord,
   RecordAttribute,
-  recordBytesBound,
-  RecordSpans,
+  maxEncodedRecordBytes,
+  RecordFieldSpans,
   writeRecord,
 } from './record/record.ts'
-export { hashOfKey, slotOfKey, SlotTable } from './slots.ts'
+export { hashOfKey, hashSlotOfKey, HashSlotToPartitionTable } from './slots.ts'

@@ -1,4 +1,4 @@
-// Iterates over the records of a stored batch and decompresses them if necessary. The reader and its `RecordSpans` are
+// Iterates over the records of a stored batch and decompresses them if necessary. The reader and its `RecordFieldSpans` are
 // reused across batches, so reading allocates nothing per record. The caller must have verified the batch's checksums.
 // Spans point into the bytes passed to `open`, or into an internal buffer that is valid until the next `open`.
 
@@ -20,7 +20,7 @@ import { inflateRecords } from './batch/decompression.ts'
 import { findMetaEntry, readMetaEntry, MetaType } from './meta/meta.ts'
 import { SharedHeaderMerger } from './meta/shared-headers.ts'
 import { TagReader } from './meta/tag-reader.ts'
-import { readRecord, RecordSpans } from './record/record.ts'
+import { readRecord, RecordFieldSpans } from './record/record.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
@@ -29,7 +29,7 @@ export class RecordReader {
   ordinal = -1
   /** True if the batch is malformed and has fewer readable records than its header declares. */
   isDamaged = false
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   #recordCount = 0
   #records: Uint8Array = NO_BYTES
   #at = 0
@@ -72,7 +72,7 @@ export class RecordReader {
   }
 
   /** Returns the next record, or null after the last one. The object is reused, and its `tags` are not filled in. */
-  next(): RecordSpans | null {
+  next(): RecordFieldSpans | null {
     if (this.ordinal + 1 >= this.#recordCount) return null
     const record = this.#record
     const next = readRecord(this.#records, this.#at, this.#end, this.#baseOffset, this.#firstTimestamp, record)

@@ -12,7 +12,7 @@ import { assert, limits } from '../base/index.ts'
 const SLOT_MASK = limits.SLOTS - 1
 const UNKNOWN = 0xffff
 
-export function slotOfKey(bytes: Uint8Array, start: number, end: number): number {
+export function hashSlotOfKey(bytes: Uint8Array, start: number, end: number): number {
   return hashOfKey(bytes, start, end) & SLOT_MASK
 }
 
@@ -52,7 +52,7 @@ function fmix32(hash: number): number {
  * An immutable mapping from slots to partitions. Slots are computed on first use, because computing all of them for a
  * thousand partitions would block the event loop for 50 ms.
  */
-export class SlotTable {
+export class HashSlotToPartitionTable {
   readonly #partitions: readonly number[]
   readonly #partitionBySlot = new Uint16Array(limits.SLOTS).fill(UNKNOWN)
 

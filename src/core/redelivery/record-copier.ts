@@ -10,16 +10,16 @@ import {
   type SchedulesRefusal,
   type ScheduleService,
 } from '../schedules/index.ts'
-import { appendedAtOf, RecordReader, type RecordSpans, ttlMsOf } from '../record/index.ts'
-import type { FetchHost } from '../fetch/index.ts'
-import { type ProducePath, ProduceSession } from '../produce/index.ts'
+import { appendedAtOf, RecordReader, type RecordFieldSpans, ttlMsOf } from '../record/index.ts'
+import type { FetchSessionDependencies } from '../fetch/index.ts'
+import { type ProduceService, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import { DeferredTransactionHandle, runOneShotTransaction, type TransactionService } from '../transactions/index.ts'
 import { readRecordsAtOffsets } from './record-reading.ts'
 
 export interface RecordCopierContext {
-  readonly fetchPath: FetchHost
-  readonly producePath: Pick<ProducePath, 'open'>
+  readonly fetchPath: FetchSessionDependencies
+  readonly producePath: Pick<ProduceService, 'open'>
   readonly transactions: TransactionService
   readonly codec: Codec
   readonly schedules: Pick<ScheduleService, 'keep'>
@@ -27,7 +27,7 @@ export interface RecordCopierContext {
   readonly createTopic: (name: string) => Promise<unknown>
 }
 
-export type CopyHeaders = readonly (readonly [name: string, value: string])[]
+export type RecordCopyHeaders = readonly (readonly [name: string, value: string])[]
 
 export interface RecordCopyRequest {
   readonly topicId: TopicId
@@ -42,9 +42,9 @@ export interface RecordCopyRequest {
    */
   readonly isKept: boolean
   /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
-  readonly copyOf: (record: RecordSpans) => {
+  readonly copyOf: (record: RecordFieldSpans) => {
     readonly topic: string
-    readonly headers: CopyHeaders
+    readonly headers: RecordCopyHeaders
     /**
      * Delivers the copy as a scheduled record after this delay. Defaults to 0. Only valid when a single record is
      * copied.
@@ -56,7 +56,7 @@ export interface RecordCopyRequest {
 }
 
 /** A record that the destination topic rejected permanently. */
-export interface RefusedCopy {
+export interface RejectedRecordCopy {
   readonly offset: number
   readonly topic: string
   readonly refusal: ProduceRefusal
@@ -69,7 +69,7 @@ export type RecordCopyResult =
   | {
       readonly kind: 'copied'
       readonly result: string
-      readonly refused: readonly RefusedCopy[]
+      readonly refused: readonly RejectedRecordCopy[]
       readonly gone: number
     }
   /** The source topic no longer contains any of the records. */
@@ -108,7 +108,7 @@ export class RecordCopier {
     const keyHash = codec.sha256(encoder.encode(request.key)).subarray(0, 16).toHex()
     const nowMs = fetchPath.nowMs()
     const copiedAtMs = request.isKept ? null : nowMs + delayMs
-    const refused: RefusedCopy[] = []
+    const refused: RejectedRecordCopy[] = []
     const later = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = later.written
     for (const record of recordsIn(batches, codec, copiedAtMs)) {
@@ -192,7 +192,7 @@ function* recordsIn(
   batches: readonly Uint8Array[],
   codec: Codec,
   copiedAtMs: number | null = null,
-): Iterable<RecordSpans> {
+): Iterable<RecordFieldSpans> {
   const reader = new RecordReader()
   for (const batch of batches) {
     reader.open(batch, 0, codec)
@@ -212,7 +212,7 @@ function remainingTtlMs(batch: Uint8Array, atMs: number): number {
 }
 
 /** Returns the value of a record header, or null if the record has no such header. */
-export function readRecordHeader(record: RecordSpans, name: string): string | null {
+export function readRecordHeader(record: RecordFieldSpans, name: string): string | null {
   for (const header of headersIn(record)) if (header.name === name) return decoder.decode(header.value)
   return null
 }
@@ -224,7 +224,7 @@ interface StoredHeader {
   readonly bytes: Uint8Array
 }
 
-function* headersIn({ headers, headersStart, headersEnd, headerCount }: RecordSpans): Iterable<StoredHeader> {
+function* headersIn({ headers, headersStart, headersEnd, headerCount }: RecordFieldSpans): Iterable<StoredHeader> {
   let at = headersStart
   for (let i = 0; i < headerCount; i++) {
     const start = at
@@ -246,7 +246,7 @@ function* headersIn({ headers, headersStart, headersEnd, headerCount }: RecordSp
  * limits apply only to clients. A copy may exceed them by the broker's headers, but does not grow further when it is
  * copied again.
  */
-function putHeaders(record: RecordSpans, headers: CopyHeaders): void {
+function putHeaders(record: RecordFieldSpans, headers: RecordCopyHeaders): void {
   const names = new Set(headers.map(([name]) => name))
   const own = [...headersIn(record)].filter(({ name }) => !names.has(name)).map(({ bytes }) => bytes)
   const stored = [...own, ...headers.map(storedHeader)]
@@ -263,7 +263,7 @@ function putHeaders(record: RecordSpans, headers: CopyHeaders): void {
   record.headerCount = stored.length
 }
 
-function storedHeader([name, value]: CopyHeaders[number]): Uint8Array {
+function storedHeader([name, value]: RecordCopyHeaders[number]): Uint8Array {
   const [first, second] = [storedText(name), storedText(value)]
   const both = new Uint8Array(first.length + second.length)
   both.set(first)

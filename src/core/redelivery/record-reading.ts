@@ -1,7 +1,7 @@
 // Reads records from a local or remote partition, either once at a fetch position or at a list of possibly scattered
 // offsets.
 
-import { isBatchExpired, type FetchHost, FetchSession } from '../fetch/index.ts'
+import { isBatchExpired, type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import type { FetchPosition, FetchRequest } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSelection } from './record-slicer.ts'
@@ -27,8 +27,8 @@ export function fetchRequestAtOffset(
 }
 
 /** Reads once at a ready position. Returns null if there are no records or the position has an error. */
-export async function readSlicerAtPosition(
-  host: FetchHost,
+export async function readIntoRecordSlicer(
+  host: FetchSessionDependencies,
   session: FetchSession,
   position: FetchPosition,
 ): Promise<RecordSlicer | null> {
@@ -50,7 +50,7 @@ const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: []
  * at which the read ended. Returns null if they are currently unreadable.
  */
 export async function readRecordsAtOffsets(
-  host: FetchHost,
+  host: FetchSessionDependencies,
   route: TopicRoute,
   partition: number,
   offsets: readonly number[],
@@ -70,7 +70,7 @@ export async function readRecordsAtOffsets(
           return null
         continue
       }
-      const cut = await readSlicerAtPosition(host, session, position)
+      const cut = await readIntoRecordSlicer(host, session, position)
       if (cut === null && position.problem === null) return null
       if (cut === null) continue
       const part = await cut.take({ ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false })

@@ -4,11 +4,11 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { RecordSpans } from '../record/index.ts'
+import type { RecordFieldSpans } from '../record/index.ts'
 import {
   type RecordCopyRequest,
   readRecordHeader,
-  type CopyHeaders,
+  type RecordCopyHeaders,
   RecordCopier,
   type RecordCopierContext,
 } from './record-copier.ts'
@@ -177,7 +177,10 @@ interface RecordLocation {
 }
 
 /** Chooses the retry or dead-letter topic. A record from the retry topic carries its failure count in a header. */
-function targetOf({ group, attemptsMax }: GroupRetryRequest, record: RecordSpans): { topic: string; attempts: number } {
+function targetOf(
+  { group, attemptsMax }: GroupRetryRequest,
+  record: RecordFieldSpans,
+): { topic: string; attempts: number } {
   const before = readRecordHeader(record, ATTEMPTS_HEADER) ?? '0'
   const attempts = (/^\d{1,6}$/.test(before) ? Number(before) : 0) + 1
   const { retry, dead } = retryTopicsOf(group)
@@ -191,10 +194,10 @@ function targetOf({ group, attemptsMax }: GroupRetryRequest, record: RecordSpans
 function headersOf(
   { reason }: GroupRetryRequest,
   location: RecordLocation,
-  record: RecordSpans,
+  record: RecordFieldSpans,
   attempts: number,
-): CopyHeaders {
-  const origin: CopyHeaders = [
+): RecordCopyHeaders {
+  const origin: RecordCopyHeaders = [
     [ORIGIN_TOPIC_HEADER, location.topic],
     ['naru-retry-partition', String(location.partition)],
     ['naru-retry-offset', String(location.offset)],

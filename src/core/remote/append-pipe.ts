@@ -17,9 +17,9 @@ import {
   MetaType,
 } from '../record/index.ts'
 import { WaitList, type PartitionWriter, type PartitionAppendResult, type ProduceRefusal } from '../contracts/index.ts'
-import type { AppendWindows, WindowReservation } from './append-windows.ts'
+import type { AppendSendWindows, SendWindowReservation } from './append-windows.ts'
 import type { LeaderLocator, TopicChangeListener } from './locator.ts'
-import type { PeerResponseItem, PipePosition } from './message.ts'
+import type { PeerResponseItem, AppendStreamPosition } from './message.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
 
 /** Interval between attempts to find a leader. */
@@ -35,14 +35,14 @@ const OLD_LEADER_TIMEOUT_MS = 1_000
 /** An empty wait list shared by all pipes. An out-of-sequence batch waits at the leader, not on this broker. */
 const EMPTY_WAIT_LIST = new WaitList()
 
-export interface AppendPipeContext {
+export interface RemoteAppendStreamContext {
   readonly peers: PeerDataTransport
   readonly locator: LeaderLocator
   readonly timers: Timers
-  readonly windows: AppendWindows
+  readonly windows: AppendSendWindows
 }
 
-export interface AppendPipeOptions {
+export interface RemoteAppendStreamOptions {
   readonly acks: 'all' | '1' | '0'
   readonly timeoutMs: number | null
 }
@@ -55,7 +55,7 @@ class ForwardedBatch {
   mayBeAppended = false
   /** True if the batch's leader was replaced and the shorter `OLD_LEADER_TIMEOUT_MS` applies. */
   isAwaitingOldLeader = false
-  reservation: WindowReservation | null = null
+  reservation: SendWindowReservation | null = null
   timer: TimerHandle | null = null
   readonly bytes: Uint8Array
   readonly expectOffset: number | null
@@ -86,14 +86,14 @@ class ForwardedBatch {
   }
 }
 
-export class AppendPipe implements PartitionWriter, TopicChangeListener {
+export class RemoteAppendStream implements PartitionWriter, TopicChangeListener {
   readonly topicId: TopicId
   readonly partition: number
   readonly isLocal = false
   readonly waitList = EMPTY_WAIT_LIST
-  readonly #context: AppendPipeContext
+  readonly #context: RemoteAppendStreamContext
   readonly #topic: string
-  readonly #options: AppendPipeOptions
+  readonly #options: RemoteAppendStreamOptions
   /** The batches that have no response yet, in order. */
   readonly #batches: ForwardedBatch[] = []
   /**
@@ -108,7 +108,12 @@ export class AppendPipe implements PartitionWriter, TopicChangeListener {
   #isBroken = false
   #isEnded = false
 
-  constructor(context: AppendPipeContext, { id, name }: TopicImage, partition: number, options: AppendPipeOptions) {
+  constructor(
+    context: RemoteAppendStreamContext,
+    { id, name }: TopicImage,
+    partition: number,
+    options: RemoteAppendStreamOptions,
+  ) {
     this.#context = context
     this.topicId = id
     this.#topic = name
@@ -214,7 +219,7 @@ export class AppendPipe implements PartitionWriter, TopicChangeListener {
       onLost: () => this.#onConnectionLost(),
     })
     const { acks } = this.#options
-    const pipe: PipePosition = { id: this.#pipeId, number: this.#nextNumber++ }
+    const pipe: AppendStreamPosition = { id: this.#pipeId, number: this.#nextNumber++ }
     const { topicId, partition } = this
     const { expectOffset } = batch
     const timeoutMs = this.#rearm(batch)

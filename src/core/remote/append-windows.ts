@@ -4,20 +4,20 @@
 import { Budget, limits } from '../base/index.ts'
 
 /** A batch's reservation in a send window. It is granted immediately or in FIFO order. */
-export interface WindowReservation {
+export interface SendWindowReservation {
   readonly isTaken: boolean
   /** Releases the reservation, or cancels the wait for it. */
   end(): void
 }
 
-export class AppendWindows {
+export class AppendSendWindows {
   readonly #windows = new Map<number, Budget>()
 
   /**
    * Reserves bytes in the window of broker `to`. If the reservation has to wait, `onTaken` is called when it is
    * granted.
    */
-  take(to: number, bytes: number, onTaken: () => void): WindowReservation {
+  take(to: number, bytes: number, onTaken: () => void): SendWindowReservation {
     const window = this.#windowTo(to)
     return window.tryTake(bytes) ? new Reservation(window, bytes, true) : Reservation.queued(window, bytes, onTaken)
   }
@@ -32,7 +32,7 @@ export class AppendWindows {
   }
 }
 
-class Reservation implements WindowReservation {
+class Reservation implements SendWindowReservation {
   isTaken: boolean
   readonly #window: Budget
   readonly #bytes: number

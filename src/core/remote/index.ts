@@ -1,5 +1,5 @@
-export { AppendPipe, type AppendPipeContext } from './append-pipe.ts'
-export { AppendWindows } from './append-windows.ts'
+export { RemoteAppendStream, type RemoteAppendStreamContext } from './append-pipe.ts'
+export { AppendSendWindows } from './append-windows.ts'
 export { LeaderLocator } from './locator.ts'
 export * as messageChecks from './message-checks.ts'
 export type { MessageSchema } from './message-checks.ts'
@@ -11,10 +11,10 @@ export type {
   CommandItem,
   CommandReply,
   ReportedOffsets,
-  WireKeyPart,
-  LockKeyItem,
+  WireIdempotencyKeyRecords,
+  LockIdempotencyKeyItem,
   OpenFetchItem,
-  TrimItem,
+  TrimRequestItem,
 } from './message.ts'
 export { PeerDataTransport, type PeerRequestServer } from './peer-data-transport.ts'
 export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './remote-idempotency-keys.ts'

@@ -12,7 +12,7 @@ export type SchemasByKind = Readonly<Record<string, MessageSchema>>
 const TEXT_CHARS_MAX = 1_024
 export const PARTITION_MAX = 65_535
 
-export const whole =
+export const integerInRange =
   (min: number, max: number): FieldValidator =>
   (value) =>
     Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
@@ -33,21 +33,21 @@ export const oneOf =
   (...values: readonly unknown[]): FieldValidator =>
   (value) =>
     values.includes(value)
-export const shaped =
+export const objectMatchingSchema =
   (shape: MessageSchema): FieldValidator =>
   (value) =>
     isObject(value) && matchesSchema(value, shape)
-export const kindOf =
+export const objectMatchingKindSchema =
   (kinds: SchemasByKind): FieldValidator =>
   (value) =>
     isObject(value) && matchingSchema(value, kinds) !== null
 
-export const isCount = whole(0, Number.MAX_SAFE_INTEGER)
-export const isTime = whole(limits.TIMESTAMP_MS_MIN, limits.TIMESTAMP_MS_MAX)
-export const isPartition = whole(0, PARTITION_MAX)
+export const isNonNegativeSafeInteger = integerInRange(0, Number.MAX_SAFE_INTEGER)
+export const isTimestampMs = integerInRange(limits.TIMESTAMP_MS_MIN, limits.TIMESTAMP_MS_MAX)
+export const isPartitionNumber = integerInRange(0, PARTITION_MAX)
 export const isBoolean: FieldValidator = (value) => typeof value === 'boolean'
 export const isText: FieldValidator = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
-export const isId: FieldValidator = (value) => typeof value === 'string' && isTopicId(value)
+export const isValidTopicIdField: FieldValidator = (value) => typeof value === 'string' && isTopicId(value)
 export const isNumber: FieldValidator = (value) => typeof value === 'number'
 
 function matchingSchema(value: Record<string, unknown>, kinds: SchemasByKind): MessageSchema | null {

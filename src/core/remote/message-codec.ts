@@ -18,20 +18,20 @@ import {
   type MessageSchema,
   findInvalidField,
   isBoolean,
-  isCount,
-  isId,
+  isNonNegativeSafeInteger,
+  isValidTopicIdField,
   isObject,
-  isPartition,
+  isPartitionNumber,
   isText,
-  isTime,
-  kindOf,
+  isTimestampMs,
+  objectMatchingKindSchema,
   listOf,
   nullable,
   oneOf,
   optional,
   PARTITION_MAX,
-  shaped,
-  whole,
+  objectMatchingSchema,
+  integerInRange,
 } from './message-checks.ts'
 
 const HEAD_BYTES_MAX = 1 << 20
@@ -42,45 +42,78 @@ const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
-const isCredit = whole(1, limits.PLACE_CREDIT_BYTES_MAX)
+const isCredit = integerInRange(1, limits.PLACE_CREDIT_BYTES_MAX)
 
-const isEntry = shaped({ topicId: nullable(isId), partition: isPartition, offset: isCount, epoch: nullable(isCount) })
+const isEntry = objectMatchingSchema({
+  topicId: nullable(isValidTopicIdField),
+  partition: isPartitionNumber,
+  offset: isNonNegativeSafeInteger,
+  epoch: nullable(isNonNegativeSafeInteger),
+})
 const cursor = { entries: listOf(isEntry, 1) }
-const isStart = kindOf({
+const isStart = objectMatchingKindSchema({
   earliest: {},
   latest: {},
-  offset: { offset: isCount },
-  last: { count: isCount },
-  time: { ms: isTime },
+  offset: { offset: isNonNegativeSafeInteger },
+  last: { count: isNonNegativeSafeInteger },
+  time: { ms: isTimestampMs },
   cursor,
 })
-const isUntil = kindOf({ latest: {}, time: { ms: isTime }, future: { ms: isTime }, cursor })
-const isResult = shaped({
-  partition: isPartition,
-  baseOffset: isCount,
-  lastOffset: isCount,
-  count: isCount,
-  appendedAt: isTime,
+const isUntil = objectMatchingKindSchema({
+  latest: {},
+  time: { ms: isTimestampMs },
+  future: { ms: isTimestampMs },
+  cursor,
+})
+const isResult = objectMatchingSchema({
+  partition: isPartitionNumber,
+  baseOffset: isNonNegativeSafeInteger,
+  lastOffset: isNonNegativeSafeInteger,
+  count: isNonNegativeSafeInteger,
+  appendedAt: isTimestampMs,
 })
 
 const FETCH_REFUSAL_SCHEMAS: { readonly [Kind in FetchRefusal['kind']]: MessageSchema } = {
   'unknown-topic': { topic: isText, recentlyDeleted: isBoolean },
-  'unknown-partition': { topic: isText, partition: isPartition, partitionCount: isCount },
+  'unknown-partition': { topic: isText, partition: isPartitionNumber, partitionCount: isNonNegativeSafeInteger },
   'internal-topic': { topic: isText },
   'invalid-name': { topic: isText },
   loading: {},
   closing: {},
   busy: { topic: isText },
-  'not-leader': { topic: isText, leader: nullable(shaped({ nodeId: isCount, address: isText })) },
-  'leader-lost': { topic: isText, partition: isPartition },
+  'not-leader': {
+    topic: isText,
+    leader: nullable(objectMatchingSchema({ nodeId: isNonNegativeSafeInteger, address: isText })),
+  },
+  'leader-lost': { topic: isText, partition: isPartitionNumber },
   'several-leaders': { topic: isText },
   'topic-recreated': { topic: isText },
-  diverged: { topic: isText, partition: isPartition, offset: isCount, nearestOffset: isCount },
-  'below-start': { topic: isText, partition: isPartition, offset: isCount, logStartOffset: isCount },
-  'beyond-end': { topic: isText, partition: isPartition, offset: isCount, highWatermark: isCount },
-  damaged: { topic: isText, partition: isPartition, offset: isCount, nextReadableOffset: isCount },
-  'archive-unavailable': { topic: isText, partition: isPartition, offset: isCount },
-  'trim-unconfirmed': { topic: isText, partition: isPartition, logStartOffset: isCount },
+  diverged: {
+    topic: isText,
+    partition: isPartitionNumber,
+    offset: isNonNegativeSafeInteger,
+    nearestOffset: isNonNegativeSafeInteger,
+  },
+  'below-start': {
+    topic: isText,
+    partition: isPartitionNumber,
+    offset: isNonNegativeSafeInteger,
+    logStartOffset: isNonNegativeSafeInteger,
+  },
+  'beyond-end': {
+    topic: isText,
+    partition: isPartitionNumber,
+    offset: isNonNegativeSafeInteger,
+    highWatermark: isNonNegativeSafeInteger,
+  },
+  damaged: {
+    topic: isText,
+    partition: isPartitionNumber,
+    offset: isNonNegativeSafeInteger,
+    nextReadableOffset: isNonNegativeSafeInteger,
+  },
+  'archive-unavailable': { topic: isText, partition: isPartitionNumber, offset: isNonNegativeSafeInteger },
+  'trim-unconfirmed': { topic: isText, partition: isPartitionNumber, logStartOffset: isNonNegativeSafeInteger },
 }
 
 const FAULT_KINDS: readonly BatchValidationError['kind'][] = ['cut', 'magic', 'version', 'stamp', 'body', 'structure']
@@ -93,73 +126,91 @@ const PRODUCE_REFUSAL_SCHEMAS: {
 } = {
   ...FETCH_REFUSAL_SCHEMAS,
   'may-not-create': { topic: isText },
-  'too-many-topics': { topicsMax: isCount },
-  'too-many-partitions': { partitions: isCount, asked: isCount, partitionsMax: isCount },
-  'record-too-large': { bytes: isCount, bytesMax: isCount, record: isCount },
-  'key-required': { topic: isText, record: isCount },
-  'ttl-unsupported': { topic: isText, record: isCount, reason: oneOf('compacted', 'feature-level') },
-  'bad-batch': { fault: shaped({ kind: oneOf(...FAULT_KINDS), detail: isText }), batch: isCount },
-  'too-many-batches': { batches: isCount, batchesMax: isCount },
-  'not-enough-replicas': { topic: isText, inSyncReplicas: isCount, minInSyncReplicas: isCount },
-  'disk-low': { freeBytes: isCount, freeBytesMin: isCount },
-  'partition-retiring': { topic: isText, partition: isPartition },
-  'offset-mismatch': { partition: isPartition, nextOffset: isCount },
-  'producer-fenced': { currentEpoch: isCount },
-  'sequence-gap': { expectedSequence: isCount },
+  'too-many-topics': { topicsMax: isNonNegativeSafeInteger },
+  'too-many-partitions': {
+    partitions: isNonNegativeSafeInteger,
+    asked: isNonNegativeSafeInteger,
+    partitionsMax: isNonNegativeSafeInteger,
+  },
+  'record-too-large': {
+    bytes: isNonNegativeSafeInteger,
+    bytesMax: isNonNegativeSafeInteger,
+    record: isNonNegativeSafeInteger,
+  },
+  'key-required': { topic: isText, record: isNonNegativeSafeInteger },
+  'ttl-unsupported': { topic: isText, record: isNonNegativeSafeInteger, reason: oneOf('compacted', 'feature-level') },
+  'bad-batch': {
+    fault: objectMatchingSchema({ kind: oneOf(...FAULT_KINDS), detail: isText }),
+    batch: isNonNegativeSafeInteger,
+  },
+  'too-many-batches': { batches: isNonNegativeSafeInteger, batchesMax: isNonNegativeSafeInteger },
+  'not-enough-replicas': {
+    topic: isText,
+    inSyncReplicas: isNonNegativeSafeInteger,
+    minInSyncReplicas: isNonNegativeSafeInteger,
+  },
+  'disk-low': { freeBytes: isNonNegativeSafeInteger, freeBytesMin: isNonNegativeSafeInteger },
+  'partition-retiring': { topic: isText, partition: isPartitionNumber },
+  'offset-mismatch': { partition: isPartitionNumber, nextOffset: isNonNegativeSafeInteger },
+  'producer-fenced': { currentEpoch: isNonNegativeSafeInteger },
+  'sequence-gap': { expectedSequence: isNonNegativeSafeInteger },
   'producer-unknown': {},
-  'foreign-producer': { producerId: isCount },
+  'foreign-producer': { producerId: isNonNegativeSafeInteger },
   'transaction-ended': { isCommitted: isBoolean, by: oneOf(null) },
   'key-conflict': { first: listOf(isResult, limits.PARTITIONS_PER_TOPIC_MAX) },
   'commit-unknown': { reason: oneOf('lead-ended', 'not-enough-replicas') },
-  'ack-timeout': { timeoutMs: isCount },
+  'ack-timeout': { timeoutMs: isNonNegativeSafeInteger },
 }
 
 const isKeyHash: FieldValidator = (value) => typeof value === 'string' && /^[0-9a-f]{32}$/.test(value)
 const isDigest: FieldValidator = (value) => typeof value === 'string' && /^\d{1,20}$/.test(value)
-const isStoredKeyPart = shaped({
-  partition: isPartition,
-  partitionCount: whole(1, PARTITION_MAX + 1),
-  nextOrdinal: isCount,
-  firstAppendedMs: isTime,
+const isStoredKeyPart = objectMatchingSchema({
+  partition: isPartitionNumber,
+  partitionCount: integerInRange(1, PARTITION_MAX + 1),
+  nextOrdinal: isNonNegativeSafeInteger,
+  firstAppendedMs: isTimestampMs,
   ranges: (value) => isRanges(value) && (value as unknown[]).length > 0,
 })
 const isRanges = listOf(
-  shaped({
-    firstOrdinal: isCount,
-    count: whole(1, PARTITION_MAX + 1),
-    baseOffset: isCount,
-    lastOffset: isCount,
-    appendedAt: isTime,
+  objectMatchingSchema({
+    firstOrdinal: isNonNegativeSafeInteger,
+    count: integerInRange(1, PARTITION_MAX + 1),
+    baseOffset: isNonNegativeSafeInteger,
+    lastOffset: isNonNegativeSafeInteger,
+    appendedAt: isTimestampMs,
     digest: isDigest,
   }),
   limits.PLACE_KEY_RANGES_MAX,
 )
 
-const isLaggingReplicaList = listOf(shaped({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
-const logEnds = { startOffset: isCount, highWatermark: isCount }
+const isLaggingReplicaList = listOf(
+  objectMatchingSchema({ nodeId: isNonNegativeSafeInteger, left: isNonNegativeSafeInteger }),
+  REPLICAS_MAX,
+)
+const logEnds = { startOffset: isNonNegativeSafeInteger, highWatermark: isNonNegativeSafeInteger }
 const ends = {
   ...logEnds,
-  readableEnd: optional(isCount),
-  visibleEnd: optional(isCount),
-  sealedEnd: optional(isCount),
+  readableEnd: optional(isNonNegativeSafeInteger),
+  visibleEnd: optional(isNonNegativeSafeInteger),
+  sealedEnd: optional(isNonNegativeSafeInteger),
   isEndUnknown: optional(isBoolean),
 }
 
 const ITEM_SCHEMAS: { readonly [Kind in PeerDataItem['kind']]: MessageSchema } = {
   append: {
-    id: isCount,
-    topicId: isId,
-    partition: isPartition,
+    id: isNonNegativeSafeInteger,
+    topicId: isValidTopicIdField,
+    partition: isPartitionNumber,
     acks: oneOf('all', '1', '0'),
-    timeoutMs: whole(0, limits.PRODUCE_TIMEOUT_MS_MAX),
-    expectOffset: nullable(isCount),
-    pipe: nullable(shaped({ id: isCount, number: isCount })),
+    timeoutMs: integerInRange(0, limits.PRODUCE_TIMEOUT_MS_MAX),
+    expectOffset: nullable(isNonNegativeSafeInteger),
+    pipe: nullable(objectMatchingSchema({ id: isNonNegativeSafeInteger, number: isNonNegativeSafeInteger })),
   },
-  'end-pipe': { pipe: isCount },
+  'end-pipe': { pipe: isNonNegativeSafeInteger },
   open: {
-    id: isCount,
-    topicId: isId,
-    partition: isPartition,
+    id: isNonNegativeSafeInteger,
+    topicId: isValidTopicIdField,
+    partition: isPartitionNumber,
     start: isStart,
     until: nullable(isUntil),
     clamp: isBoolean,
@@ -167,67 +218,93 @@ const ITEM_SCHEMAS: { readonly [Kind in PeerDataItem['kind']]: MessageSchema } =
     isUncommitted: optional(isBoolean),
     creditBytes: isCredit,
   },
-  grant: { id: isCount, bytes: isCredit },
-  seek: { id: isCount, offset: isCount, creditBytes: isCredit, turn: isCount },
-  end: { id: isCount },
-  trim: { id: isCount, topicId: isId, partition: isPartition, beforeOffset: isCount },
-  'hold-key': {
-    id: isCount,
-    topicId: isId,
-    partition: isPartition,
-    keyHash: isKeyHash,
-    partitionCount: whole(1, PARTITION_MAX + 1),
+  grant: { id: isNonNegativeSafeInteger, bytes: isCredit },
+  seek: {
+    id: isNonNegativeSafeInteger,
+    offset: isNonNegativeSafeInteger,
+    creditBytes: isCredit,
+    turn: isNonNegativeSafeInteger,
   },
-  'free-key': { id: isCount },
-  'ask-key': { id: isCount, topicId: isId, keyHash: isKeyHash },
-  'key-held': { id: isCount },
+  end: { id: isNonNegativeSafeInteger },
+  trim: {
+    id: isNonNegativeSafeInteger,
+    topicId: isValidTopicIdField,
+    partition: isPartitionNumber,
+    beforeOffset: isNonNegativeSafeInteger,
+  },
+  'hold-key': {
+    id: isNonNegativeSafeInteger,
+    topicId: isValidTopicIdField,
+    partition: isPartitionNumber,
+    keyHash: isKeyHash,
+    partitionCount: integerInRange(1, PARTITION_MAX + 1),
+  },
+  'free-key': { id: isNonNegativeSafeInteger },
+  'ask-key': { id: isNonNegativeSafeInteger, topicId: isValidTopicIdField, keyHash: isKeyHash },
+  'key-held': { id: isNonNegativeSafeInteger },
   'key-told': {
-    id: isCount,
-    partitions: listOf(isPartition, limits.PARTITIONS_PER_TOPIC_MAX),
+    id: isNonNegativeSafeInteger,
+    partitions: listOf(isPartitionNumber, limits.PARTITIONS_PER_TOPIC_MAX),
     held: listOf(isStoredKeyPart, limits.PARTITIONS_PER_TOPIC_MAX),
   },
-  'ask-status': { id: isCount, topicId: isId },
-  command: { id: isCount, command: isText },
-  reply: { id: isCount, reply: isObject },
+  'ask-status': { id: isNonNegativeSafeInteger, topicId: isValidTopicIdField },
+  command: { id: isNonNegativeSafeInteger, command: isText },
+  reply: { id: isNonNegativeSafeInteger, reply: isObject },
   'status-told': {
-    id: isCount,
+    id: isNonNegativeSafeInteger,
     partitions: listOf(
-      shaped({
-        partition: isPartition,
-        leaderEpoch: isCount,
-        endOffset: isCount,
-        epochStart: isCount,
+      objectMatchingSchema({
+        partition: isPartitionNumber,
+        leaderEpoch: isNonNegativeSafeInteger,
+        endOffset: isNonNegativeSafeInteger,
+        epochStart: isNonNegativeSafeInteger,
         isDamaged: isBoolean,
-        bytes: isCount,
+        bytes: isNonNegativeSafeInteger,
         behind: isLaggingReplicaList,
-        lastStableOffset: optional(isCount),
-        localStartOffset: optional(isCount),
+        lastStableOffset: optional(isNonNegativeSafeInteger),
+        localStartOffset: optional(isNonNegativeSafeInteger),
         ...logEnds,
       }),
       limits.PARTITIONS_PER_TOPIC_MAX,
     ),
   },
-  kept: { id: isCount, baseOffset: isCount, lastOffset: isCount, count: isCount, appendedAt: isTime },
-  refused: { id: isCount, refusal: kindOf(PRODUCE_REFUSAL_SCHEMAS) },
+  kept: {
+    id: isNonNegativeSafeInteger,
+    baseOffset: isNonNegativeSafeInteger,
+    lastOffset: isNonNegativeSafeInteger,
+    count: isNonNegativeSafeInteger,
+    appendedAt: isTimestampMs,
+  },
+  refused: { id: isNonNegativeSafeInteger, refusal: objectMatchingKindSchema(PRODUCE_REFUSAL_SCHEMAS) },
   placed: {
-    id: isCount,
-    offset: isCount,
-    untilOffset: nullable(isCount),
-    epoch: nullable(isCount),
-    jump: nullable(shaped({ from: isCount, refusal: kindOf(FETCH_REFUSAL_SCHEMAS) })),
+    id: isNonNegativeSafeInteger,
+    offset: isNonNegativeSafeInteger,
+    untilOffset: nullable(isNonNegativeSafeInteger),
+    epoch: nullable(isNonNegativeSafeInteger),
+    jump: nullable(
+      objectMatchingSchema({
+        from: isNonNegativeSafeInteger,
+        refusal: objectMatchingKindSchema(FETCH_REFUSAL_SCHEMAS),
+      }),
+    ),
     ...ends,
   },
   batches: {
-    id: isCount,
-    turn: isCount,
-    fromOffset: isCount,
-    nextOffset: isCount,
-    untilOffset: nullable(isCount),
+    id: isNonNegativeSafeInteger,
+    turn: isNonNegativeSafeInteger,
+    fromOffset: isNonNegativeSafeInteger,
+    nextOffset: isNonNegativeSafeInteger,
+    untilOffset: nullable(isNonNegativeSafeInteger),
     ...ends,
   },
-  ends: { id: isCount, ...ends },
-  stopped: { id: isCount, turn: isCount, offset: nullable(isCount), refusal: kindOf(FETCH_REFUSAL_SCHEMAS) },
-  trimmed: { id: isCount, logStartOffset: isCount },
+  ends: { id: isNonNegativeSafeInteger, ...ends },
+  stopped: {
+    id: isNonNegativeSafeInteger,
+    turn: isNonNegativeSafeInteger,
+    offset: nullable(isNonNegativeSafeInteger),
+    refusal: objectMatchingKindSchema(FETCH_REFUSAL_SCHEMAS),
+  },
+  trimmed: { id: isNonNegativeSafeInteger, logStartOffset: isNonNegativeSafeInteger },
 }
 
 /** The item kinds that carry a non-empty payload. All other kinds have none. */
@@ -268,7 +345,7 @@ export const peerDataCodec = {
       const wrong = findInvalidField(value, ITEM_SCHEMAS)
       if (wrong !== null) return malformed(`${wrong} is invalid or unsupported by this version`)
       const item = value as unknown as PeerDataItem
-      if (item.kind === 'reply' && !kindOf(replies)(item.reply)) {
+      if (item.kind === 'reply' && !objectMatchingKindSchema(replies)(item.reply)) {
         return malformed('reply of reply is invalid or unsupported by this version')
       }
       const payloadBytes = value['payload'] ?? 0
@@ -294,7 +371,7 @@ function headOf({ item, bytes }: ItemWithPayload): PeerDataItem & { readonly pay
   return { kind, id, topicId, partition, acks, timeoutMs, expectOffset, pipe, payload }
 }
 
-const isPayload = whole(1, limits.FETCH_BYTES_MAX)
+const isPayload = integerInRange(1, limits.FETCH_BYTES_MAX)
 
 function malformed(why: string): DecodedPeerItems {
   return { kind: 'malformed', why }

@@ -13,7 +13,7 @@ import type { FetchStart, FetchUntil, FetchRefusal, ProduceRefusal } from '../co
  * Identifies a forwarded batch within its pipe, which is the ordered stream of one request's batches for one partition.
  * The leader accepts the batches of a pipe in order of `number`, without gaps.
  */
-export interface PipePosition {
+export interface AppendStreamPosition {
   readonly id: number
   readonly number: number
 }
@@ -29,7 +29,7 @@ export interface AppendItem {
   readonly timeoutMs: number
   readonly expectOffset: number | null
   /** The batch's position in its pipe, or null if it is the request's only batch for this partition. */
-  readonly pipe: PipePosition | null
+  readonly pipe: AppendStreamPosition | null
 }
 
 /** Opens a streaming fetch of one partition. */
@@ -48,7 +48,7 @@ export interface OpenFetchItem {
   readonly creditBytes: number
 }
 
-export interface TrimItem {
+export interface TrimRequestItem {
   readonly kind: 'trim'
   readonly id: number
   readonly topicId: TopicId
@@ -72,7 +72,7 @@ interface SeekItem {
  * Locks an Idempotency-Key at the leader of the topic's lowest partition until `free-key`. Both brokers must agree on
  * the partition count, because it determines routing, and a retry that was routed differently would store duplicates.
  */
-export interface LockKeyItem {
+export interface LockIdempotencyKeyItem {
   readonly kind: 'hold-key'
   readonly id: number
   readonly topicId: TopicId
@@ -113,8 +113,8 @@ export type PeerRequestItem =
   | { readonly kind: 'grant'; readonly id: number; readonly bytes: number }
   | SeekItem
   | { readonly kind: 'end'; readonly id: number }
-  | TrimItem
-  | LockKeyItem
+  | TrimRequestItem
+  | LockIdempotencyKeyItem
   | { readonly kind: 'free-key'; readonly id: number }
   | KeyLookupRequestItem
   /** Requests the status of the topic's partitions that the receiver leads. */
@@ -155,7 +155,7 @@ export interface AppendAckItem {
  * Reports the resolved start of a streaming fetch. `epoch` is that of the record before `offset`, or null if there is
  * none.
  */
-export interface FetchPositionedItem extends ReportedOffsets {
+export interface FetchPositionResolvedItem extends ReportedOffsets {
   readonly kind: 'placed'
   readonly id: number
   readonly offset: number
@@ -186,7 +186,7 @@ export interface FetchStoppedItem {
 }
 
 /** The committed records that one partition stores under an Idempotency-Key. */
-export interface WireKeyPart {
+export interface WireIdempotencyKeyRecords {
   readonly partition: number
   readonly partitionCount: number
   readonly nextOrdinal: number
@@ -201,10 +201,10 @@ export interface KeyLookupResponseItem {
   readonly id: number
   /** All of the topic's partitions that the sender leads, including those with no records under the key. */
   readonly partitions: readonly number[]
-  readonly held: readonly WireKeyPart[]
+  readonly held: readonly WireIdempotencyKeyRecords[]
 }
 
-export interface StatusResponseItem {
+export interface PartitionStatusResponseItem {
   readonly kind: 'status-told'
   readonly id: number
   readonly partitions: readonly ReportedPartitionStatus[]
@@ -214,14 +214,14 @@ export interface StatusResponseItem {
 export type PeerResponseItem =
   | AppendAckItem
   | { readonly kind: 'refused'; readonly id: number; readonly refusal: ProduceRefusal }
-  | FetchPositionedItem
+  | FetchPositionResolvedItem
   | FetchBatchesItem
   | ({ readonly kind: 'ends'; readonly id: number } & ReportedOffsets)
   | FetchStoppedItem
   | { readonly kind: 'trimmed'; readonly id: number; readonly logStartOffset: number }
   | { readonly kind: 'key-held'; readonly id: number }
   | KeyLookupResponseItem
-  | StatusResponseItem
+  | PartitionStatusResponseItem
   | { readonly kind: 'reply'; readonly id: number; readonly reply: CommandReply }
 
 export type PeerDataItem = PeerRequestItem | PeerResponseItem

@@ -18,9 +18,9 @@ import {
   type FetchRequest,
   type FetchStart,
   type FetchUntil,
-  type OffsetJump,
+  type OutOfRangeOffsetReset,
   type ReadMode,
-  type WaitManager,
+  type FetchWaitManager,
   WaitList,
   type PartitionReader,
   type FetchRefusal,
@@ -32,7 +32,7 @@ import type {
   PeerResponseItem,
   FetchBatchesItem,
   ReportedOffsets,
-  FetchPositionedItem,
+  FetchPositionResolvedItem,
   FetchStoppedItem,
 } from './message.ts'
 import type { PeerResponseListener, PeerDataTransport } from './peer-data-transport.ts'
@@ -50,7 +50,7 @@ export interface RemoteFetchContext {
   readonly peers: PeerDataTransport
   readonly locator: LeaderLocator
   readonly timers: Timers
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   /** Creates another fetch of the partition with the same read mode. */
   fork(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch
   /** Called when the fetch ends, to return its credit to the shared budget. */
@@ -101,7 +101,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   #onPositioned: ((placed: ResolvedFetchRange | FetchRefusal) => void) | null = null
   /** The session's position, which is updated with the offsets that the leader resolves. */
   #position: ResolvedPositionFields | null = null
-  #jump: OffsetJump | null = null
+  #jump: OutOfRangeOffsetReset | null = null
   readonly #buffer = new RemoteFetchBuffer()
   /** The offset at which the leader's next batches start. Negative until the start offset is known. */
   #streamOffset = -1
@@ -357,7 +357,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     return Math.max(1, limits.PLACE_CREDIT_BYTES_MAX - this.#buffer.bytes)
   }
 
-  #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: FetchPositionedItem): void {
+  #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: FetchPositionResolvedItem): void {
     this.#state = 'open'
     this.#openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
     this.#updateOffsets(ends)

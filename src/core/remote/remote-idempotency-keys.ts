@@ -4,9 +4,9 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { ProduceRefusal, StoredKeyPart } from '../contracts/index.ts'
+import type { ProduceRefusal, IdempotencyKeyPartitionRecords } from '../contracts/index.ts'
 import type { LeaderLocator } from './locator.ts'
-import type { PeerResponseItem, PeerRequestItem, WireKeyPart } from './message.ts'
+import type { PeerResponseItem, PeerRequestItem, WireIdempotencyKeyRecords } from './message.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
 
 /** How long to wait for the key's lock, which another request may hold. */
@@ -59,7 +59,7 @@ export class RemoteIdempotencyKeys {
     topic: TopicImage,
     isRemote: (partition: number) => boolean,
     request: IdempotencyKeyRequest,
-  ): Promise<StoredKeyPart[] | ProduceRefusal> {
+  ): Promise<IdempotencyKeyPartitionRecords[] | ProduceRefusal> {
     const byLeader = new Map<number, number[]>()
     for (const { partition } of topic.partitions) {
       if (!isRemote(partition)) continue
@@ -68,7 +68,7 @@ export class RemoteIdempotencyKeys {
       byLeader.set(leader, [...(byLeader.get(leader) ?? []), partition])
     }
     const result = await Promise.all([...byLeader.values()].map((asked) => this.#queryLeader(topic, asked, request)))
-    const parts: StoredKeyPart[] = []
+    const parts: IdempotencyKeyPartitionRecords[] = []
     for (const one of result) {
       if ('kind' in one) return one
       parts.push(...one)
@@ -80,7 +80,7 @@ export class RemoteIdempotencyKeys {
     topic: TopicImage,
     partitions: readonly number[],
     { keyHash, byMs }: IdempotencyKeyRequest,
-  ): Promise<StoredKeyPart[] | ProduceRefusal> {
+  ): Promise<IdempotencyKeyPartitionRecords[] | ProduceRefusal> {
     const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
       return { kind: 'ask-key', id, topicId: topic.id, keyHash: keyHash.toHex() }
     })
@@ -164,7 +164,7 @@ function fromWireKeyPart({
   partitionCount,
   nextOrdinal,
   ranges,
-}: WireKeyPart): StoredKeyPart {
+}: WireIdempotencyKeyRecords): IdempotencyKeyPartitionRecords {
   const held = { partitionCount, nextOrdinal, ranges: ranges.map((one) => ({ ...one, digest: BigInt(one.digest) })) }
   return { partition, firstAppendedMs, held }
 }

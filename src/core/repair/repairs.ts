@@ -2,7 +2,7 @@
 // and verifies replicas on request. The README in this folder describes the policy.
 
 import { Budget, type TopicId } from '../base/index.ts'
-import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
+import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { RepairSource } from '../log/index.ts'
 import type { Clock, Counter, Events, Meter, Peers } from '../ports/index.ts'
@@ -131,7 +131,7 @@ export class ReplicaRepairManager {
   // --- Repairing local replicas ---
 
   get #hasLevel(): boolean {
-    return this.#context.image().featureLevel >= RECOVERY_LEVEL
+    return this.#context.image().featureLevel >= RECOVERY_FEATURE_LEVEL
   }
 
   #isRepairable(replica: LocalPartition): boolean {

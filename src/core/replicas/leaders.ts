@@ -7,7 +7,7 @@ import type { RoutingRefusal } from '../contracts/index.ts'
  * Returns null if `nodeId` leads all the requested partitions, and a routing error otherwise. Unknown topics count as
  * local.
  */
-export function checkLeaderOfTopics(
+export function checkLocalLeadershipOfTopics(
   image: ClusterImage,
   nodeId: number,
   topics: readonly string[],
@@ -16,7 +16,7 @@ export function checkLeaderOfTopics(
   let found: RoutingRefusal | null = null
   for (const [i, name] of topics.entries()) {
     const topic = image.topicNamed(name)
-    const other = topic === null ? null : checkLeaderOfTopic(image, nodeId, topic, partition)
+    const other = topic === null ? null : checkLocalLeadershipOfTopic(image, nodeId, topic, partition)
     if (i > 0 && leaderIn(other) !== leaderIn(found)) return { kind: 'several-leaders', topic: name }
     found = other
   }
@@ -27,7 +27,7 @@ export function checkLeaderOfTopics(
  * Returns null if `nodeId` leads the given partition, or all partitions if `partition` is null. Otherwise returns a
  * routing error.
  */
-export function checkLeaderOfTopic(
+export function checkLocalLeadershipOfTopic(
   image: ClusterImage,
   nodeId: number,
   { name, partitions }: TopicImage,

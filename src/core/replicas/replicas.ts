@@ -8,7 +8,7 @@ import {
   type ClusterImage,
   type CorruptReplica,
   type PartitionImage,
-  RECOVERY_LEVEL,
+  RECOVERY_FEATURE_LEVEL,
   REPLICATION_FEATURE_LEVEL,
   resolveTopicConfig,
   type TopicConfigPatch,
@@ -163,7 +163,7 @@ export class ReplicaManager {
 
   /** Writes the high watermarks to disk if they have changed. */
   async checkpoint(): Promise<void> {
-    if (this.#options.featureLevel() >= RECOVERY_LEVEL) await this.#checkpoint.save(this.localPartitions())
+    if (this.#options.featureLevel() >= RECOVERY_FEATURE_LEVEL) await this.#checkpoint.save(this.localPartitions())
   }
 
   /** Applies a metadata change to the local replicas. */

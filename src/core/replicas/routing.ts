@@ -10,7 +10,7 @@ import {
   type TopicConfigPatch,
   type TopicImage,
 } from '../cluster/index.ts'
-import { SlotTable } from '../record/index.ts'
+import { HashSlotToPartitionTable } from '../record/index.ts'
 import type { RoutingRefusal, ProduceRefusal } from '../contracts/index.ts'
 import type { Replica } from './replica.ts'
 
@@ -27,7 +27,7 @@ export class TopicRoute {
   readonly active: readonly number[]
   /** The effective minimum ISR size for unreplicated partitions. */
   readonly minInSyncReplicas: number
-  #slots: SlotTable | null = null
+  #slots: HashSlotToPartitionTable | null = null
 
   readonly #defaults: TopicConfigPatch
 
@@ -112,8 +112,8 @@ export class TopicRoute {
     }
   }
 
-  get slots(): SlotTable {
-    this.#slots ??= new SlotTable(this.active)
+  get slots(): HashSlotToPartitionTable {
+    this.#slots ??= new HashSlotToPartitionTable(this.active)
     return this.#slots
   }
 }

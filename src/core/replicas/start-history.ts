@@ -26,7 +26,7 @@ const PATH = 'starts'
  */
 const INCARNATIONS_MAX = 64
 
-export class StartHistory {
+export class BrokerStartHistory {
   readonly #context: ChecksummedFileContext
   readonly #incarnationId: string
   /** The file as this process found it. Null if it was missing or corrupt. */

@@ -5,7 +5,7 @@ import { isValidResourceName, type TopicId } from '../base/index.ts'
 import { type ClusterImage, mayBeArchived, type TopicDefaults, type TopicImage } from '../cluster/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
 import type { FollowerReplica } from './follower-replica.ts'
-import { checkLeaderOfTopics, checkLeaderOfTopic } from './leaders.ts'
+import { checkLocalLeadershipOfTopics, checkLocalLeadershipOfTopic } from './leaders.ts'
 import type { ReplicaManager } from './replicas.ts'
 import { TopicRoute } from './routing.ts'
 
@@ -63,7 +63,8 @@ export class TopicRoutes {
     const found = image.topicNamed(topic)
     const route = found === null ? null : this.route(found.id)
     if (route !== null) return route
-    if (found !== null) return checkLeaderOfTopic(image, this.#context.nodeId, found, null) ?? { kind: 'loading' }
+    if (found !== null)
+      return checkLocalLeadershipOfTopic(image, this.#context.nodeId, found, null) ?? { kind: 'loading' }
     if (!isValidResourceName(topic)) return { kind: 'invalid-name', topic }
     return { kind: 'unknown-topic', topic, recentlyDeleted: false }
   }
@@ -118,6 +119,6 @@ export class TopicRoutes {
   /** Returns null if this broker leads all the requested partitions. Otherwise returns the routing error. */
   checkLocalLeadership(topics: readonly string[], partition: number | null): RoutingRefusal | null {
     const { isStandalone: isAlone, nodeId } = this.#context
-    return isAlone ? null : checkLeaderOfTopics(this.image, nodeId, topics, partition)
+    return isAlone ? null : checkLocalLeadershipOfTopics(this.image, nodeId, topics, partition)
   }
 }

@@ -2,7 +2,7 @@
 // Sum over all brokers for the topic's totals.
 
 import type { TopicRoute } from './routing.ts'
-import type { TopicCounts, BrokerThroughputMetrics } from './traffic.ts'
+import type { TopicThroughputCounters, BrokerThroughputMetrics } from './traffic.ts'
 
 export interface TopicStats {
   /** Number of offsets between the start and the end of the logs. A compacted topic has fewer records than this. */
@@ -12,7 +12,7 @@ export interface TopicStats {
   readonly lastAppendedAt: number | null
   readonly isDamaged: boolean
   /** The produce and fetch rates per second. */
-  readonly rates: TopicCounts
+  readonly rates: TopicThroughputCounters
 }
 
 /** Computes a topic's local statistics. `route` is null if this broker leads none of its partitions. */

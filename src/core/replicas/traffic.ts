@@ -21,27 +21,32 @@ export type ElectionKind = 'clean' | 'moved' | 'unclean'
 export const ELECTION_KINDS: readonly ElectionKind[] = ['clean', 'moved', 'unclean']
 
 /** The records and bytes of one topic that this broker appended as leader or delivered to readers. */
-export interface TopicCounts {
+export interface TopicThroughputCounters {
   readonly producedRecords: number
   readonly producedBytes: number
   readonly fetchedRecords: number
   readonly fetchedBytes: number
 }
 
-const ZERO_COUNTS: TopicCounts = { producedRecords: 0, producedBytes: 0, fetchedRecords: 0, fetchedBytes: 0 }
+const ZERO_COUNTS: TopicThroughputCounters = {
+  producedRecords: 0,
+  producedBytes: 0,
+  fetchedRecords: 0,
+  fetchedBytes: 0,
+}
 
 const DECAY_TIME_S = 600
 
-export class TopicThroughputMetrics implements TopicCounts {
+export class TopicThroughputMetrics implements TopicThroughputCounters {
   producedRecords = 0
   producedBytes = 0
   fetchedRecords = 0
   fetchedBytes = 0
   /** The rates per second between the last two calls of `sample`. */
-  rates: TopicCounts = ZERO_COUNTS
+  rates: TopicThroughputCounters = ZERO_COUNTS
   /** Bytes produced and fetched recently, decaying exponentially with a time constant of ten minutes. */
   recentBytes = 0
-  #before: TopicCounts = ZERO_COUNTS
+  #before: TopicThroughputCounters = ZERO_COUNTS
 
   sample(seconds: number): void {
     const { producedRecords, producedBytes, fetchedRecords, fetchedBytes } = this

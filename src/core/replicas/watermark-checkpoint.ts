@@ -6,7 +6,7 @@
 
 import { forEachTimeSliced, SerialExecutor, type TopicId } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
-import type { CommitPoint } from '../partition/index.ts'
+import type { HighWatermarkWithEpoch } from '../partition/index.ts'
 import { readChecksummedFile, writeChecksummedFile } from './checksummed-file.ts'
 import type { LocalPartition } from './local-partition.ts'
 
@@ -15,7 +15,7 @@ const PATH = 'high-watermarks'
 export class WatermarkCheckpoint {
   readonly #context: LogContext
   /** Entries read at startup whose partitions have not been opened yet. */
-  readonly #loaded = new Map<string, CommitPoint>()
+  readonly #loaded = new Map<string, HighWatermarkWithEpoch>()
   readonly #writes = new SerialExecutor()
   #text = ''
 
@@ -32,7 +32,7 @@ export class WatermarkCheckpoint {
   }
 
   /** Removes and returns the stored commit point of a partition that is being opened. */
-  take(topicId: TopicId, partition: number): CommitPoint | undefined {
+  take(topicId: TopicId, partition: number): HighWatermarkWithEpoch | undefined {
     const key = `${topicId} ${partition}`
     const point = this.#loaded.get(key)
     this.#loaded.delete(key)

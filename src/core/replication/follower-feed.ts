@@ -35,7 +35,7 @@ import {
   type ReplicaMessage,
 } from './fetch-codec.ts'
 
-export interface FollowerFeedContext {
+export interface FollowerFetchSessionContext {
   readonly timers: Timers
   readonly throttle: CatchUpThrottle
   /** Returns the local partition, or null if it is not open on this broker. */
@@ -76,11 +76,11 @@ const SEND_RETRY_INTERVAL_MS = 20
  */
 const WATERMARK_DELAY_MS = 20
 
-export class FollowerFeed {
+export class FollowerFetchSession {
   /** Total size of the batches sent to this follower. */
   sentBytes = 0
   readonly #follower: number
-  readonly #context: FollowerFeedContext
+  readonly #context: FollowerFetchSessionContext
   readonly #entries = new Map<string, FollowerPartitionState>()
   readonly #byPartition = new Map<LocalPartition, FollowerPartitionState>()
   /**
@@ -120,7 +120,7 @@ export class FollowerFeed {
   readonly #unsentWatermarks = new Set<FollowerPartitionState>()
   #watermarkTimer: TimerHandle | null = null
 
-  constructor(follower: number, context: FollowerFeedContext) {
+  constructor(follower: number, context: FollowerFetchSessionContext) {
     this.#follower = follower
     this.#context = context
   }

@@ -8,7 +8,7 @@
 // An unexpected event, such as a mismatched batch or a truncation, stops the partition's stream until it sends a new
 // position. Stale responses are recognized by the number of the last fetch that the leader processed, and are ignored.
 //
-// Below `REPLICATION_STREAMING_LEVEL` each fetch has one response. Only the response to the latest fetch is applied,
+// Below `STREAMING_REPLICATION_FEATURE_LEVEL` each fetch has one response. Only the response to the latest fetch is applied,
 // and the leader resends the data of the others. A partition sends its new position once the response is synced.
 
 import type { TimerHandle, Timers } from '../timers/index.ts'
@@ -24,7 +24,7 @@ import {
 } from './fetch-codec.ts'
 import { REPLICA_FETCH_WAIT_MS } from './follower-feed.ts'
 
-export interface LeaderLinkContext {
+export interface ReplicaFetcherContext {
   readonly timers: Timers
   /** Whether all brokers in the cluster support streaming sessions. */
   mayStream(): boolean
@@ -58,11 +58,11 @@ const NO_POSITION = Infinity
 
 const EMPTY_POSITION = { leaderEpoch: 0, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
 
-export class LeaderLink {
+export class ReplicaFetcher {
   /** Total size of the batches fetched from this leader. */
   fetchedBytes = 0
   readonly #leader: number
-  readonly #context: LeaderLinkContext
+  readonly #context: ReplicaFetcherContext
   readonly #followed = new Set<LocalPartition>()
   /** The partitions to include in the next fetch. */
   readonly #changed = new Set<LocalPartition>()
@@ -84,7 +84,7 @@ export class LeaderLink {
   #timer: TimerHandle | null = null
   #isClosed = false
 
-  constructor(leader: number, context: LeaderLinkContext) {
+  constructor(leader: number, context: ReplicaFetcherContext) {
     this.#leader = leader
     this.#context = context
   }

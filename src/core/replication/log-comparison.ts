@@ -8,8 +8,8 @@
 // their fetch requests.
 
 import { isBugInjected } from '../base/index.ts'
-import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_LEVEL } from '../cluster/index.ts'
-import type { DivergentEnd } from '../partition/index.ts'
+import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
+import type { ComparableLogEnd } from '../partition/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 
 export type LogComparisonResult =
@@ -23,7 +23,7 @@ export type LogComparisonResult =
    */
   | { readonly kind: 'wait'; readonly required: readonly number[] }
 
-interface Candidate extends DivergentEnd {
+interface Candidate extends ComparableLogEnd {
   readonly nodeId: number
 }
 
@@ -46,7 +46,7 @@ export function compareLogs(
   const hasWitness = !eligible.every(isSilent)
   // Below feature level 6, a broker cannot prove that it stopped cleanly, and an operator cannot end the wait for other
   // replicas. The leader therefore waits only for a limited time.
-  const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_LEVEL
+  const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_FEATURE_LEVEL
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
   // If crash recovery truncated this log, it may have truncated the logs of other replicas too, so a report from one of
@@ -64,7 +64,7 @@ export function compareLogs(
   if (!trustsWitness && !hasWaited && awaited.some(isSilent)) return { kind: 'wait', required }
 
   const ownEpoch = live.endOffset > live.startOffset ? live.epochAt(live.endOffset - 1) : -1
-  const own: DivergentEnd = { lastEpoch: ownEpoch, endOffset: live.endOffset }
+  const own: ComparableLogEnd = { lastEpoch: ownEpoch, endOffset: live.endOffset }
   let best: Candidate | null = null
   for (const nodeId of followers) {
     const end = inSync.divergentEndOf(nodeId)
@@ -88,7 +88,7 @@ export function compareLogs(
 /**
  * Whether log `a` is more up to date than log `b`. An empty log has no last epoch, so only the offsets are compared.
  */
-function isAhead(a: DivergentEnd, b: DivergentEnd): boolean {
+function isAhead(a: ComparableLogEnd, b: ComparableLogEnd): boolean {
   const comparesEpochs = a.lastEpoch >= 0 && b.lastEpoch >= 0 && a.lastEpoch !== b.lastEpoch
   return comparesEpochs ? a.lastEpoch > b.lastEpoch : a.endOffset > b.endOffset
 }

@@ -1,5 +1,5 @@
-// Replicates partition data between brokers, from feature level 2 on. As a follower, this broker has one `LeaderLink`
-// per leader. As a leader, it has one `FollowerFeed` per follower and proposes ISR changes to the controller.
+// Replicates partition data between brokers, from feature level 2 on. As a follower, this broker has one `ReplicaFetcher`
+// per leader. As a leader, it has one `FollowerFetchSession` per follower and proposes ISR changes to the controller.
 
 import { forEachTimeSliced } from '../base/index.ts'
 import type { ClusterImage } from '../cluster/index.ts'
@@ -18,9 +18,9 @@ import {
 import type { GroupCommit } from '../volume/index.ts'
 import type { LocalPartition, ReplicationListener } from '../replicas/index.ts'
 import { CatchUpThrottle } from './catch-up-throttle.ts'
-import { decodeReplicaMessage, encodeReplicaMessage, REPLICATION_STREAMING_LEVEL } from './fetch-codec.ts'
-import { FollowerFeed, type FollowerFeedContext } from './follower-feed.ts'
-import { LeaderLink, type LeaderLinkContext } from './leader-link.ts'
+import { decodeReplicaMessage, encodeReplicaMessage, STREAMING_REPLICATION_FEATURE_LEVEL } from './fetch-codec.ts'
+import { FollowerFetchSession, type FollowerFetchSessionContext } from './follower-feed.ts'
+import { ReplicaFetcher, type ReplicaFetcherContext } from './leader-link.ts'
 import { type LogComparisonResult, compareLogs } from './log-comparison.ts'
 import { measureReplicationLag, type ReplicationStatus } from './replication-status.ts'
 
@@ -56,15 +56,15 @@ const LEASE_LOSS_TIMEOUT_MS = 10_000
 
 export class ReplicationManager implements ReplicationListener, PeerListener {
   readonly #context: ReplicationContext
-  readonly #links = new Map<number, LeaderLink>()
-  readonly #feeds = new Map<number, FollowerFeed>()
+  readonly #links = new Map<number, ReplicaFetcher>()
+  readonly #feeds = new Map<number, FollowerFetchSession>()
   readonly #up = new Set<number>()
   /**
    * The locally led partitions that have followers. Tracked separately, because a broker may have very many without
    * any.
    */
   readonly #followed = new Set<LocalPartition>()
-  readonly #shared: LeaderLinkContext & FollowerFeedContext
+  readonly #shared: ReplicaFetcherContext & FollowerFetchSessionContext
   #hadLeaseMs: number
   #isClosed = false
 
@@ -84,7 +84,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       },
       onInvalidResponse: (held, why) => this.#logInvalidResponse(held, why),
       onBehind: (held) => this.#propose(held),
-      mayStream: () => context.image().featureLevel >= REPLICATION_STREAMING_LEVEL,
+      mayStream: () => context.image().featureLevel >= STREAMING_REPLICATION_FEATURE_LEVEL,
     }
   }
 
@@ -177,18 +177,18 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     }
   }
 
-  #linkTo(leader: number): LeaderLink {
+  #linkTo(leader: number): ReplicaFetcher {
     let link = this.#links.get(leader)
     if (link === undefined) {
-      this.#links.set(leader, (link = new LeaderLink(leader, this.#shared)))
+      this.#links.set(leader, (link = new ReplicaFetcher(leader, this.#shared)))
       if (this.#up.has(leader)) link.up()
     }
     return link
   }
 
-  #feedOf(follower: number): FollowerFeed {
+  #feedOf(follower: number): FollowerFetchSession {
     let feed = this.#feeds.get(follower)
-    if (feed === undefined) this.#feeds.set(follower, (feed = new FollowerFeed(follower, this.#shared)))
+    if (feed === undefined) this.#feeds.set(follower, (feed = new FollowerFetchSession(follower, this.#shared)))
     return feed
   }
 

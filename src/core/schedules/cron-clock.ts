@@ -3,10 +3,14 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { TimerHandle } from '../timers/index.ts'
-import { RecordSpans } from '../record/index.ts'
+import { RecordFieldSpans } from '../record/index.ts'
 import type { CronScheduleRecord } from './machine/records.ts'
 import type { ScheduledRecordBuffer } from './machine/scheduled-record-buffer.ts'
-import { decodeScheduledRecord, decodeScheduledFields, ScheduledRecordWriter } from './machine/scheduled-record.ts'
+import {
+  decodeScheduledRecord,
+  decodeScheduledRecordMetadata,
+  ScheduledRecordWriter,
+} from './machine/scheduled-record.ts'
 import { validateRecordForTopic } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
@@ -83,7 +87,7 @@ export async function fireCron(
   const stored = Uint8Array.fromBase64(cron.record)
   const topic = routes.image.topicNamed(cron.topic)
   if (topic === null) events.warn('schedule-without-topic', { schedule: name, topic: cron.topic })
-  const topicId = topic?.id ?? decodeScheduledFields(stored).topicId
+  const topicId = topic?.id ?? decodeScheduledRecordMetadata(stored).topicId
   const route = topic === null ? null : routes.dataRoute(topicId)
   if (topic !== null && route === null) return { kind: 'loading' }
   const refusal = route === null ? null : validateCronRecord(route, stored, routes.image.featureLevel)
@@ -100,7 +104,7 @@ export async function fireCron(
  * the record is accepted.
  */
 export function validateCronRecord(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   decodeScheduledRecord(stored, record)
   return validateRecordForTopic(route, record, 0, featureLevel)
 }
@@ -115,7 +119,7 @@ export function buildCronRecords(
   times: readonly number[],
   { clock, codec }: Pick<ScheduledDeliveryHost, 'clock' | 'codec'>,
 ): ScheduledRecordBuffer {
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   decodeScheduledRecord(stored, record)
   const scheduledAt = clock.now()
   if (record.timestamp === 0) record.timestamp = scheduledAt

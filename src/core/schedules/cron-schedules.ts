@@ -3,7 +3,7 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
-import type { RecordSpans } from '../record/index.ts'
+import type { RecordFieldSpans } from '../record/index.ts'
 import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
 import type { CronReply, ScheduleCommand } from './machine/commands.ts'
 import { buildScheduledRecordBatch, ScheduledRecordWriter } from './machine/scheduled-record.ts'
@@ -34,7 +34,7 @@ export interface PutCronRequest {
   readonly record: Uint8Array
 }
 
-export type CronsRefusal =
+export type CronScheduleRefusal =
   SchedulesRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
 
 /** A recurring schedule with the derived fields that the API returns. */
@@ -78,7 +78,7 @@ export class CronSchedules {
   }
 
   /** Encodes a record as the template for a schedule's occurrences. */
-  encodeTemplate(topicId: TopicId, record: RecordSpans): Uint8Array {
+  encodeTemplate(topicId: TopicId, record: RecordFieldSpans): Uint8Array {
     const writer = new ScheduledRecordWriter(this.#context.codec, { scheduledAt: 0, topicId, partition: null })
     writer.add(record, null, 0)
     return writer.written.parts[0].stored(0)
@@ -101,7 +101,7 @@ export class CronSchedules {
     record,
     rule,
     ...rest
-  }: PutCronRequest): Promise<{ isNew: boolean; cron: CronScheduleView } | CronsRefusal> {
+  }: PutCronRequest): Promise<{ isNew: boolean; cron: CronScheduleView } | CronScheduleRefusal> {
     const { clock, cronTimes } = this.#context
     const refusal = await this.#context.ensureTopic()
     if (refusal !== null) return refusal
@@ -123,18 +123,18 @@ export class CronSchedules {
       const before = 'cron' in found ? found.cron : null
       const reply = await this.#submit(name, { kind: 'put-cron', name, cron, before })
       if (reply.kind === 'cron-put') return { isNew: reply.isNew, cron: this.#toView(reply.cron) }
-      if (reply.kind !== 'cron-changed') return reply as CronsRefusal
+      if (reply.kind !== 'cron-changed') return reply as CronScheduleRefusal
     }
   }
 
-  async get(name: string): Promise<{ cron: CronScheduleView } | CronsRefusal> {
+  async get(name: string): Promise<{ cron: CronScheduleView } | CronScheduleRefusal> {
     const found = await this.#find(name)
     return 'cron' in found ? { cron: this.#toView(found.cron) } : found
   }
 
-  async #find(name: string): Promise<{ cron: CronScheduleRecord } | CronsRefusal> {
+  async #find(name: string): Promise<{ cron: CronScheduleRecord } | CronScheduleRefusal> {
     const settled = await this.#submit(name, { kind: 'settle' })
-    if (settled.kind !== 'done') return settled as CronsRefusal
+    if (settled.kind !== 'done') return settled as CronScheduleRefusal
     const cron = this.#context.coordinators.localCoordinator(keyOf(name))?.machine.crons.byName.get(name)
     return cron === undefined ? { kind: 'unknown-cron', name } : { cron }
   }
@@ -143,7 +143,7 @@ export class CronSchedules {
    * Fires all due occurrences and then returns the schedule. Call this before changing a schedule, so that occurrences
    * that are already due use the old definition.
    */
-  async #catchUp(name: string): Promise<{ cron: CronScheduleRecord } | CronsRefusal> {
+  async #catchUp(name: string): Promise<{ cron: CronScheduleRecord } | CronScheduleRefusal> {
     for (;;) {
       const found = await this.#find(name)
       if (!('cron' in found)) return found
@@ -157,32 +157,32 @@ export class CronSchedules {
   }
 
   /** Lists the schedules that this broker coordinates. */
-  async list(): Promise<readonly CronScheduleView[] | CronsRefusal> {
+  async list(): Promise<readonly CronScheduleView[] | CronScheduleRefusal> {
     const crons: CronScheduleView[] = []
     for (const coordinator of this.#context.coordinators.all()) {
       const settled = await coordinator.submit({ kind: 'settle' })
-      if (settled.kind !== 'done') return settled as CronsRefusal
+      if (settled.kind !== 'done') return settled as CronScheduleRefusal
       for (const cron of coordinator.machine.crons.byName.values()) crons.push(this.#toView(cron))
     }
     return crons
   }
 
-  async delete(name: string): Promise<{ kind: 'cron-deleted' } | CronsRefusal> {
-    return (await this.#submit(name, { kind: 'delete-cron', name })) as { kind: 'cron-deleted' } | CronsRefusal
+  async delete(name: string): Promise<{ kind: 'cron-deleted' } | CronScheduleRefusal> {
+    return (await this.#submit(name, { kind: 'delete-cron', name })) as { kind: 'cron-deleted' } | CronScheduleRefusal
   }
 
   /** Pauses or resumes a schedule. Occurrences during a pause produce no record and do not count as missed. */
-  async pause(name: string, isPaused: boolean): Promise<{ cron: CronScheduleView } | CronsRefusal> {
+  async pause(name: string, isPaused: boolean): Promise<{ cron: CronScheduleView } | CronScheduleRefusal> {
     const found = await this.#catchUp(name)
     if (!('cron' in found)) return found
     const { clock, cronTimes } = this.#context
     const nextAt = isPaused ? null : nextCronOccurrence(cronTimes, found.cron.rule, clock.now())
     const reply = await this.#submit(name, { kind: 'pause-cron', name, isPaused, nextAt })
-    return reply.kind === 'cron-put' ? { cron: this.#toView(reply.cron) } : (reply as CronsRefusal)
+    return reply.kind === 'cron-put' ? { cron: this.#toView(reply.cron) } : (reply as CronScheduleRefusal)
   }
 
   /** Delivers the schedule's record immediately, in addition to its regular occurrences. */
-  async run(name: string): Promise<{ cron: CronScheduleView } | CronsRefusal> {
+  async run(name: string): Promise<{ cron: CronScheduleView } | CronScheduleRefusal> {
     const found = await this.#find(name)
     if (!('cron' in found)) return found
     const { clock, routes } = this.#context
@@ -195,7 +195,7 @@ export class CronSchedules {
     if (refusal !== null) return refusal
     const { parts } = buildCronRecords(stored, image.id, [clock.now()], this.#context)
     const reply = await this.#submit(name, { kind: 'schedule', topicId: image.id, parts })
-    return reply.kind === 'scheduled' ? { cron: this.#toView(found.cron) } : (reply as CronsRefusal)
+    return reply.kind === 'scheduled' ? { cron: this.#toView(found.cron) } : (reply as CronScheduleRefusal)
   }
 
   async #submit(name: string, command: ScheduleCommand): ReturnType<ScheduleCoordinator['submit']> {

@@ -6,8 +6,8 @@ import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
 import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
-import type { AppendPipeContext } from '../remote/index.ts'
-import type { ProducePath } from '../produce/index.ts'
+import type { RemoteAppendStreamContext } from '../remote/index.ts'
+import type { ProduceService } from '../produce/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 import type { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduledRecordReader } from './stored-records.ts'
@@ -20,9 +20,9 @@ export interface ScheduledDeliveryContext {
   readonly routes: TopicRoutes
   readonly producerIds: ProducerIdAllocator
   readonly cronTimes: CronEvaluator
-  readonly producePath: Pick<ProducePath, 'appendRefusal' | 'builders'>
+  readonly producePath: Pick<ProduceService, 'appendRefusal' | 'builders'>
   /** Used to append to partitions that other brokers lead. */
-  readonly pipes: AppendPipeContext
+  readonly pipes: RemoteAppendStreamContext
   readonly traffic: ScheduleMetrics
 }
 

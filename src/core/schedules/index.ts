@@ -1,5 +1,10 @@
-export type { ScheduledListCursor, PendingScheduledRecord, ScheduledRecordRef, SchedulesRefusal } from './requests.ts'
-export type { CronsRefusal, CronScheduleView } from './cron-schedules.ts'
+export type {
+  ScheduledRecordListCursor,
+  PendingScheduledRecord,
+  ScheduledRecordRef,
+  SchedulesRefusal,
+} from './requests.ts'
+export type { CronScheduleRefusal, CronScheduleView } from './cron-schedules.ts'
 export type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 export { ScheduledRecordBuffer, ScheduledRecordChunk } from './machine/scheduled-record-buffer.ts'
 export {
@@ -9,7 +14,11 @@ export {
   scheduleRecordCodec,
 } from './machine/records.ts'
 export { ScheduleMachine } from './machine/schedule-machine.ts'
-export { decodeScheduledRecord, decodeScheduledFields, ScheduledRecordWriter } from './machine/scheduled-record.ts'
+export {
+  decodeScheduledRecord,
+  decodeScheduledRecordMetadata,
+  ScheduledRecordWriter,
+} from './machine/scheduled-record.ts'
 export { DelayedProduceSession } from './schedule-session.ts'
 export { ScheduleService } from './schedules.ts'
 export { SCHEDULE_PROTOCOL } from './peer-commands.ts'

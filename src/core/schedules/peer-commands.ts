@@ -2,19 +2,19 @@
 
 import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
 import { storedFieldValidators } from '../machine/index.ts'
-import type { StoreScheduledRequest, StoreScheduledResult, SchedulesRefusal } from './requests.ts'
-import { isValidScheduledBase64 } from './machine/records.ts'
-import { SCHEDULE_REPLIES } from './peer-replies.ts'
+import type { StoreScheduledRecordsRequest, StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
+import { isValidBase64ScheduledRecord } from './machine/records.ts'
+import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
 
-type SchedulePeerCommand = { readonly kind: 'keep-scheduled' } & StoreScheduledRequest
+type SchedulePeerCommand = { readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest
 
 export type ScheduleCommandSender = RemoteCoordinatorCall<
   SchedulePeerCommand,
-  { 'keep-scheduled': StoreScheduledResult | SchedulesRefusal }
+  { 'keep-scheduled': StoreScheduledRecordsResult | SchedulesRefusal }
 >
 
 const { isWhole, orNull, listOf, objectOf } = storedFieldValidators
-const isScheduled = (value: unknown): boolean => typeof value === 'string' && isValidScheduledBase64(value)
+const isScheduled = (value: unknown): boolean => typeof value === 'string' && isValidBase64ScheduledRecord(value)
 
 export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
   commands: {
@@ -24,5 +24,5 @@ export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
       records: listOf(objectOf({ record: isScheduled, delayMs: orNull(isWhole) })),
     },
   },
-  replies: SCHEDULE_REPLIES,
+  replies: SCHEDULE_REPLY_SCHEMAS,
 }

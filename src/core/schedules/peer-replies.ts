@@ -1,11 +1,22 @@
 // Checks for the replies to the commands in `peer-commands.ts`.
 
 import { limits } from '../base/index.ts'
-import type { ReplyChecks } from '../coordinator/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
-import type { StoreScheduledResult, SchedulesRefusal } from './requests.ts'
+import type { StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
 
-const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
+const {
+  isBoolean,
+  isNonNegativeSafeInteger: isCount,
+  isValidTopicIdField: isId,
+  isPartitionNumber: isPartition,
+  isText,
+  isTimestampMs: isTime,
+  listOf,
+  nullable,
+  oneOf,
+  objectMatchingSchema: shaped,
+} = messageChecks
 
 const isEnded = shaped({
   kind: oneOf('ended'),
@@ -18,7 +29,7 @@ const isEnded = shaped({
   offset: nullable(isCount),
 })
 
-export const SCHEDULE_REPLIES: ReplyChecks<StoreScheduledResult | SchedulesRefusal> = {
+export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<StoreScheduledRecordsResult | SchedulesRefusal> = {
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
   'scheduled-ended': { id: nullable(isText), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },

@@ -1,7 +1,7 @@
 // Request and response types of the service for scheduled records.
 
 import type { TopicId } from '../base/index.ts'
-import type { ScheduledFields } from './machine/scheduled-record.ts'
+import type { ScheduledRecordMetadata } from './machine/scheduled-record.ts'
 import type { ScheduleRefusal } from './machine/commands.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 
@@ -16,7 +16,7 @@ export type SchedulesRefusal =
   | { readonly kind: 'schedules-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
 /** A request to a topic's schedule coordinator on another broker to store records atomically. */
-export interface StoreScheduledRequest {
+export interface StoreScheduledRecordsRequest {
   readonly topicId: TopicId
   readonly records: readonly ForwardedScheduledRecord[]
 }
@@ -32,7 +32,7 @@ export interface ForwardedScheduledRecord {
 }
 
 /** Confirms that records were scheduled, and lists their positions in request order. */
-export interface StoreScheduledResult {
+export interface StoreScheduledRecordsResult {
   readonly kind: 'kept-scheduled'
   readonly places: readonly number[]
 }
@@ -41,7 +41,7 @@ export interface StoreScheduledResult {
 export type ScheduledRecordRef = { readonly id: string } | { readonly place: number }
 
 /** The due time and position of a pending record, which together are the sort key of listings. */
-export interface ScheduledListCursor {
+export interface ScheduledRecordListCursor {
   readonly dueMs: number
   readonly place: number
 }
@@ -49,10 +49,10 @@ export interface ScheduledListCursor {
 export interface ScheduledRecordPage {
   readonly scheduled: readonly PendingScheduledRecord[]
   /** The last record examined, from which the next page continues. Null if there are no more records. */
-  readonly after: ScheduledListCursor | null
+  readonly after: ScheduledRecordListCursor | null
 }
 
-export interface PendingScheduledRecord extends ScheduledFields {
+export interface PendingScheduledRecord extends ScheduledRecordMetadata {
   readonly place: number
   /** A stored batch that contains only this record. */
   readonly batch: Uint8Array

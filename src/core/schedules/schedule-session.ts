@@ -4,22 +4,22 @@
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
-import { SharedHeaderMerger, type RecordSpans } from '../record/index.ts'
-import type { ScheduledRecordBuffer, PartBufferPool } from './machine/scheduled-record-buffer.ts'
+import { SharedHeaderMerger, type RecordFieldSpans } from '../record/index.ts'
+import type { ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import { validateRecordForTopic, type ProduceRequest } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
-import type { StoreScheduledResult, SchedulesRefusal } from './requests.ts'
+import type { StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
 
-export interface DelayedProduceHost {
+export interface DelayedProduceDependencies {
   readonly codec: Codec
-  readonly spare: PartBufferPool
+  readonly spare: ScheduledRecordBufferPool
   /** The feature level of the cluster. */
   readonly featureLevel: number
   /** Resolves to true if `timeoutMs` passes before the promise settles. */
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
-  schedule(topic: TopicImage, records: ScheduledRecordBuffer): Promise<StoreScheduledResult | SchedulesRefusal>
+  schedule(topic: TopicImage, records: ScheduledRecordBuffer): Promise<StoreScheduledRecordsResult | SchedulesRefusal>
 }
 
 export class DelayedProduceSession {
@@ -27,13 +27,19 @@ export class DelayedProduceSession {
   readonly created: boolean
   readonly nowMs: number
   refusal: ProduceRefusal | SchedulesRefusal | null = null
-  readonly #host: DelayedProduceHost
+  readonly #host: DelayedProduceDependencies
   readonly #route: TopicRoute
   readonly #request: ProduceRequest
   readonly #writer: ScheduledRecordWriter
   readonly #sharing = new SharedHeaderMerger()
 
-  constructor(host: DelayedProduceHost, route: TopicRoute, request: ProduceRequest, created: boolean, nowMs: number) {
+  constructor(
+    host: DelayedProduceDependencies,
+    route: TopicRoute,
+    request: ProduceRequest,
+    created: boolean,
+    nowMs: number,
+  ) {
     this.#host = host
     this.#route = route
     this.#request = request
@@ -56,7 +62,7 @@ export class DelayedProduceSession {
    * Validates and buffers a record. The caller must have validated `deliverAt`. `delayMs` is the delay from the
    * record's arrival at the coordinator, or `NO_DELAY` if `deliverAt` applies.
    */
-  add(record: RecordSpans, id: string | null, deliverAt: number, delayMs?: number): void {
+  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs?: number): void {
     if (this.refusal !== null) return
     const { records } = this
     if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
@@ -75,7 +81,7 @@ export class DelayedProduceSession {
   }
 
   /** Stores the records. Resolves once all are committed and their buffers released, or when the request times out. */
-  async finish(): Promise<StoreScheduledResult | SchedulesRefusal | ProduceRefusal> {
+  async finish(): Promise<StoreScheduledRecordsResult | SchedulesRefusal | ProduceRefusal> {
     const keeping = this.#host.schedule(this.topic, this.records)
     const { timeoutMs } = this.#request
     const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))

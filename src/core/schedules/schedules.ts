@@ -5,10 +5,19 @@
 // the edge is responsible for forwarding them.
 
 import { isBugInjected, limits, type TopicId } from '../base/index.ts'
-import { REMOTE_SCHEDULING_LEVEL, SCHEDULES_LEVEL, SCHEDULES_TOPIC, type TopicImage } from '../cluster/index.ts'
+import {
+  REMOTE_SCHEDULING_FEATURE_LEVEL,
+  SCHEDULES_FEATURE_LEVEL,
+  SCHEDULES_TOPIC,
+  type TopicImage,
+} from '../cluster/index.ts'
 import type { Meter } from '../ports/index.ts'
-import { appendEncodedScheduled, buildScheduledRecordBatch, decodeScheduledFields } from './machine/scheduled-record.ts'
-import { ScheduledRecordBuffer, NO_DELAY, PartBufferPool } from './machine/scheduled-record-buffer.ts'
+import {
+  appendEncodedScheduledRecord,
+  buildScheduledRecordBatch,
+  decodeScheduledRecordMetadata,
+} from './machine/scheduled-record.ts'
+import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
@@ -18,13 +27,13 @@ import {
   FollowerSnapshotter,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type ProducePath, type ProduceRequest, ProduceSession } from '../produce/index.ts'
+import { type ProduceService, type ProduceRequest, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type {
-  ScheduledListCursor,
+  ScheduledRecordListCursor,
   PendingScheduledRecord,
-  StoreScheduledRequest,
-  StoreScheduledResult,
+  StoreScheduledRecordsRequest,
+  StoreScheduledRecordsResult,
   ScheduledRecordRef,
   ScheduledRecordPage,
   SchedulesRefusal,
@@ -38,7 +47,7 @@ import type { ScheduleCommandSender } from './peer-commands.ts'
 export interface ScheduleServiceOptions
   extends CoordinatorRegistryContext, Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic'> {
   readonly meter: Meter
-  readonly producePath: ProducePath
+  readonly producePath: ProduceService
   readonly askOther: ScheduleCommandSender
 }
 
@@ -53,7 +62,7 @@ export class ScheduleService {
   readonly crons: CronSchedules
   readonly #coordinators: CoordinatorRegistry<ScheduleCoordinator>
   readonly #followed: FollowerSnapshotter<ScheduleRecord>
-  readonly #spare = new PartBufferPool()
+  readonly #spare = new ScheduledRecordBufferPool()
 
   constructor(options: ScheduleServiceOptions) {
     const { codec, clock } = options
@@ -106,7 +115,8 @@ export class ScheduleService {
   /** Creates `__schedules` if it does not exist. Resolves to null on success. */
   async ensureTopic(): Promise<SchedulesRefusal | null> {
     const { featureLevel } = this.#options.routes.image
-    if (featureLevel < SCHEDULES_LEVEL) return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_LEVEL }
+    if (featureLevel < SCHEDULES_FEATURE_LEVEL)
+      return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_FEATURE_LEVEL }
     return this.#coordinators.ensureTopic()
   }
 
@@ -151,13 +161,16 @@ export class ScheduleService {
    * Stores the delayed records at the topic's schedule coordinator, which may be another broker. All are stored or
    * none. Resolves when they are committed.
    */
-  async keep(topicId: TopicId, records: ScheduledRecordBuffer): Promise<StoreScheduledResult | SchedulesRefusal> {
+  async keep(
+    topicId: TopicId,
+    records: ScheduledRecordBuffer,
+  ): Promise<StoreScheduledRecordsResult | SchedulesRefusal> {
     const refusal = await this.ensureTopic()
     if (refusal !== null) return refusal
     const remoteCoordinator = this.remoteCoordinator(topicId)
     if (remoteCoordinator === null) return this.#scheduleLocally(topicId, records)
     const { askOther, routes } = this.#options
-    if (routes.image.featureLevel < REMOTE_SCHEDULING_LEVEL) return remoteCoordinator
+    if (routes.image.featureLevel < REMOTE_SCHEDULING_FEATURE_LEVEL) return remoteCoordinator
     const sent = records.parts.flatMap((part) =>
       part.delays.map((delayMs, i) => {
         return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
@@ -170,11 +183,11 @@ export class ScheduleService {
   async scheduleForwarded({
     topicId,
     records,
-  }: StoreScheduledRequest): Promise<StoreScheduledResult | SchedulesRefusal> {
+  }: StoreScheduledRecordsRequest): Promise<StoreScheduledRecordsResult | SchedulesRefusal> {
     const nowMs = this.#options.clock.now()
     const kept = new ScheduledRecordBuffer()
     for (const { record, delayMs } of records) {
-      appendEncodedScheduled(kept, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
+      appendEncodedScheduledRecord(kept, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
     }
     return this.remoteCoordinator(topicId) ?? this.#scheduleLocally(topicId, kept)
   }
@@ -182,7 +195,7 @@ export class ScheduleService {
   async #scheduleLocally(
     topicId: TopicId,
     { parts }: ScheduledRecordBuffer,
-  ): Promise<StoreScheduledResult | SchedulesRefusal> {
+  ): Promise<StoreScheduledRecordsResult | SchedulesRefusal> {
     const coordinator = await this.#coordinators.of(topicId, true)
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
     const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
@@ -223,7 +236,7 @@ export class ScheduleService {
     if ('kind' in values) return values
     const [value] = values
     if (value === null) return { kind: 'unknown-scheduled' }
-    const fields = decodeScheduledFields(value)
+    const fields = decodeScheduledRecordMetadata(value)
     if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
     return isWaiting ? this.#toPendingRecord(place, value) : { kind: 'scheduled-ended', id, ended: null }
   }
@@ -269,7 +282,7 @@ export class ScheduleService {
     topicId: TopicId,
     untilMs: number,
     limit: number,
-    after: ScheduledListCursor | null = null,
+    after: ScheduledRecordListCursor | null = null,
   ): Promise<ScheduledRecordPage | SchedulesRefusal> {
     const coordinator = await this.#coordinators.of(topicId, false)
     if (coordinator === null) return { scheduled: [], after: null }
@@ -299,9 +312,9 @@ export class ScheduleService {
     topicId: TopicId,
     untilMs: number,
     limit: number,
-    after: ScheduledListCursor | null,
-  ): Promise<readonly ScheduledListCursor[]> {
-    let waiting: ScheduledListCursor[] = []
+    after: ScheduledRecordListCursor | null,
+  ): Promise<readonly ScheduledRecordListCursor[]> {
+    let waiting: ScheduledRecordListCursor[] = []
     const sort = (): void => {
       waiting = waiting.sort(compareByDueTime).slice(0, limit)
     }
@@ -318,7 +331,11 @@ export class ScheduleService {
   }
 
   #toPendingRecord(place: number, value: Uint8Array): PendingScheduledRecord {
-    return { ...decodeScheduledFields(value), place, batch: buildScheduledRecordBatch(value, this.#options.codec) }
+    return {
+      ...decodeScheduledRecordMetadata(value),
+      place,
+      batch: buildScheduledRecordBatch(value, this.#options.codec),
+    }
   }
 
   /** Number of records that are due but not delivered. It stays high only while a partition rejects appends. */
@@ -336,6 +353,6 @@ export class ScheduleService {
   }
 }
 
-function compareByDueTime(a: ScheduledListCursor, b: ScheduledListCursor): number {
+function compareByDueTime(a: ScheduledRecordListCursor, b: ScheduledRecordListCursor): number {
   return a.dueMs - b.dueMs || a.place - b.place
 }

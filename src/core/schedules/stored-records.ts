@@ -1,6 +1,6 @@
 // Reads scheduled records from the log of a `__schedules` partition that this broker leads.
 
-import type { Lent } from '../base/index.ts'
+import type { Borrowed } from '../base/index.ts'
 import { type Codec, DiskError } from '../ports/index.ts'
 import { RecordReader } from '../record/index.ts'
 import { isScheduledRecordValue } from './machine/scheduled-record.ts'
@@ -44,7 +44,7 @@ export class ScheduledRecordReader {
 
   async #readInOrder(positions: readonly number[]): Promise<(Uint8Array | null)[]> {
     const values: (Uint8Array | null)[] = []
-    const use = (batch: Lent<Uint8Array>): undefined => this.#take(batch, positions, values)
+    const use = (batch: Borrowed<Uint8Array>): undefined => this.#take(batch, positions, values)
     for (let reads = 1; values.length < positions.length; reads++) {
       const before = values.length
       try {

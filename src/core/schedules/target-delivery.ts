@@ -9,16 +9,16 @@
 // README.md.
 
 import { Deque, isBugInjected, limits } from '../base/index.ts'
-import { RecordSpans } from '../record/index.ts'
+import { RecordFieldSpans } from '../record/index.ts'
 import {
   decodeScheduledRecord,
-  decodeScheduledFields,
-  scheduledTags,
-  scheduledTtlMs,
+  decodeScheduledRecordMetadata,
+  readScheduledRecordTags,
+  readScheduledRecordTtlMs,
 } from './machine/scheduled-record.ts'
 import type { DeliveryTargetRecord, DeliveryTargetId } from './machine/records.ts'
 import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.ts'
-import { AppendPipe } from '../remote/index.ts'
+import { RemoteAppendStream } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
@@ -51,7 +51,7 @@ export class ScheduledPartitionDelivery {
   readonly #queue = new Deque<number>()
   /** The data of the scheduled records, cached by log position. The cache is cleared while delivery keeps failing. */
   readonly #values = new Map<number, Uint8Array>()
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   /** The batch that was most recently marked as delivered. */
   #marked: DeliveryTargetRecord | null = null
   #isRunning = false
@@ -182,9 +182,10 @@ export class ScheduledPartitionDelivery {
     for (let count = 0; count < places.length; count++) {
       const value = this.#values.get(places[count])
       if (value === undefined) return Math.max(count, 1)
-      if (count === 0) ttlMs = scheduledTtlMs(value)
-      for (const tag of scheduledTags(value)) tags.add(tag)
-      const isFull = bytes >= BATCH_BYTES || scheduledTtlMs(value) !== ttlMs || tags.size > limits.BATCH_TAGS_MAX
+      if (count === 0) ttlMs = readScheduledRecordTtlMs(value)
+      for (const tag of readScheduledRecordTags(value)) tags.add(tag)
+      const isFull =
+        bytes >= BATCH_BYTES || readScheduledRecordTtlMs(value) !== ttlMs || tags.size > limits.BATCH_TAGS_MAX
       if (isFull && count > 0) return count
       bytes += value.length
     }
@@ -263,7 +264,7 @@ export class ScheduledPartitionDelivery {
     const { partition } = this.#name
     return (
       route.replica(partition) ??
-      new AppendPipe(this.#host.pipes, route.topic, partition, { acks: 'all', timeoutMs: null })
+      new RemoteAppendStream(this.#host.pipes, route.topic, partition, { acks: 'all', timeoutMs: null })
     )
   }
 
@@ -280,7 +281,7 @@ export class ScheduledPartitionDelivery {
     const nowMs = clock.now()
     const isFirst = !this.#isMarked(target)
     const ids = places.map((place) => {
-      const { id, deliverAt } = decodeScheduledFields(this.#values.get(place)!)
+      const { id, deliverAt } = decodeScheduledRecordMetadata(this.#values.get(place)!)
       if (isFirst) traffic.recordDelivery(nowMs - deliverAt)
       this.#values.delete(place)
       return id

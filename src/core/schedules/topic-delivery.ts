@@ -2,9 +2,9 @@
 // partitions and queues it for that partition. A partition that rejects records does not block the others.
 
 import type { TimerHandle, Expirable } from '../timers/index.ts'
-import { RecordSpans, slotOfKey } from '../record/index.ts'
-import { decodeScheduledRecord, decodeScheduledFields } from './machine/scheduled-record.ts'
-import type { TopicSchedule } from './machine/topic-schedule.ts'
+import { RecordFieldSpans, hashSlotOfKey } from '../record/index.ts'
+import { decodeScheduledRecord, decodeScheduledRecordMetadata } from './machine/scheduled-record.ts'
+import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import type { TopicRoute } from '../replicas/index.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './target-delivery.ts'
@@ -25,19 +25,19 @@ const CLOCK_CHECK_INTERVAL_MS = 10_000
 
 export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListener {
   readonly #host: ScheduledDeliveryHost
-  readonly #topic: TopicSchedule
+  readonly #topic: TopicScheduledRecords
   /** The delivery of each target partition. */
   readonly #targets = new Map<number, ScheduledPartitionDelivery>()
   /** Log positions of due records that could not be routed to a partition because the topic was deleted. */
   readonly #unrouted: number[] = []
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   #timer: TimerHandle | null = null
   #isRunning = false
   #isWoken = false
   /** Round-robin counter that spreads batches of records without a key over the partitions. */
   #roundRobin = 0
 
-  constructor(host: ScheduledDeliveryHost, topic: TopicSchedule) {
+  constructor(host: ScheduledDeliveryHost, topic: TopicScheduledRecords) {
     this.#host = host
     this.#topic = topic
     for (const { partition, places } of topic.targets.values()) if (places.length > 0) this.#target(partition).run()
@@ -178,12 +178,12 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
   }
 
   #partitionOf(value: Uint8Array, { active, slots }: TopicRoute, sticky: number): number {
-    const { partition } = decodeScheduledFields(value)
+    const { partition } = decodeScheduledRecordMetadata(value)
     if (partition !== null && active.includes(partition)) return partition
     if (active.length === 1) return active[0]
     decodeScheduledRecord(value, this.#record)
     const { key, keyStart, keyEnd } = this.#record
-    return keyStart < 0 ? sticky : slots.partitionOf(slotOfKey(key, keyStart, keyEnd))
+    return keyStart < 0 ? sticky : slots.partitionOf(hashSlotOfKey(key, keyStart, keyEnd))
   }
 
   #target(partition: number): ScheduledPartitionDelivery {

@@ -9,7 +9,7 @@ import { createTransactionMarker } from '../record/index.ts'
 import type { TransactionStateRecord } from './machine/records.ts'
 import { wasCommitted } from './machine/transaction-machine.ts'
 import type { PartitionWriter } from '../contracts/index.ts'
-import { AppendPipe, type AppendPipeContext } from '../remote/index.ts'
+import { RemoteAppendStream, type RemoteAppendStreamContext } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoutes } from '../replicas/index.ts'
 
@@ -19,7 +19,7 @@ export interface TransactionMarkerWriterContext {
   readonly timers: Timers
   readonly routes: TopicRoutes
   /** Used to append to partitions that other brokers lead. */
-  readonly pipes: AppendPipeContext
+  readonly pipes: RemoteAppendStreamContext
   /** Checks that this broker's metadata includes all committed changes. */
   isUpToDate(): Promise<boolean>
   /** Settles the transaction in a group. Resolves to true if it is settled or the group no longer exists. */
@@ -85,7 +85,8 @@ export class TransactionMarkerWriter {
     if (!topic.partitions.some((one) => one.partition === partition)) return partition < topic.nextPartition
     const replica = routes.route(topicId)?.replica(partition) ?? null
     if (replica === null && !routes.forwardsPerPartition) return false
-    const writer: PartitionWriter = replica ?? new AppendPipe(pipes, topic, partition, { acks: 'all', timeoutMs: null })
+    const writer: PartitionWriter =
+      replica ?? new RemoteAppendStream(pipes, topic, partition, { acks: 'all', timeoutMs: null })
     const marker = createTransactionMarker(codec, { ...end, atMs: clock.now() })
     const offered = await awaitCommittedAppend(writer, writer.append(marker, null))
     writer.end()

@@ -11,7 +11,7 @@ import type {
   TransactionEndResult,
   JoinTransactionRequest,
 } from './requests.ts'
-import { TRANSACTION_REPLIES } from './peer-replies.ts'
+import { TRANSACTION_REPLY_SCHEMAS } from './peer-replies.ts'
 
 /** Addresses a command to the coordinator of one partition of `__transactions`. */
 interface CoordinatorAddress {
@@ -70,5 +70,5 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
     },
     'describe-transaction': { coordinator: isWhole, id: isAnyId },
   },
-  replies: TRANSACTION_REPLIES,
+  replies: TRANSACTION_REPLY_SCHEMAS,
 }

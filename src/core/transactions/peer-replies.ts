@@ -1,12 +1,23 @@
 // Checks for the replies to the commands in `peer-commands.ts`.
 
 import { limits } from '../base/index.ts'
-import type { ReplyChecks } from '../coordinator/index.ts'
+import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { messageChecks } from '../remote/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
 import type { TransactionBeginResult, TransactionEndResult } from './requests.ts'
 
-const { isBoolean, isCount, isId, isPartition, isText, isTime, listOf, nullable, oneOf, shaped } = messageChecks
+const {
+  isBoolean,
+  isNonNegativeSafeInteger: isCount,
+  isValidTopicIdField: isId,
+  isPartitionNumber: isPartition,
+  isText,
+  isTimestampMs: isTime,
+  listOf,
+  nullable,
+  oneOf,
+  objectMatchingSchema: shaped,
+} = messageChecks
 
 const isToken = (value: unknown): boolean => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)
 const isHandle = shaped({ producerId: isCount, producerEpoch: isCount, token: isToken, coordinator: isPartition })
@@ -27,7 +38,7 @@ const isDescribed = shaped({
   timeoutMs: isCount,
 })
 
-export const TRANSACTION_REPLIES: ReplyChecks<
+export const TRANSACTION_REPLY_SCHEMAS: ReplySchemasByKind<
   TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionsRefusal
 > = {
   begun: { handle: isHandle, expiresAt: isTime },

@@ -3,7 +3,7 @@
 import type { TransactionId } from '../base/index.ts'
 import type { OffsetCommit, GroupsRefusal } from '../groups/index.ts'
 import type { EndTransactionCommand, TransactionPartition, RequestDigest } from './machine/commands.ts'
-import type { TransactionRunner, TransactionStateRecord } from './machine/records.ts'
+import type { TransactionOwnerBroker, TransactionStateRecord } from './machine/records.ts'
 import type { TransactionHandle } from '../contracts/index.ts'
 
 /** Wraps the error with which a group rejected the offsets of a transaction. */
@@ -17,7 +17,7 @@ export interface BeginTransactionRequest {
   /** The calling principal, if principals are distinguished. Transaction names are scoped to their principal. */
   readonly owner?: string | undefined
   /** Set if this broker runs the transaction from begin to end. */
-  readonly runner?: TransactionRunner | undefined
+  readonly runner?: TransactionOwnerBroker | undefined
   readonly timeoutMs: number
   /** How long to wait for an earlier transaction with the same name or idempotency key to end. */
   readonly waitMs: number

@@ -16,7 +16,7 @@ import type {
 import { includesPartition } from './machine/joining.ts'
 import { isTransactionComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
 import {
-  type TransactionRunner,
+  type TransactionOwnerBroker,
   type TransactionStateRecord,
   transactionRecordCodec,
   type TransactionsRecord,
@@ -55,7 +55,7 @@ export interface TransactionCoordinatorContext {
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
   /** Whether a broker was fenced or restarted after it began a transaction. */
-  readonly isGone: (runner: TransactionRunner) => boolean
+  readonly isGone: (runner: TransactionOwnerBroker) => boolean
   readonly countsRows: () => boolean
 }
 

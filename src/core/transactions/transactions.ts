@@ -3,14 +3,14 @@
 // partition if it has neither. Calls for a remote coordinator are forwarded.
 
 import {
-  OUTCOME_STREAK_LEVEL,
-  TRANSACTION_RUNNER_LEVEL,
-  TRANSACTIONS_LEVEL,
+  TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
+  BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL,
+  TRANSACTIONS_FEATURE_LEVEL,
   TRANSACTIONS_TOPIC,
 } from '../cluster/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
 import type { TransactionPartition } from './machine/commands.ts'
-import type { TransactionRunner } from './machine/records.ts'
+import type { TransactionOwnerBroker } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
 import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
 import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
@@ -61,7 +61,7 @@ export class TransactionService {
       pen: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
       isGone: (runner) => this.#isGone(runner),
-      countsRows: () => options.routes.image.featureLevel >= OUTCOME_STREAK_LEVEL,
+      countsRows: () => options.routes.image.featureLevel >= TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
     }
     const open = (replica: ConstructorParameters<typeof TransactionCoordinator>[0]): TransactionCoordinator =>
       new TransactionCoordinator(replica, context)
@@ -98,11 +98,11 @@ export class TransactionService {
    * Returns the identity under which this broker runs a one-shot (single-request) transaction. Returns undefined if the
    * broker is fenced or the feature level is too low.
    */
-  newRunner(): TransactionRunner | undefined {
+  newRunner(): TransactionOwnerBroker | undefined {
     const { nodeId, routes, random } = this.#options
     const { featureLevel, nextEpoch } = routes.image
     const isUp = routes.image.broker(nodeId)?.isFenced === false
-    return isUp && featureLevel >= TRANSACTION_RUNNER_LEVEL
+    return isUp && featureLevel >= BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL
       ? { nodeId, epoch: nextEpoch, attempt: random.u32() }
       : undefined
   }
@@ -110,7 +110,7 @@ export class TransactionService {
   /**
    * Whether a runner was fenced or has restarted. Returns false if the metadata image is older than the transaction.
    */
-  #isGone({ nodeId, epoch }: TransactionRunner): boolean {
+  #isGone({ nodeId, epoch }: TransactionOwnerBroker): boolean {
     const { image } = this.#options.routes
     if (image.nextEpoch < epoch) return false
     const broker = image.broker(nodeId)
@@ -121,8 +121,8 @@ export class TransactionService {
 
   async begin(handleLocally: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionsRefusal> {
     const { featureLevel } = this.#options.routes.image
-    if (featureLevel < TRANSACTIONS_LEVEL) {
-      return { kind: 'transactions-need-upgrade', featureLevel, needed: TRANSACTIONS_LEVEL }
+    if (featureLevel < TRANSACTIONS_FEATURE_LEVEL) {
+      return { kind: 'transactions-need-upgrade', featureLevel, needed: TRANSACTIONS_FEATURE_LEVEL }
     }
     const refusal = await this.#coordinators.ensureTopic()
     if (refusal !== null) return refusal

@@ -4,16 +4,16 @@
 
 import type { Disk, Events } from '../ports/index.ts'
 
-export interface WatermarkSetting {
+export interface DiskWatermarkSetting {
   readonly bytes: number
   /** The watermark as a percentage of the volume. The smaller of `bytes` and `percent` applies. */
   readonly percent: number
 }
 
 export interface DiskSpaceSettings {
-  readonly soft: WatermarkSetting
-  readonly hard: WatermarkSetting
-  readonly critical: WatermarkSetting
+  readonly soft: DiskWatermarkSetting
+  readonly hard: DiskWatermarkSetting
+  readonly critical: DiskWatermarkSetting
   /**
    * Lower bound in bytes for every free-space watermark, except on a small volume. Set it to the size of two segments,
    * which segment rolling and compaction need.
@@ -21,7 +21,7 @@ export interface DiskSpaceSettings {
   readonly floorBytes: number
 }
 
-export type DiskLevel = 'ok' | 'soft' | 'hard' | 'critical'
+export type DiskPressureLevel = 'ok' | 'soft' | 'hard' | 'critical'
 
 const MIB = 1024 * 1024
 export const DISK_SPACE_DEFAULTS: DiskSpaceSettings = {
@@ -41,7 +41,7 @@ export class DiskSpaceMonitor {
   #settings: DiskSpaceSettings
   #freeBytes = Number.POSITIVE_INFINITY
   #totalBytes = 0
-  #level: DiskLevel = 'ok'
+  #level: DiskPressureLevel = 'ok'
 
   constructor(disk: Disk, events: Events, settings: DiskSpaceSettings = DISK_SPACE_DEFAULTS) {
     this.#disk = disk
@@ -49,7 +49,7 @@ export class DiskSpaceMonitor {
     this.#settings = settings
   }
 
-  get level(): DiskLevel {
+  get level(): DiskPressureLevel {
     return this.#level
   }
 
@@ -109,7 +109,7 @@ export class DiskSpaceMonitor {
     if (!this.isLow) this.#enter('hard')
   }
 
-  #computeLevel(): DiskLevel {
+  #computeLevel(): DiskPressureLevel {
     for (const level of LEVELS) {
       const isInside = LEVELS.indexOf(level) >= (this.#level === 'ok' ? LEVELS.length : LEVELS.indexOf(this.#level))
       if (this.#freeBytes < (isInside ? this.#exitWatermark(level) : this.#watermark(level))) return level
@@ -117,18 +117,18 @@ export class DiskSpaceMonitor {
     return 'ok'
   }
 
-  #exitWatermark(level: Exclude<DiskLevel, 'ok'>): number {
+  #exitWatermark(level: Exclude<DiskPressureLevel, 'ok'>): number {
     const mark = this.#watermark(level)
     return mark + Math.min(mark, (this.#totalBytes * HYSTERESIS_PERCENT) / 100)
   }
 
-  #watermark(level: Exclude<DiskLevel, 'ok'>): number {
+  #watermark(level: Exclude<DiskPressureLevel, 'ok'>): number {
     const { bytes, percent } = this.#settings[level]
     const floor = Math.min(this.#settings.floorBytes, (this.#totalBytes * FLOOR_PERCENT_MAX) / 100)
     return Math.ceil(Math.max(Math.min(bytes, (this.#totalBytes * percent) / 100), floor))
   }
 
-  #enter(level: DiskLevel): void {
+  #enter(level: DiskPressureLevel): void {
     if (level === this.#level) return
     const fields = { from: this.#level, to: level, freeBytes: this.#freeBytes, totalBytes: this.#totalBytes }
     this.#level = level

@@ -3,7 +3,7 @@
 // callback, so that code which retains a view fails immediately. In that mode the callback receives a copy, because the
 // bytes may belong to a log's cache.
 
-import type { Lent, BorrowedBytesCallback } from '../base/index.ts'
+import type { Borrowed, BorrowedBytesCallback } from '../base/index.ts'
 
 const BYTES_MIN = 64 * 1024
 
@@ -23,7 +23,7 @@ export class ReadBuffer {
 
   lend(bytes: Uint8Array, nextOffset: number, use: BorrowedBytesCallback<Uint8Array>): void {
     const lent = this.onReturned === null ? bytes : bytes.slice()
-    use(lent as Lent<Uint8Array>, nextOffset)
+    use(lent as Borrowed<Uint8Array>, nextOffset)
     this.onReturned?.(lent)
   }
 }

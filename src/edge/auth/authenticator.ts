@@ -8,13 +8,13 @@ import { randomBytes } from 'node:crypto'
 import { ALL_GRANTS, isTopicActionAllowed } from '../../core/access/index.ts'
 import { isBugInjected } from '../../core/base/index.ts'
 import {
-  ACCESS_LEVEL,
+  ACCESS_CONTROL_FEATURE_LEVEL,
   type AccessImage,
   ADMIN_PRINCIPAL,
   ANONYMOUS_PRINCIPAL,
   grantsOf,
-  PRINCIPAL_BINDING_LEVEL,
-  type KeyImage,
+  PRINCIPAL_BINDING_FEATURE_LEVEL,
+  type ApiKeyImage,
 } from '../../core/cluster/index.ts'
 import type { Clock } from '../../core/ports/index.ts'
 import { Problem } from '../wire/index.ts'
@@ -235,7 +235,7 @@ export class RequestAuthenticator {
   /** Authenticates a request that another broker forwarded, by its forwarding signature. */
   authenticateForwarded(mark: string, request: SignedRequestTarget): Caller | Problem {
     // Older brokers do not sign forwarded requests. At feature levels that allow such brokers, access is always open.
-    if (this.#source.image.featureLevel < ACCESS_LEVEL) return this.#anonymous
+    if (this.#source.image.featureLevel < ACCESS_CONTROL_FEATURE_LEVEL) return this.#anonymous
     const identity = this.#marks?.verify(mark, request) ?? null
     if (identity === null)
       return new Problem(
@@ -270,7 +270,7 @@ export class RequestAuthenticator {
 
   /** Returns the forwarding signature to send to another broker with this caller's request. */
   signForwarded({ identity }: Caller, request: SignedRequestTarget): string {
-    const isKnown = this.#source.image.featureLevel >= ACCESS_LEVEL
+    const isKnown = this.#source.image.featureLevel >= ACCESS_CONTROL_FEATURE_LEVEL
     return isKnown && this.#marks !== null ? this.#marks.sign(identity, request) : 'true'
   }
 
@@ -377,7 +377,7 @@ export class RequestAuthenticator {
     }
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image
-      const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_LEVEL
+      const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_FEATURE_LEVEL
       return isDistinguished ? this.#hashesOf(access, identity, source.nowMs()) : []
     }
     return new Caller({ principal, identity, secrets }, judgeNow)
@@ -436,7 +436,7 @@ function invalidPermissions(code: 'token-invalid' | 'token-expired', detail: str
 }
 
 /** Returns the earlier of the key's expiry and that of a rotated secret, or null if neither expires. */
-function earliestExpiry({ expiresAt }: KeyImage, until: number | null): number | null {
+function earliestExpiry({ expiresAt }: ApiKeyImage, until: number | null): number | null {
   if (expiresAt === null || until === null) return expiresAt ?? until
   return Math.min(expiresAt, until)
 }

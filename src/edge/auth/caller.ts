@@ -15,7 +15,7 @@ import {
   type TopicAction,
 } from '../../core/access/index.ts'
 import type { TopicId } from '../../core/base/index.ts'
-import { ANONYMOUS_PRINCIPAL, type ClusterImage, MEMBER_OWNERSHIP_LEVEL } from '../../core/cluster/index.ts'
+import { ANONYMOUS_PRINCIPAL, type ClusterImage, MEMBER_OWNERSHIP_FEATURE_LEVEL } from '../../core/cluster/index.ts'
 import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'
@@ -110,7 +110,7 @@ export class Caller implements ResourceOwner {
    * cluster does not distinguish between clients.
    */
   memberOwnerAt(featureLevel: number): { readonly by?: string } {
-    return featureLevel < MEMBER_OWNERSHIP_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
+    return featureLevel < MEMBER_OWNERSHIP_FEATURE_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
       ? {}
       : { by: this.principal }
   }

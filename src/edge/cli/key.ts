@@ -5,7 +5,7 @@ import { fchmodSync, fstatSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
 import { generateApiKey } from '../auth/index.ts'
 import { hostRandom } from '../host/index.ts'
-import type { KeyView, WhoAmIView } from '../wire/index.ts'
+import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption } from './duration.ts'
 import { CommandError, isTerminal, print, printJson, printTable } from './output.ts'
 import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from './api-client.ts'
@@ -101,10 +101,10 @@ export function addKeyCommand(program: Command): void {
   })
 }
 
-async function listAll(remote: ApiClient): Promise<KeyView[]> {
-  const keys: KeyView[] = []
+async function listAll(remote: ApiClient): Promise<ApiKeyView[]> {
+  const keys: ApiKeyView[] = []
   for (let after: string | null = ''; after !== null;) {
-    const page: { keys: KeyView[]; after: string | null } = await remote.call(
+    const page: { keys: ApiKeyView[]; after: string | null } = await remote.call(
       'GET',
       `/v1/keys?limit=1000&after=${after}`,
     )
@@ -114,7 +114,7 @@ async function listAll(remote: ApiClient): Promise<KeyView[]> {
   return keys
 }
 
-function formatGrant({ actions, topics = [], groups = [], cluster }: KeyView['grants'][number]): string {
+function formatGrant({ actions, topics = [], groups = [], cluster }: ApiKeyView['grants'][number]): string {
   const on = [...topics, ...groups.map((group) => `group ${group}`), ...(cluster === true ? ['the cluster'] : [])]
   return `${actions.join(',')} on ${on.join(', ')}`
 }

@@ -48,7 +48,7 @@ export interface PushUpgradeHandler {
   readonly streamCount: number
 }
 
-export interface RequestCall {
+export interface HttpRequestContext {
   readonly request: Request
   /** The authenticated caller. It has no permissions on open routes, or until a new credential has been verified. */
   caller: Caller

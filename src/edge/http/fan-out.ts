@@ -3,7 +3,7 @@
 
 import { Problem } from '../wire/index.ts'
 import { jsonResponse, problemResponse } from './responses.ts'
-import type { ControlCall, ControlPathDeps } from './operation/table.ts'
+import type { ControlRequestContext, ControlPathDeps } from './operation/table.ts'
 import { FORWARDED_HEADER } from './forwarded-header.ts'
 
 /** Timeout for each broker's response. A healthy broker responds immediately. */
@@ -20,14 +20,14 @@ export interface FanOutResponse<View> {
 }
 
 /** Whether another broker forwarded this request, in which case the response must cover only this broker. */
-export function isForwardedRequest({ headers }: ControlCall): boolean {
+export function isForwardedRequest({ headers }: ControlRequestContext): boolean {
   return headers[FORWARDED_HEADER] !== undefined
 }
 
 /** Sends the request to all other live brokers, or to broker `only`. If `search` is given, it replaces the query. */
 export async function fanOutToBrokers<View>(
   path: ControlPathDeps,
-  { request, caller }: ControlCall,
+  { request, caller }: ControlRequestContext,
   { only = null, search }: { readonly only?: number | null; readonly search?: URLSearchParams } = {},
 ): Promise<FanOutResponse<View>[]> {
   const url = new URL(request.url)
@@ -59,7 +59,11 @@ export async function fanOutToBrokers<View>(
 }
 
 /** Relays the request to one specific broker, for data that only that broker has. */
-export async function relayToBroker(path: ControlPathDeps, call: ControlCall, only: number): Promise<Response> {
+export async function relayToBroker(
+  path: ControlPathDeps,
+  call: ControlRequestContext,
+  only: number,
+): Promise<Response> {
   const [result] = isForwardedRequest(call) ? [] : await fanOutToBrokers<object>(path, call, { only })
   const view = result?.view ?? null
   return view === null ? problemResponse(brokerNotLiveProblem(only)) : jsonResponse(view)

@@ -6,4 +6,4 @@ export const FORWARDED_HEADER = 'naru-passed-on'
  * The header value that means the forwarding broker created the topic for this request, which the response must report.
  * Other values do not affect the response.
  */
-export const FORWARDED_TOPIC_CREATED = 'created'
+export const FORWARDED_HEADER_VALUE_TOPIC_CREATED = 'created'

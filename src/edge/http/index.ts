@@ -8,14 +8,14 @@ export type {
 } from './address.ts'
 export { ResponseBufferPool } from './response-buffer-pool.ts'
 export { bodyResponse, jsonResponse, jsonTextResponse, problemResponse, problemOfResponse } from './responses.ts'
-export { ResponseReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
+export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
 export { BodyMemoryBudget, BodyMemoryReservation } from './body/body-memory-budget.ts'
 export { RequestBodyReader, parseContentLength, StreamedUpload, type UploadLimits } from './body/body.ts'
 export { Deadline, DeadlineList } from './body/deadlines.ts'
 export { RecordLineMap } from './body/line-numbers.ts'
 export { type ProduceBodyKind, BodyKindCache, mediaTypeOf, validateJsonCharset } from './body/media-type.ts'
 export type {
-  RequestCall,
+  HttpRequestContext,
   Connection,
   DataPathDeps,
   RequestHeaderMap,
@@ -27,15 +27,15 @@ export type { ProcessMonitor } from './monitor.ts'
 export { negotiateFormat } from './negotiation.ts'
 export {
   submitTopicCommand,
-  authorizeCopyTargets,
+  authorizeRecordCopyToTopics,
   topicReplyResponse,
   topicResponse,
 } from './operation/topic-command.ts'
 export { omitUndefined } from './operation/omit-undefined.ts'
 export { isUnimplementedPath } from './operation/unimplemented-paths.ts'
-export type { ControlCall, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
+export type { ControlRequestContext, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
 export { relayToBroker, fanOutToBrokers, BROKER_ID_MAX, isForwardedRequest, brokerNotLiveProblem } from './fan-out.ts'
-export { FORWARDED_HEADER, FORWARDED_TOPIC_CREATED } from './forwarded-header.ts'
+export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
 export { QueryParams } from './query.ts'
 export { RequestSpan } from './span.ts'
 export { isValidTracestate, readTraceparent, traceHeaders, formatTraceparent } from './trace-context.ts'

@@ -98,9 +98,9 @@ export class ResponseMemoryBudget {
     this.#streams--
   }
 
-  reserve({ request, connection, caller }: TrackedRequest): ResponseReservation {
+  reserve({ request, connection, caller }: TrackedRequest): ResponseMemoryReservation {
     if (connection !== null) this.#connection = connection
-    return new ResponseReservation(this, request, connection, caller.allowance)
+    return new ResponseMemoryReservation(this, request, connection, caller.allowance)
   }
 
   isFullFor(key: string | null): boolean {
@@ -144,7 +144,7 @@ export class ResponseMemoryBudget {
 }
 
 /** Tracks the memory of one response, from the start of encoding until it has been sent. */
-export class ResponseReservation {
+export class ResponseMemoryReservation {
   readonly #budget: ResponseMemoryBudget
   readonly #request: Request
   readonly #connection: ServerConnectionInfo | null

@@ -1,6 +1,6 @@
 // Parses and formats the `traceparent` and `tracestate` headers of W3C Trace Context.
 
-import { type HeaderText, encodeSharedHeaders } from '../../core/record/index.ts'
+import { type HeaderNameValuePair, encodeSharedHeaders } from '../../core/record/index.ts'
 import type { RequestHeaderMap } from './call.ts'
 
 export interface TraceContext {
@@ -37,7 +37,7 @@ export function formatTraceparent({ traceId, spanId }: Pick<TraceContext, 'trace
  */
 export function traceHeaders({ traceparent, tracestate }: RequestHeaderMap): Uint8Array | undefined {
   if (traceparent === undefined || readTraceparent(traceparent) === null) return undefined
-  const state: HeaderText[] = isValidTracestate(tracestate) ? [['tracestate', tracestate]] : []
+  const state: HeaderNameValuePair[] = isValidTracestate(tracestate) ? [['tracestate', tracestate]] : []
   return encodeSharedHeaders([['traceparent', traceparent], ...state])
 }
 

@@ -12,7 +12,7 @@ const SYNC_WINDOW_MS = 120_000
  */
 const SYNC_SAMPLES_MIN = 20
 
-export function collectHostFacts(registry: MetricsRegistry, stats: StatsHistory): HostMeasurements {
+export function collectHostMeasurements(registry: MetricsRegistry, stats: StatsHistory): HostMeasurements {
   const one = (name: Parameters<MetricsRegistry['valuesOf']>[0]): number =>
     registry.valuesOf(name)[0]?.[1] ?? Number.NaN
   const limits = new Map(registry.valuesOf('naru_budget_limit_bytes').map(([{ pool }, bytes]) => [pool, bytes]))

@@ -1,6 +1,6 @@
 export { registerBrokerMetrics } from './broker-metrics.ts'
 export { EventLog } from './event-log.ts'
-export { collectHostFacts } from './host-facts.ts'
+export { collectHostMeasurements } from './host-facts.ts'
 export { HttpRequestMetrics } from './http-metrics.ts'
 export { EventLoopMonitor } from './event-loop-monitor.ts'
 export { registerProcessMetrics } from './process-metrics.ts'

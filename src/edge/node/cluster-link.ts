@@ -6,7 +6,12 @@
 
 import { createHash } from 'node:crypto'
 import { hostname } from 'node:os'
-import { type BrokerClusterOptions, findCluster, type Formation, type SeedStatus } from '../../core/control/index.ts'
+import {
+  type BrokerClusterOptions,
+  findCluster,
+  type ClusterFormationDecision,
+  type SeedStatus,
+} from '../../core/control/index.ts'
 import { isRecoveredClusterId } from '../../core/base/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { DataFolder } from '../../core/volume/index.ts'
@@ -18,10 +23,10 @@ import {
   ClusterSecrets,
   type PeerDialDeps,
   ClusterFormationListener,
-  introduceToPeer,
+  performPeerIntroduction,
   isFatalRejection,
   isTlsOrLoopback,
-  isDecisionPending,
+  isAdmissionDecisionPending,
   needsConfigChange,
   needsBrokerReplacement,
   generateNonce,
@@ -175,7 +180,7 @@ interface ClusterSearchOptions {
  * Runs `findCluster` over the network and logs each reason for waiting once. Throws `StartupError` only for a rejection
  * from a broker that has proved that it has the cluster secret.
  */
-async function searchCluster(search: ClusterSearchOptions): Promise<Formation> {
+async function searchCluster(search: ClusterSearchOptions): Promise<ClusterFormationDecision> {
   const { world, self, seeds, mayForm, book, events, hooks } = search
   const seedsDigest = createHash('sha256')
     .update(JSON.stringify([mayForm, seeds.toSorted()]))
@@ -200,7 +205,7 @@ async function searchCluster(search: ClusterSearchOptions): Promise<Formation> {
   }
   const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
   const probe = async (address: string): Promise<SeedStatus> => {
-    const result = await introduceToPeer(world, self, address)
+    const result = await performPeerIntroduction(world, self, address)
     if (result.kind === 'met') {
       setBlocker(address, null)
       const { peer, peers } = result
@@ -283,7 +288,7 @@ async function checkSeeds(
   const check = async (address: string): Promise<void> => {
     const seed = new URL(address).host
     for (let isWaiting = false; ; isWaiting = true) {
-      const result = await introduceToPeer(world, self, address)
+      const result = await performPeerIntroduction(world, self, address)
       if (result.kind === 'met') return
       const { refused } = result
       if (refused.isOtherCluster === true && ignoresOtherClusters)
@@ -292,7 +297,7 @@ async function checkSeeds(
         const remedy = refused.isOtherCluster === true ? ': only an empty data directory can join another cluster' : ''
         throw new StartupError(`${address}: ${refused.reason}${remedy}`)
       }
-      if (!isDecisionPending(refused)) return
+      if (!isAdmissionDecisionPending(refused)) return
       if (!isWaiting) events.warn('join-waiting', { seed, why: refused.reason })
       await Bun.sleep(RETRY_INTERVAL_MS)
     }

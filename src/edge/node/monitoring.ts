@@ -6,7 +6,7 @@ import { HealthMonitor } from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
-import { type EventLog, collectHostFacts, type MetricsRegistry, StatsHistory } from '../metrics/index.ts'
+import { type EventLog, collectHostMeasurements, type MetricsRegistry, StatsHistory } from '../metrics/index.ts'
 import { describeSettings } from './settings.ts'
 
 /**
@@ -26,7 +26,7 @@ export function startMonitoring(
   config: Config,
 ): MonitoringHandle {
   const stats = new StatsHistory(metrics, broker)
-  const health = new HealthMonitor(broker, () => collectHostFacts(metrics, stats))
+  const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
   metrics.gauge('naru_rack_loss_risks', () => health.rackLossRisks)

@@ -5,7 +5,7 @@
 // lets running ones finish. It then syncs and closes all files, closes the peer connections and releases the lock.
 
 import { Broker } from '../../core/broker/index.ts'
-import { ACCESS_LEVEL, isBrokerVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
+import { ACCESS_CONTROL_FEATURE_LEVEL, isBrokerVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
 import type { Disk, Events, Meter } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
@@ -17,7 +17,7 @@ import {
   checkFolderAccess,
   hostClock,
   hostCodec,
-  hostCronTimes,
+  hostCronEvaluator,
   HostDisk,
   createHostEventSink,
   hostRandom,
@@ -152,7 +152,7 @@ export async function serve(config: Config): Promise<void> {
       const registered = broker?.image.broker(nodeId) ?? null
       return registered === null || isBrokerVacant(registered) ? null : registered.directoryId
     },
-    acceptsLegacyHandshake: () => (broker?.image.featureLevel ?? 0) < ACCESS_LEVEL,
+    acceptsLegacyHandshake: () => (broker?.image.featureLevel ?? 0) < ACCESS_CONTROL_FEATURE_LEVEL,
   }
   const tls = certificates && (() => certificates.clientTls)
   const link = await wrapStartupErrors(() =>
@@ -293,7 +293,7 @@ async function startBroker(
       clock: loop.instrumentClock(hostClock),
       random: hostRandom,
       codec: loop.instrumentCodec(hostCodec),
-      cronTimes: hostCronTimes,
+      cronTimes: hostCronEvaluator,
       meter,
       events,
       settings: {

@@ -1,7 +1,7 @@
 // The error for a failed broker start. Its exit code indicates whether a supervisor should retry.
 
 import { DiskError } from '../../core/ports/index.ts'
-import { StartRefused } from '../../core/quorum/index.ts'
+import { StartupRefusedError } from '../../core/quorum/index.ts'
 import { StorageRefusal } from '../../core/volume/index.ts'
 
 /** The exit code for a configuration error, from sysexits.h. Supervisors can be configured not to restart after it. */
@@ -25,7 +25,7 @@ export async function wrapStartupErrors<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run()
   } catch (error) {
-    if (error instanceof StartRefused || error instanceof StorageRefusal || error instanceof DiskError)
+    if (error instanceof StartupRefusedError || error instanceof StorageRefusal || error instanceof DiskError)
       throw new StartupError(error.message)
     throw error
   }

@@ -71,7 +71,7 @@ export function isFatalRejection(refused: PeerCloseReason): boolean {
  * Returns true if an authenticated peer cannot decide yet whether to accept this broker. A retry in a few seconds will
  * get a decision.
  */
-export function isDecisionPending({ code, isProven }: PeerCloseReason): boolean {
+export function isAdmissionDecisionPending({ code, isProven }: PeerCloseReason): boolean {
   return isProven === true && code === PeerCloseCode.busy
 }
 

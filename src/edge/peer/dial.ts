@@ -54,7 +54,7 @@ export type PeerIntroductionResult =
   { kind: 'met'; peer: PeerIdentity; peers: readonly KnownPeer[] } | { kind: 'refused'; refused: PeerCloseReason }
 
 /** Exchanges identities with the broker at `address`, receives its list of known peers, and closes the connection. */
-export function introduceToPeer(
+export function performPeerIntroduction(
   deps: PeerDialDeps,
   self: PeerIdentity,
   address: string,

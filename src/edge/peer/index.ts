@@ -1,6 +1,6 @@
 export { PeerAddressBook, ADDRESS_BOOK_FILES } from './address-book.ts'
 export { ClusterSecrets } from './trust/cluster-secret.ts'
-export { type PeerDialDeps, introduceToPeer, generateNonce, PEER_PATH } from './dial.ts'
+export { type PeerDialDeps, performPeerIntroduction, generateNonce, PEER_PATH } from './dial.ts'
 export { isLoopback, isTlsOrLoopback, type PeerIdentity } from './trust/hello.ts'
 export { ClusterFormationListener } from './formation-listener.ts'
 export {
@@ -12,4 +12,9 @@ export {
 } from './upgrade-handler.ts'
 export { ForwardedRequestChannel } from './requests/request-channel.ts'
 export { PeerTransport, type PeerTransportOptions } from './peer-transport.ts'
-export { isFatalRejection, isDecisionPending, needsConfigChange, needsBrokerReplacement } from './close-reason.ts'
+export {
+  isFatalRejection,
+  isAdmissionDecisionPending,
+  needsConfigChange,
+  needsBrokerReplacement,
+} from './close-reason.ts'

@@ -3,7 +3,7 @@
 import type { Broker } from '../../core/broker/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../auth/index.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
-import type { ChunkDraftPool } from './feed/chunk-reader.ts'
+import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import type { PushMemberRegistry } from './member/member-registry.ts'
 import type { PushHeartbeatTimer } from './heartbeat-timer.ts'
 import type { SocketFlushScheduler } from './flush-scheduler.ts'
@@ -14,7 +14,7 @@ export interface PushContext {
   readonly gate: RequestAuthenticator
   readonly audit: AuditLog | null
   readonly nodeId: number
-  readonly drafts: ChunkDraftPool
+  readonly drafts: SharedChunkEncodingResources
   readonly feeds: SharedFeedRegistry
   readonly pulse: PushHeartbeatTimer
   readonly slow: SlowReaderTracker

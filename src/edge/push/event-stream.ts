@@ -3,8 +3,8 @@
 
 import type { PrincipalQuota } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
-import type { SubscriptionOutlet, Subscription } from './subscription.ts'
-import type { OffsetResetStep } from './feed/chunk-reader.ts'
+import type { SubscriptionSink, Subscription } from './subscription.ts'
+import type { ChunkOffsetReset } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 import {
   encodeDrainEvent,
@@ -23,7 +23,7 @@ import type { PushContext } from './context.ts'
  */
 const RECONNECT_DELAY_MS_MIN = 1_000
 
-export class PushEventStream implements SubscriptionOutlet, SlowReader {
+export class PushEventStream implements SubscriptionSink, SlowReader {
   readonly transport = 'sse'
   readonly readable: ReadableStream<Uint8Array>
   readonly #context: PushContext
@@ -56,7 +56,7 @@ export class PushEventStream implements SubscriptionOutlet, SlowReader {
    * Sends the start position and a reset for each requested offset that no longer exists, then starts delivering
    * records.
    */
-  start(subscription: Subscription, cursor: string, resets: readonly OffsetResetStep[]): void {
+  start(subscription: Subscription, cursor: string, resets: readonly ChunkOffsetReset[]): void {
     if (this.#hasEnded) return subscription.close()
     this.#subscription = subscription
     this.#context.pulse.add(subscription)
@@ -108,7 +108,7 @@ export class PushEventStream implements SubscriptionOutlet, SlowReader {
     this.#write(encodePositionEvent(cursor))
   }
 
-  sendReset(_subscription: Subscription, reset: OffsetResetStep): void {
+  sendReset(_subscription: Subscription, reset: ChunkOffsetReset): void {
     this.#write(encodeResetEvent(reset))
   }
 

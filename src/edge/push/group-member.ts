@@ -14,7 +14,7 @@ import type { ClientOp } from './schemas/push-ops.ts'
 import { Problem, readCursor } from '../wire/index.ts'
 import { memberRefusalToProblem } from '../api/groups/index.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
-import type { SubscriptionOutlet, ActiveSubscription } from './subscription.ts'
+import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'
 import { ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 import type { PushContext } from './context.ts'
@@ -29,7 +29,7 @@ const COORDINATOR_RETRY_INTERVAL_MS = 250
 
 type CommitOp = Extract<ClientOp, { op: 'commit' }>
 
-export interface MemberOutlet extends SubscriptionOutlet {
+export interface GroupMemberMessageSink extends SubscriptionSink {
   sendAssigned(to: ActiveSubscription, places: readonly AssignedPartitionOffset[], generation: number): void
   sendRevoked(to: ActiveSubscription, places: readonly MemberPartition[], generation: number): void
   /** Called when the group has removed the member. */
@@ -43,7 +43,7 @@ export class PushGroupMember implements ActiveSubscription {
   readonly #join: Omit<JoinCommand, 'kind'>
   readonly #credit: SubscriptionCredit | null
   readonly #isUncommitted: boolean
-  readonly #outlet: MemberOutlet
+  readonly #outlet: GroupMemberMessageSink
   readonly #context: PushContext
   readonly #groups: Broker['groups']
   readonly #assigned = new AssignedPartitions()
@@ -71,7 +71,7 @@ export class PushGroupMember implements ActiveSubscription {
     name: string,
     join: Omit<JoinCommand, 'kind'>,
     { credit, isUncommitted }: { credit: SubscriptionCredit | null; isUncommitted: boolean },
-    outlet: MemberOutlet,
+    outlet: GroupMemberMessageSink,
     context: PushContext,
   ) {
     this.name = name

@@ -2,7 +2,7 @@
 // topic names contain only [A-Za-z0-9._-], so they need no escaping.
 
 import type { Problem } from '../wire/index.ts'
-import type { OffsetResetStep } from './feed/chunk-reader.ts'
+import type { ChunkOffsetReset } from './feed/chunk-reader.ts'
 import type { AssignedPartitionOffset, MemberPartition } from './member/assigned-partitions.ts'
 
 const encoder = new TextEncoder()
@@ -61,7 +61,7 @@ export function encodeDeliveryMessage(sub: string, records: string, full: readon
   return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${fullField}}`
 }
 
-export function encodeResetMessage(sub: string, reset: OffsetResetStep): string {
+export function encodeResetMessage(sub: string, reset: ChunkOffsetReset): string {
   return JSON.stringify({ op: 'reset', sub, ...resetFields(reset) })
 }
 
@@ -92,7 +92,7 @@ export function encodePositionEvent(cursor: string): Uint8Array {
   return encodeEvent('position', { cursor }, cursor)
 }
 
-export function encodeResetEvent(reset: OffsetResetStep): Uint8Array {
+export function encodeResetEvent(reset: ChunkOffsetReset): Uint8Array {
   return encodeEvent('reset', resetFields(reset), reset.cursor)
 }
 
@@ -110,6 +110,6 @@ function encodeEvent(type: string, fields: object, id: string | null): Uint8Arra
   return encoder.encode(`${idLine}event: ${type}\ndata: ${JSON.stringify({ type, ...fields })}\n\n`)
 }
 
-function resetFields({ topic, partition, from, to, reason, cursor }: OffsetResetStep): object {
+function resetFields({ topic, partition, from, to, reason, cursor }: ChunkOffsetReset): object {
   return { topic, partition, from, to, reason, cursor }
 }

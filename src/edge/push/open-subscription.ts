@@ -9,8 +9,8 @@ import { FetchSession } from '../../core/fetch/index.ts'
 import { fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
-import { type SubscriptionOutlet, Subscription } from './subscription.ts'
-import { type OffsetResetStep, ChunkReader } from './feed/chunk-reader.ts'
+import { type SubscriptionSink, Subscription } from './subscription.ts'
+import { type ChunkOffsetReset, ChunkReader } from './feed/chunk-reader.ts'
 
 /** Describes the records that a subscription reads. It is a fetch with no end offset. */
 export interface PushRequest extends ReadMode {
@@ -24,7 +24,7 @@ export interface PushRequest extends ReadMode {
 export interface OpenedPushSession {
   readonly session: FetchSession
   /** One reset for each requested offset that no longer exists. */
-  readonly resets: readonly OffsetResetStep[]
+  readonly resets: readonly ChunkOffsetReset[]
 }
 
 export async function openPushSession(broker: Broker, request: PushRequest): Promise<OpenedPushSession | Problem> {
@@ -39,13 +39,13 @@ export async function openPushSession(broker: Broker, request: PushRequest): Pro
   const cursor = fetchSessionCursor(opened)
   const resets = opened
     .takeJumps()
-    .map((jump): OffsetResetStep => ({ kind: 'reset', ...toOffsetResetView(jump), cursor }))
+    .map((jump): ChunkOffsetReset => ({ kind: 'reset', ...toOffsetResetView(jump), cursor }))
   return { session: opened, resets }
 }
 
 export function createSubscription(
   context: PushContext,
-  outlet: SubscriptionOutlet,
+  outlet: SubscriptionSink,
   { name, credit }: { name: string; credit: SubscriptionCredit | null },
   request: PushRequest,
   opened: OpenedPushSession,

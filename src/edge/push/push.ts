@@ -16,7 +16,7 @@ import {
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
 import { openPushSession, type PushRequest, createSubscription } from './open-subscription.ts'
-import { ChunkDraftPool } from './feed/chunk-reader.ts'
+import { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import { PushMemberRegistry } from './member/member-registry.ts'
 import { PushHeartbeatTimer } from './heartbeat-timer.ts'
 import { SocketFlushScheduler } from './flush-scheduler.ts'
@@ -87,7 +87,7 @@ export class PushServer {
       gate,
       audit,
       nodeId,
-      drafts: new ChunkDraftPool(
+      drafts: new SharedChunkEncodingResources(
         new RecordsJsonWriter(broker.codec),
         limits.SOCKET_FRAME_BYTES_MAX - FRAME_MARGIN_BYTES,
       ),

@@ -6,8 +6,8 @@ import type { DeliveryMode } from '../../core/replicas/index.ts'
 import type { Problem } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
-import type { SharedFeed, FeedMember } from './feed/feed.ts'
-import type { OffsetResetStep, ChunkReaderStep, ChunkReader } from './feed/chunk-reader.ts'
+import type { SharedFeed, SharedFeedSubscriber } from './feed/feed.ts'
+import type { ChunkOffsetReset, ChunkReadResult, ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 
 /** Number of bytes to send before yielding to the event loop. This takes about half a millisecond. */
@@ -30,7 +30,7 @@ export interface ActiveSubscription {
 }
 
 /** The connection through which a subscription sends messages to its client. */
-export interface SubscriptionOutlet {
+export interface SubscriptionSink {
   /**
    * True if a chunk can be sent now. The connection calls `resume` on each subscription when it becomes writable again.
    * Small control messages are sent regardless.
@@ -43,17 +43,17 @@ export interface SubscriptionOutlet {
    */
   sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
   sendPosition(to: ActiveSubscription, cursor: string): void
-  sendReset(to: ActiveSubscription, reset: OffsetResetStep): void
+  sendReset(to: ActiveSubscription, reset: ChunkOffsetReset): void
   /** Sends an error that ends the subscription. */
   sendEnd(to: ActiveSubscription, problem: Problem): void
   /** Reports an unexpected failure, and ends the subscription. */
   failed(to: ActiveSubscription, error: unknown): void
 }
 
-export class Subscription implements ActiveSubscription, FeedMember {
+export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   readonly name: string
   readonly #credit: SubscriptionCredit | null
-  readonly #outlet: SubscriptionOutlet
+  readonly #outlet: SubscriptionSink
   readonly #context: PushContext
   readonly #key: string
   /** The subscription's own reader. Null while it belongs to a shared feed, and after it is closed. */
@@ -71,7 +71,7 @@ export class Subscription implements ActiveSubscription, FeedMember {
     name: string,
     credit: SubscriptionCredit | null,
     reader: ChunkReader,
-    outlet: SubscriptionOutlet,
+    outlet: SubscriptionSink,
     context: PushContext,
   ) {
     this.name = name
@@ -118,7 +118,7 @@ export class Subscription implements ActiveSubscription, FeedMember {
    * Sends the next read result, such as a chunk of records, to the client. Returns false if it cannot be sent now and
    * must be read again later.
    */
-  offer(step: ChunkReaderStep): boolean {
+  offer(step: ChunkReadResult): boolean {
     switch (step.kind) {
       case 'unit':
         return step.recordCount === 0 ? this.#handleEmptyChunk(step) : this.#canSend && this.#send(step)

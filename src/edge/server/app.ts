@@ -17,7 +17,7 @@ import {
   type UploadLimits,
   DeadlineList,
   BodyKindCache,
-  type RequestCall,
+  type HttpRequestContext,
   type Connection,
   type RequestHeaderMap,
   type PushUpgradeHandler,
@@ -175,7 +175,7 @@ class HttpApp implements HttpApplication {
     const requestInfo = { method: request.method, path, queryText, headers, ticket, request, connection }
     const { caller, denied } = this.#admission.admitSync(found, requestInfo)
     const span = options.tracer?.begin(headers) ?? null
-    const call: RequestCall = { request, caller, headers, path, queryText, connection, span }
+    const call: HttpRequestContext = { request, caller, headers, path, queryText, connection, span }
     counts.recordStart(labelOf(found), startedMs)
     try {
       const refusal = hostOriginGuard.checkRequest(request, headers)
@@ -193,7 +193,7 @@ class HttpApp implements HttpApplication {
    * Logs an unexpected error and builds its response, both with the same request id. `call` is null if the request
    * failed before it was parsed.
    */
-  failed(error: unknown, call: RequestCall | null = null): Response {
+  failed(error: unknown, call: HttpRequestContext | null = null): Response {
     const requestId = this.#options.log.idOf(call ?? { headers: {} })
     this.#options.onFailure(error, requestId)
     const answer = problemResponse(
@@ -211,7 +211,7 @@ class HttpApp implements HttpApplication {
   async #completeAsync(
     answer: Promise<Response>,
     found: RouteMatch | null,
-    call: RequestCall,
+    call: HttpRequestContext,
     startedMs: number,
   ): Promise<Response> {
     let response: Response
@@ -226,7 +226,7 @@ class HttpApp implements HttpApplication {
   /**
    * Records metrics, logs and traces for a completed request. Long polls and streams are excluded from latency metrics.
    */
-  #complete(response: Response, found: RouteMatch | null, call: RequestCall, startedMs: number): Response {
+  #complete(response: Response, found: RouteMatch | null, call: HttpRequestContext, startedMs: number): Response {
     const { counts, log, tracer } = this.#options
     this.#responses.requestEnded()
     const hasWaited = isLongRunningRequest(found, call.queryText)
@@ -248,7 +248,7 @@ class HttpApp implements HttpApplication {
    * Rejects a request that failed the Host or Origin check. Adds CORS headers, except for a forbidden host, so that a
    * web developer can read the reason.
    */
-  async #rejectByGuard(call: RequestCall, refusal: Problem): Promise<Response> {
+  async #rejectByGuard(call: HttpRequestContext, refusal: Problem): Promise<Response> {
     const response = await this.#reject(call, refusal)
     const { origin } = call.headers
     return origin === undefined || refusal.code === 'forbidden-host' ? response : addCorsHeaders(response, origin)
@@ -260,7 +260,7 @@ class HttpApp implements HttpApplication {
    */
   #dispatch(
     found: RouteMatch | null,
-    call: RequestCall,
+    call: HttpRequestContext,
     unauthorized: AuthRequestInfo | null,
   ): Response | Promise<Response> {
     const { origin } = call.headers
@@ -271,7 +271,7 @@ class HttpApp implements HttpApplication {
 
   async #dispatchWithCors(
     found: RouteMatch | null,
-    call: RequestCall,
+    call: HttpRequestContext,
     unauthorized: AuthRequestInfo | null,
     origin: string,
   ): Promise<Response> {
@@ -291,19 +291,23 @@ class HttpApp implements HttpApplication {
 
   #routeIfAuthorized(
     found: RouteMatch | null,
-    call: RequestCall,
+    call: HttpRequestContext,
     unauthorized: AuthRequestInfo | null,
   ): Response | Promise<Response> {
     return unauthorized === null ? this.#route(found, call) : this.#reauthorize(found, call, unauthorized)
   }
 
-  async #reauthorize(found: RouteMatch | null, call: RequestCall, requestInfo: AuthRequestInfo): Promise<Response> {
+  async #reauthorize(
+    found: RouteMatch | null,
+    call: HttpRequestContext,
+    requestInfo: AuthRequestInfo,
+  ): Promise<Response> {
     const { caller, denied } = await this.#admission.admitAsync(found, requestInfo)
     call.caller = caller
     return denied === null ? this.#route(found, call) : this.#reject(call, denied)
   }
 
-  #route(found: RouteMatch | null, call: RequestCall): Response | Promise<Response> {
+  #route(found: RouteMatch | null, call: HttpRequestContext): Response | Promise<Response> {
     if (found === null) return this.#notFound(call)
     const { route, address } = found
     if (address instanceof Problem) return this.#reject(call, address)
@@ -313,7 +317,7 @@ class HttpApp implements HttpApplication {
   }
 
   /** Routes a request in a cluster, forwarding it if another broker leads the resource. */
-  async #routeInCluster(route: Route, address: RouteParams, call: RequestCall): Promise<Response> {
+  async #routeInCluster(route: Route, address: RouteParams, call: HttpRequestContext): Promise<Response> {
     const asked = this.#forwarder.forwardIfRemote(route, address, call)
     const answer = asked instanceof Promise ? await asked : asked
     if (answer instanceof Response) return answer
@@ -326,7 +330,7 @@ class HttpApp implements HttpApplication {
   }
 
   /** Responds to a request that matches no route, including a known path with an unsupported method. */
-  #notFound(call: RequestCall): Response | Promise<Response> {
+  #notFound(call: HttpRequestContext): Response | Promise<Response> {
     const { path } = call
     const { method } = call.request
     const methods = this.#router.methodsAt(path)
@@ -344,7 +348,7 @@ class HttpApp implements HttpApplication {
     return this.#reject(call, nothing)
   }
 
-  #reject({ request, headers }: RequestCall, problem: Problem): Promise<Response> {
+  #reject({ request, headers }: HttpRequestContext, problem: Problem): Promise<Response> {
     return this.#bodies.refuse(request, parseContentLength(headers['content-length']), problem)
   }
 }

@@ -8,7 +8,7 @@ import {
   parseContentLength,
   mediaTypeOf,
   validateJsonCharset,
-  type RequestCall,
+  type HttpRequestContext,
   type RequestHeaderMap,
   QueryParams,
   type RouteParams,
@@ -26,7 +26,7 @@ async function runOperation(
   known: readonly string[],
   { data: { bodies, bodyMemory: room }, control }: RouteContext,
   address: RouteParams,
-  { request, caller, headers, queryText, connection }: RequestCall,
+  { request, caller, headers, queryText, connection }: HttpRequestContext,
 ): Promise<Response> {
   const declared = parseContentLength(headers['content-length'])
   const query = QueryParams.parse(queryText, known)

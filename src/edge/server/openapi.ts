@@ -4,14 +4,14 @@
 import { OpenAPIHono, type RouteConfig, z } from '@hono/zod-openapi'
 import {
   allProblemCodes,
-  PartitionNumber,
+  PartitionNumberSchema,
   type ProblemCode,
   problemCodes,
   ProblemSchema,
-  TopicName,
+  TopicNameSchema,
 } from '../wire/index.ts'
 import { ReceiptSchema } from '../api/queues/index.ts'
-import { ScheduledIdSchema } from '../api/schedules/index.ts'
+import { ScheduledRecordIdSchema } from '../api/schedules/index.ts'
 import { TransactionIdSchema } from '../api/transactions/index.ts'
 import type { ControlOperation, QueryParameter } from '../http/index.ts'
 import type { Route } from './route.ts'
@@ -135,10 +135,10 @@ function parameters(
 function pathParameterSchema(name: string): z.ZodType {
   const example = NAME_EXAMPLES[name]
   if (name === 'receipt') return ReceiptSchema
-  if (name === 'scheduled') return ScheduledIdSchema
+  if (name === 'scheduled') return ScheduledRecordIdSchema
   if (name === 'transaction') return TransactionIdSchema
   if (name === 'broker') return z.int().min(1).max(Number.MAX_SAFE_INTEGER).openapi({ example: 1 })
-  return example === undefined ? PartitionNumber.openapi({ example: 0 }) : TopicName.openapi({ example })
+  return example === undefined ? PartitionNumberSchema.openapi({ example: 0 }) : TopicNameSchema.openapi({ example })
 }
 
 function parameterObjectSchema(named: readonly QueryParameter[]): z.ZodObject {

@@ -1,7 +1,13 @@
 // Monitoring operations: the liveness and readiness probes, limits and metrics.
 
 import { z } from '@hono/zod-openapi'
-import { HealthSchema, LimitsSchema, Problem, refusalToProblem, ReadySchema } from '../wire/index.ts'
+import {
+  LivenessResponseSchema,
+  LimitsSchema,
+  Problem,
+  refusalToProblem,
+  ReadinessResponseSchema,
+} from '../wire/index.ts'
 import { bodyResponse, jsonResponse, problemResponse, type ControlOperation } from '../http/index.ts'
 
 const encoder = new TextEncoder()
@@ -15,7 +21,7 @@ export const monitoringOperations: readonly ControlOperation[] = [
     needs: 'open',
     tag: 'operations',
     summary: 'Check that the broker process is alive',
-    responses: { 200: { about: 'The broker process is running.', shape: HealthSchema } },
+    responses: { 200: { about: 'The broker process is running.', shape: LivenessResponseSchema } },
     problems: [],
     run: () => jsonResponse({ status: 'ok' }),
   },
@@ -27,7 +33,7 @@ export const monitoringOperations: readonly ControlOperation[] = [
     needs: 'open',
     tag: 'operations',
     summary: 'Check that the broker is ready for requests',
-    responses: { 200: { about: 'The broker is ready.', shape: ReadySchema } },
+    responses: { 200: { about: 'The broker is ready.', shape: ReadinessResponseSchema } },
     problems: ['shutting-down', 'no-leader'],
     run: ({ broker }) => {
       const { phase } = broker.status

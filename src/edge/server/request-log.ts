@@ -5,7 +5,7 @@
 
 import type { Events } from '../../core/ports/index.ts'
 import type { Config } from '../config.ts'
-import type { RequestCall } from '../http/index.ts'
+import type { HttpRequestContext } from '../http/index.ts'
 import type { RouteMatch } from './route.ts'
 
 export const REQUEST_ID_HEADER = 'naru-request-id'
@@ -30,7 +30,7 @@ export class RequestLog {
   }
 
   /** Returns the client's request id if it is safe to log, otherwise a new id. */
-  idOf({ headers }: Pick<RequestCall, 'headers'>): string {
+  idOf({ headers }: Pick<HttpRequestContext, 'headers'>): string {
     const given = headers[REQUEST_ID_HEADER]
     return given !== undefined && CLIENT_REQUEST_ID_PATTERN.test(given)
       ? given
@@ -43,7 +43,7 @@ export class RequestLog {
    */
   recordResponse(
     found: RouteMatch | null,
-    call: RequestCall,
+    call: HttpRequestContext,
     response: Response,
     code: string | null,
     seconds: number,

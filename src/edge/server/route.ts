@@ -9,7 +9,7 @@ import type {
   RouteLabel,
   ControlPathDeps,
   ControlOperation,
-  RequestCall,
+  HttpRequestContext,
   DataPathDeps,
   PushUpgradeHandler,
 } from '../http/index.ts'
@@ -36,7 +36,7 @@ export interface Route {
   readonly isStream?: true
   /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true
-  handle(edge: RouteContext, address: RouteParams, call: RequestCall): Response | Promise<Response>
+  handle(edge: RouteContext, address: RouteParams, call: HttpRequestContext): Response | Promise<Response>
 }
 
 /** The route that matches a request, with its path parameters. */

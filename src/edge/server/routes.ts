@@ -6,7 +6,7 @@ import { Problem } from '../wire/index.ts'
 import {
   bodyResponse,
   problemResponse,
-  type RequestCall,
+  type HttpRequestContext,
   type ControlOperation,
   QueryParams,
   type RouteParams,
@@ -160,12 +160,16 @@ function openRoute(path: string, handle: Route['handle']): Route {
 }
 
 function withDataPath(
-  handle: (data: RouteContext['data'], address: RouteParams, call: RequestCall) => Response | Promise<Response>,
+  handle: (data: RouteContext['data'], address: RouteParams, call: HttpRequestContext) => Response | Promise<Response>,
 ): Route['handle'] {
   return ({ data }, address, call) => handle(data, address, call)
 }
 
-function handleAtomicProduce({ data }: RouteContext, _address: RouteParams, call: RequestCall): Promise<Response> {
+function handleAtomicProduce(
+  { data }: RouteContext,
+  _address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   return produceToTopicsAtomically(data, call)
 }
 
@@ -197,7 +201,7 @@ function openApiHandler(): Route['handle'] {
   }
 }
 
-function recordsOrEvents(edge: RouteContext, address: RouteParams, call: RequestCall): Promise<Response> {
+function recordsOrEvents(edge: RouteContext, address: RouteParams, call: HttpRequestContext): Promise<Response> {
   return prefersEventStream(call.headers)
     ? handleEventStream(edge, address, call)
     : fetchRecords(edge.data, address, call)
@@ -206,7 +210,7 @@ function recordsOrEvents(edge: RouteContext, address: RouteParams, call: Request
 async function handleEventStream(
   { data, push }: RouteContext,
   address: RouteParams,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Promise<Response> {
   const streamRequest = parseEventStreamRequest(address, call, data.broker.nowMs())
   if (streamRequest instanceof Problem) return problemResponse(streamRequest)
@@ -218,7 +222,7 @@ async function handleEventStream(
 function handleWebSocket(
   { push }: RouteContext,
   _address: RouteParams,
-  { request, caller, headers, queryText, connection }: RequestCall,
+  { request, caller, headers, queryText, connection }: HttpRequestContext,
 ): Response {
   const query = QueryParams.parse(queryText, [])
   if (query instanceof Problem) return problemResponse(query)

@@ -2,7 +2,7 @@
 // the nearest available offset. HTTP responses list resets next to the records, and push transports send them as
 // separate messages.
 
-import type { OffsetJump } from '../../core/contracts/index.ts'
+import type { OutOfRangeOffsetReset } from '../../core/contracts/index.ts'
 import type { ProblemCode } from './problems/problem-code.ts'
 import { refusalToProblem } from './refusal.ts'
 
@@ -15,6 +15,6 @@ export interface OffsetResetView {
   readonly reason: ProblemCode
 }
 
-export function toOffsetResetView({ topic, partition, from, to, refusal }: OffsetJump): OffsetResetView {
+export function toOffsetResetView({ topic, partition, from, to, refusal }: OutOfRangeOffsetReset): OffsetResetView {
   return { topic, partition, from, to, reason: refusalToProblem(refusal).code }
 }

@@ -3,7 +3,7 @@
 // client's topic, and every produce route must store exactly the client's records at the offsets that it returned.
 
 import { expect, test } from 'bun:test'
-import { BatchBuilder, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,
@@ -36,7 +36,7 @@ function valueOf(topic: string, client: number, round: number): string {
 }
 
 function batchOf(value: string): Uint8Array {
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   record.value = new TextEncoder().encode(JSON.stringify(value))
   record.valueEnd = record.value.length
   record.attributes = RecordAttribute.json

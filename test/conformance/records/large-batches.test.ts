@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,
@@ -28,7 +28,7 @@ const valueOf = (partition: number, record: number): string =>
 
 function batchOf(values: readonly string[], compression: 'zstd' | 'gzip'): Uint8Array {
   const builder = new BatchBuilder(hostCodec, limits.BATCH_INFLATED_BYTES_MAX)
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   for (const [i, value] of values.entries()) {
     record.value = new TextEncoder().encode(value)
     record.valueEnd = record.value.length

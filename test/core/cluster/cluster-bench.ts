@@ -11,7 +11,7 @@ import {
   type ClusterRecord,
   clusterRecordCodec,
   type ClusterReply,
-  ProducerIdPrefix,
+  ProducerIdPrefixAllocator,
 } from '../../../src/core/cluster/index.ts'
 import type { TimerChange } from '../../../src/core/machine/index.ts'
 
@@ -36,7 +36,7 @@ export class ClusterMachineRig {
       nodeId: 1,
       defaults: { partitions: 1, replicationFactor: 3, config: {}, ...defaults },
       newTopicId: () => this.#newTopicId(),
-      producerIdPrefix: new ProducerIdPrefix(() => this.#prefixes++),
+      producerIdPrefix: new ProducerIdPrefixAllocator(() => this.#prefixes++),
     }
     this.machine = new ClusterMachine(this.options)
     for (const [i, rack] of racks.entries()) this.join(i + 1, rack)

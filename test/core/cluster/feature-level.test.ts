@@ -5,9 +5,9 @@ import {
   type ClusterRecord,
   clusterRecordCodec,
   NEWEST_FEATURE_LEVEL,
-  ProducerIdPrefix,
+  ProducerIdPrefixAllocator,
   REPLICATION_FEATURE_LEVEL,
-  TRANSACTIONS_LEVEL,
+  TRANSACTIONS_FEATURE_LEVEL,
 } from '../../../src/core/cluster/index.ts'
 import { UnreadableRecordError } from '../../../src/core/machine/index.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
@@ -20,7 +20,7 @@ function newMachine(): ClusterMachine {
   return new ClusterMachine({
     nodeId: 1,
     defaults,
-    producerIdPrefix: new ProducerIdPrefix(() => 0),
+    producerIdPrefix: new ProducerIdPrefixAllocator(() => 0),
     newTopicId: () => topicIdFromRandomBytes(new Uint8Array(20)),
   })
 }
@@ -30,7 +30,7 @@ function decodeRecord(record: object): ClusterRecord {
 }
 
 test('the feature levels for replication and transactions keep their persisted values', () => {
-  expect([REPLICATION_FEATURE_LEVEL, TRANSACTIONS_LEVEL]).toEqual([2, 3])
+  expect([REPLICATION_FEATURE_LEVEL, TRANSACTIONS_FEATURE_LEVEL]).toEqual([2, 3])
 })
 
 describe('raising the feature level', () => {

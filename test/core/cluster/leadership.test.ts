@@ -2,13 +2,13 @@
 // that lost its disk.
 
 import { describe as group, expect, test } from 'bun:test'
-import { type ClusterReply, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
+import { type ClusterReply, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 function createCluster(
   brokers: number,
   partitions: number,
-  level = RECOVERY_LEVEL,
+  level = RECOVERY_FEATURE_LEVEL,
   replicationFactor = 3,
 ): ClusterMachineRig {
   const bench = new ClusterMachineRig({}, Array<null>(brokers).fill(null))
@@ -65,7 +65,7 @@ function register(bench: ClusterMachineRig, nodeId: number, directoryId: string)
     address: 'http://replacement',
     isCaughtUp: true,
     epochAtLeast: 1,
-    featureLevel: RECOVERY_LEVEL,
+    featureLevel: RECOVERY_FEATURE_LEVEL,
   })
 }
 
@@ -163,7 +163,7 @@ group('replacing a broker', () => {
   })
 
   test('replacing a broker requires acceptDataLoss if it held the last good replica', () => {
-    const bench = createCluster(3, 3, RECOVERY_LEVEL, 1)
+    const bench = createCluster(3, 3, RECOVERY_FEATURE_LEVEL, 1)
     fence(bench, 2)
     expect(bench.submit(replace)).toMatchObject({ why: 'last-replica' })
     expect(bench.submit({ ...replace, acceptDataLoss: true })).toMatchObject({ kind: 'forgotten' })
@@ -171,7 +171,7 @@ group('replacing a broker', () => {
   })
 
   test('below the recovery level, a replaced broker is forgotten and its successor still gets its share of leaders', () => {
-    const bench = createCluster(3, 12, RECOVERY_LEVEL - 1)
+    const bench = createCluster(3, 12, RECOVERY_FEATURE_LEVEL - 1)
     fence(bench, 2)
     bench.submit(replace)
     expect(bench.image.broker(2)).toBeNull()

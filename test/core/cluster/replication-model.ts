@@ -8,7 +8,7 @@
 
 import { topicIdFromRandomBytes } from '../../../src/core/base/index.ts'
 import {
-  type AlterPartition,
+  type AlterPartitionCommand,
   type ClusterCommand,
   type ClusterImage,
   ClusterMachine,
@@ -16,7 +16,7 @@ import {
   isEligibleReplica,
   minInSyncReplicas,
   type PartitionImage,
-  ProducerIdPrefix,
+  ProducerIdPrefixAllocator,
 } from '../../../src/core/cluster/index.ts'
 import type { SimRandom } from '../../sim/random.ts'
 
@@ -54,7 +54,7 @@ export class ReplicationModel {
   readonly #images: ClusterImage[]
   readonly #brokers = new Map(BROKER_IDS.map((nodeId) => [nodeId, new ModelBroker(nodeId)]))
   /** ISR proposals in flight. */
-  readonly #proposals: AlterPartition[] = []
+  readonly #proposals: AlterPartitionCommand[] = []
   /** Every value that any leader has committed, in log order. */
   readonly #committed: number[] = []
   /** True in half of the runs, which include operator commands. The other runs concentrate on failures. */
@@ -71,7 +71,7 @@ export class ReplicationModel {
       nodeId: 0,
       defaults: { partitions: 1, replicationFactor: 3, config: {} },
       newTopicId: () => topicIdFromRandomBytes(new Uint8Array(20).fill(ids++)),
-      producerIdPrefix: new ProducerIdPrefix(() => 0),
+      producerIdPrefix: new ProducerIdPrefixAllocator(() => 0),
     })
     this.#images = [this.#machine.view()]
     this.#machine.apply({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })

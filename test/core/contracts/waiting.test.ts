@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { WaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
+import { FetchWaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
@@ -13,7 +13,10 @@ test.each([
     const clock = new SimClock()
     const turns: (() => void)[] = []
     clock.yieldToEventLoop = (run) => void turns.push(run)
-    const waiting = new WaitManager(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
+    const waiting = new FetchWaitManager(clock, new Timers(clock), {
+      quietSinceMs: -Infinity,
+      afterRound: () => () => {},
+    })
     const rooms = Array.from({ length: partitions }, () => new WaitList())
     const wakes = Array.from({ length: 300 }, () => waiting.wait(rooms, Infinity, () => {}))
 

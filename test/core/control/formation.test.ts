@@ -1,6 +1,11 @@
 import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
-import { findCluster, type Formation, FORMATION_LISTEN_MS, type SeedStatus } from '../../../src/core/control/index.ts'
+import {
+  findCluster,
+  type ClusterFormationDecision,
+  FORMATION_LISTEN_MS,
+  type SeedStatus,
+} from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 const emptySeed = (processId: string, hasSameSeeds = true): SeedStatus => ({ kind: 'empty', processId, hasSameSeeds })
@@ -19,11 +24,15 @@ interface FormationScenario {
  * Runs cluster discovery for ten seconds. Returns the decision (null if the broker is still waiting) and the reported
  * reasons for waiting.
  */
-function runFormation({ seeds = {}, callers = {}, mayForm = true }: FormationScenario): [Formation | null, string[]] {
+function runFormation({
+  seeds = {},
+  callers = {},
+  mayForm = true,
+}: FormationScenario): [ClusterFormationDecision | null, string[]] {
   const clock = new SimClock()
   const startMs = clock.monotonic()
   const reasons = new Set<string>()
-  let formation: Formation | null = null
+  let formation: ClusterFormationDecision | null = null
   void findCluster({
     clock,
     processId: 'self',
@@ -40,7 +49,7 @@ function runFormation({ seeds = {}, callers = {}, mayForm = true }: FormationSce
   return [formation, [...reasons]]
 }
 
-test.each<[string, FormationScenario, Formation | null]>([
+test.each<[string, FormationScenario, ClusterFormationDecision | null]>([
   ['forms if it has no seeds and no member calls', {}, { kind: 'form' }],
   ['forms if all seeds are empty and it sorts first', { seeds: { b: emptySeed('b'), a: OWN_SEED } }, { kind: 'form' }],
   ['waits if another empty seed sorts first', { seeds: { b: OWN_SEED, a: emptySeed('a') } }, null],

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from 'bun:test'
 import { Log } from '../../../src/core/log/index.ts'
-import { StartRefused } from '../../../src/core/quorum/index.ts'
+import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
 import { encodeControlBatch } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -44,7 +44,7 @@ function captureStartError(rig: BrokerRig): string {
   try {
     rig.start()
   } catch (error) {
-    if (error instanceof StartRefused) return error.message
+    if (error instanceof StartupRefusedError) return error.message
     throw error
   }
   return 'started'

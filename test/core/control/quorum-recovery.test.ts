@@ -1,7 +1,7 @@
 // Tests that a quorum recovery can be run again after an interruption at any point.
 
 import { expect, test } from 'bun:test'
-import { isRecoveryOf } from '../../../src/core/base/index.ts'
+import { isClusterIdRecoveredFrom } from '../../../src/core/base/index.ts'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { type QuorumRecoveryReport, recoverQuorum } from '../../../src/core/control/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
@@ -62,7 +62,7 @@ test.each([200, 1 << 20])(
 
       // The other broker must not be removed while the data directory still belongs to the old cluster.
       const found = rig.run(recover(rig.disk, true))
-      expect(found.removedBrokers.length === 1 || isRecoveryOf(found.clusterId, clusterId)).toBe(true)
+      expect(found.removedBrokers.length === 1 || isClusterIdRecoveredFrom(found.clusterId, clusterId)).toBe(true)
 
       rig.run(recover(rig.disk, false))
       rig.disk = rig.disk.kill()

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { TopicRoute } from '../../../src/core/replicas/index.ts'
 import { validateRecordForTopic } from '../../../src/core/produce/record-refusal.ts'
-import { RecordSpans } from '../../../src/core/record/index.ts'
+import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../queues/queue-rig.ts'
 
 const MINUTE_MS = 60_000
@@ -46,7 +46,7 @@ test('after a topic becomes compacted, an expired record removes older records o
 
 test('rejects a record with a TTL below feature level 5', () => {
   const route = startQueueRig().broker.routeOf('jobs') as TopicRoute
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   record.ttlMs = MINUTE_MS
   expect(validateRecordForTopic(route, record, 0, 4)).toMatchObject({
     kind: 'ttl-unsupported',

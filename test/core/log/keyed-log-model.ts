@@ -18,10 +18,10 @@ import {
   MetaType,
   NO_PRODUCER,
   producerIdOf,
-  readIdempotency,
+  readIdempotencyEntry,
   RecordAttribute,
   RecordReader,
-  RecordSpans,
+  RecordFieldSpans,
   assignLeaderHeader,
   validateStoredBatch,
 } from '../../../src/core/record/index.ts'
@@ -63,7 +63,7 @@ interface KeyedModelBatch {
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
-const spans = new RecordSpans()
+const spans = new RecordFieldSpans()
 const builder = new BatchBuilder(hostCodec)
 
 export function buildKeyedBatch(
@@ -258,6 +258,8 @@ function identityOf(bytes: Uint8Array, at: number): string | null {
   const producerId = producerIdOf(bytes, at)
   if (keyAt < 0 && producerId === NO_PRODUCER) return null
   const key =
-    keyAt < 0 ? '' : `${readIdempotency(bytes, keyAt).keyHash.toHex()} ${readIdempotency(bytes, keyAt).digest}`
+    keyAt < 0
+      ? ''
+      : `${readIdempotencyEntry(bytes, keyAt).keyHash.toHex()} ${readIdempotencyEntry(bytes, keyAt).digest}`
   return `${producerId} ${baseSequenceOf(bytes, at)} ${key}`
 }

@@ -16,7 +16,7 @@ import {
   batchBytesOf,
   leaderEpochOf,
   RecordReader,
-  RecordSpans,
+  RecordFieldSpans,
   assignLeaderHeader,
 } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
@@ -69,7 +69,7 @@ export class EventRecorder implements Events {
 }
 
 const builder = new BatchBuilder(hostCodec)
-const spans = new RecordSpans()
+const spans = new RecordFieldSpans()
 
 /** Builds a batch of `values` with the leader header already assigned. */
 export function buildLogBatch(

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type SubmitResult, StoredRecordError } from '../../../src/core/machine/index.ts'
+import { type SubmitResult, RecordReplayError } from '../../../src/core/machine/index.ts'
 import { type TrackedSubmission, CounterMachineRig, type CounterReply } from './counters.ts'
 import { flushMicrotasks } from './fake-clock.ts'
 
@@ -94,7 +94,7 @@ test('opening the runtime fails if the log contains a record of an unknown kind'
   const bench = new CounterMachineRig()
   bench.journal.append([{ key: null, value: new TextEncoder().encode('{"kind":"multiplied"}') }])
   bench.journal.committedEnd = 1
-  expect(bench.open()).rejects.toThrow(StoredRecordError)
+  expect(bench.open()).rejects.toThrow(RecordReplayError)
 })
 
 test('a command that throws in decide is rejected, and later commands still succeed', async () => {

@@ -16,7 +16,7 @@ import {
   type BatchFields,
   type IdempotencyEntry,
   RecordReader,
-  RecordSpans,
+  RecordFieldSpans,
 } from '../../../src/core/record/index.ts'
 import { DiskSpaceMonitor, GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
@@ -114,7 +114,7 @@ export class PartitionRig {
   }
 
   batch(values: readonly string[], fields: BatchFields = {}): Uint8Array {
-    const record = new RecordSpans()
+    const record = new RecordFieldSpans()
     for (const value of values) {
       record.clear()
       record.value = new TextEncoder().encode(value)

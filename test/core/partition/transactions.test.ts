@@ -5,7 +5,7 @@ import { limits } from '../../../src/core/base/index.ts'
 import { Log } from '../../../src/core/log/index.ts'
 import {
   restoreTransactions,
-  encodeTransactionRows,
+  encodeTransactionState,
 } from '../../../src/core/partition/transactions/transaction-rows.ts'
 import { PartitionTransactions } from '../../../src/core/partition/transactions/transactions.ts'
 import {
@@ -312,7 +312,7 @@ test('transaction state encodes to the fixed stored format and decodes to the sa
   known.restoreEnded({ producerId: 7, producerEpoch: 2, isCommitted: true, offset: 7, appendedAt: 1_795_780_800_000 })
   known.restoreEnded({ producerId: 8, producerEpoch: 0, isCommitted: false, offset: 8, appendedAt: 1_795_780_800_001 })
   known.restoreAborted(8, 0, 8)
-  const rows = Array.from(encodeTransactionRows(known.capture()!), (row) => row.slice())
+  const rows = Array.from(encodeTransactionState(known.capture()!), (row) => row.slice())
   expect(rows.map((row) => row.toHex())).toEqual(STORED_TRANSACTION_ROWS)
   const stored = Buffer.concat(rows)
   const again = new PartitionTransactions()

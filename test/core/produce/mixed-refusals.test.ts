@@ -6,7 +6,7 @@ import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
 import type { PartitionWriter, PartitionAppendResult } from '../../../src/core/contracts/partition-access.ts'
 import { AppendQueue } from '../../../src/core/produce/append-queue.ts'
 import type { PartitionBuffer } from '../../../src/core/produce/partition-buffers.ts'
-import type { ProduceHost, ProduceRequest } from '../../../src/core/produce/request.ts'
+import type { ProduceSessionDependencies, ProduceRequest } from '../../../src/core/produce/request.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import { buildValueBatch } from '../remote/remote-partition-rig.ts'
 
@@ -30,7 +30,10 @@ async function combineRefusals(fates: readonly (ProduceRefusal | null)[]): Promi
       result: null,
     } as unknown as PartitionBuffer
   })
-  const host = { appendRefusal: () => null, expired: async () => fates.includes(null) } as unknown as ProduceHost
+  const host = {
+    appendRefusal: () => null,
+    expired: async () => fates.includes(null),
+  } as unknown as ProduceSessionDependencies
   const request = { acks: 'all', timeoutMs: TIMEOUT_MS, expectOffset: null } as ProduceRequest
   const queue = new AppendQueue(host, request, { name: 't' } as TopicImage, lanes)
   queue.start()

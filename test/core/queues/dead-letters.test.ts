@@ -3,7 +3,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { DeadLetterWriter, type DeadLetterWriterContext } from '../../../src/core/queues/dead-letters.ts'
-import type { FeedCoordinator } from '../../../src/core/queues/queue-feed.ts'
+import type { QueueFeedCoordinator } from '../../../src/core/queues/queue-feed.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { QueueName } from '../../../src/core/queues/index.ts'
@@ -23,7 +23,7 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
     },
   }
   const context = { timers: new Timers(clock), clock } as unknown as DeadLetterWriterContext
-  new DeadLetterWriter(coordinator as unknown as FeedCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueFeedCoordinator, context).copy('q', name)
   clock.pass(5_000)
   expect(asked).toBe(3)
 })
@@ -44,7 +44,7 @@ test('backs off between dead-letter retries if the disk is too full to record th
   const fetchPath = { route: () => ({ topic: { name: 't' } }) }
   const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLetterWriterContext
   const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: 0, refused: [] } as never)
-  new DeadLetterWriter(coordinator as unknown as FeedCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueFeedCoordinator, context).copy('q', name)
   clock.pass(1_000)
   copy.mockRestore()
   expect(notes).toBeWithin(2, 10)

@@ -4,7 +4,7 @@
 import { describe, expect, test } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
 import type { StoredRecord } from '../../../src/core/machine/index.ts'
-import { StartRefused } from '../../../src/core/quorum/index.ts'
+import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
 import { RaftFolder } from '../../../src/core/quorum/raft-folder.ts'
 import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import {
@@ -12,7 +12,7 @@ import {
   type RaftEntry,
   lastIndexOf,
   replicaIdOf,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
 } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
@@ -75,7 +75,7 @@ class RaftFolderRig {
     try {
       this.open(forms, replica)
     } catch (error) {
-      if (error instanceof StartRefused) return error.message
+      if (error instanceof StartupRefusedError) return error.message
       throw error
     }
     return 'opened'
@@ -103,7 +103,7 @@ function buildRecordsEntry(index: number, term: number, ...values: readonly stri
 }
 
 /** Builds a snapshot file as another broker would send it. */
-function snapshotBytes(head: SnapshotHead, text: string): Uint8Array {
+function snapshotBytes(head: RaftSnapshotMetadata, text: string): Uint8Array {
   const { index, term } = head
   const parts = [
     encodeControlBatch({ kind: 'snapshot', ...head }, index, term, hostCodec),
@@ -175,7 +175,7 @@ describe('RaftFolder', () => {
 })
 
 describe('RaftFolder snapshots', () => {
-  const head: SnapshotHead = { index: 40, term: 6, voters: [self, other] }
+  const head: RaftSnapshotMetadata = { index: 40, term: 6, voters: [self, other] }
 
   async function install(bench: RaftFolderRig): Promise<void> {
     const bytes = snapshotBytes(head, 'state')

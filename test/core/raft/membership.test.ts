@@ -2,7 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { applyMembershipChange, voterSetDistance, MembershipHistory } from '../../../src/core/raft/membership.ts'
-import { majorityOf } from '../../../src/core/raft/replica/quorum.ts'
+import { majorityQuorumSize } from '../../../src/core/raft/replica/quorum.ts'
 
 const ids = (...nodes: number[]): ReplicaId[] => nodes.map((node) => replicaIdOf(node, 'a'))
 
@@ -37,7 +37,7 @@ describe('Raft membership', () => {
         const after = applyMembershipChange(before, { kind: add ? 'add' : 'remove', replica: replicaIdOf(node, 'a') })
         if ('kind' in after) return
         expect(voterSetDistance(before, after)).toBe(1)
-        expect(majorityOf(before.length) + majorityOf(after.length)).toBeGreaterThan(
+        expect(majorityQuorumSize(before.length) + majorityQuorumSize(after.length)).toBeGreaterThan(
           new Set([...before, ...after]).size,
         )
       }),

@@ -13,7 +13,7 @@ import {
   type ReplicaId,
   replicaIdOf,
 } from '../../../src/core/raft/index.ts'
-import { BatchBuilder, RecordSpans, assignLeaderHeader } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans, assignLeaderHeader } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
 const one = replicaIdOf(1, 'abcdefghij234567klmn')
@@ -21,7 +21,7 @@ const two = replicaIdOf(4_294_967_295, 'x')
 
 function buildRecordsEntry(index: number, term: number, values: readonly string[]): RaftEntry {
   const builder = new BatchBuilder(hostCodec)
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   for (const value of values) {
     spans.value = new TextEncoder().encode(value)
     spans.valueEnd = spans.value.length

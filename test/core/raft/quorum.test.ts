@@ -2,8 +2,8 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import {
   VoteTracker,
-  majorityOf,
-  reachedByMajority,
+  majorityQuorumSize,
+  highestValueReachedByMajority,
   type ElectionResult,
 } from '../../../src/core/raft/replica/quorum.ts'
 
@@ -31,7 +31,7 @@ describe('Raft quorum', () => {
     [3, 2],
     [4, 3],
     [5, 3],
-  ])('the majority of %i voters is %i', (voters, needed) => expect(majorityOf(voters)).toBe(needed))
+  ])('the majority of %i voters is %i', (voters, needed) => expect(majorityQuorumSize(voters)).toBe(needed))
 
   test.each([
     [[7], 7],
@@ -41,16 +41,16 @@ describe('Raft quorum', () => {
     [[1, 2, 3, 4], 2],
     [[8, 8, 1, 1, 8], 8],
   ] as [number[], number][])('for match indices %j, the highest index reached by a majority is %i', (values, reached) =>
-    expect(reachedByMajority(values)).toBe(reached),
+    expect(highestValueReachedByMajority(values)).toBe(reached),
   )
 
   test('reachedByMajority agrees with the reference implementation', () => {
     const values = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 9 })
-    fc.assert(fc.property(values, (it) => reachedByMajority([...it]) === referenceMajorityIndex(it)))
+    fc.assert(fc.property(values, (it) => highestValueReachedByMajority([...it]) === referenceMajorityIndex(it)))
   })
 
   test('reachedByMajority throws if there are no voters', () =>
-    expect(() => reachedByMajority([])).toThrow('without voters'))
+    expect(() => highestValueReachedByMajority([])).toThrow('without voters'))
 
   test('Ballot matches the reference tally despite reordered, duplicate and non-voter responses', () => {
     const answers = fc.array(fc.tuple(fc.integer({ min: 0, max: 8 }), fc.boolean()), { maxLength: 14 })

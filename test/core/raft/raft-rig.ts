@@ -15,7 +15,7 @@ import {
   type Ready,
   type ReplicaId,
   replicaIdOf,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   type VoteState,
   type RaftWrite,
 } from '../../../src/core/raft/index.ts'
@@ -34,7 +34,7 @@ export class RaftTestReplica {
   readonly id: ReplicaId
   readonly inbox: RaftMessage[] = []
   readonly applied: RaftEntry[] = []
-  readonly restored: SnapshotHead[] = []
+  readonly restored: RaftSnapshotMetadata[] = []
   readonly reads: number[] = []
   readonly droppedReads: number[] = []
   log = new SimRaftLog()

@@ -12,10 +12,10 @@ import {
   findMetaEntry,
   hasTtl,
   MetaType,
-  readIdempotency,
+  readIdempotencyEntry,
   recordCountOf,
   recordsBytesOf,
-  RecordSpans,
+  RecordFieldSpans,
   encodeSharedHeaders,
   assignLeaderHeader,
   validateStoredBatch,
@@ -143,7 +143,7 @@ describe('BatchBuilder limits', () => {
 
 test('a record without a timestamp gets the supplied time, and timestamps may decrease within a batch', () => {
   const builder = new BatchBuilder(hostCodec)
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   builder.add(spans, 5_000)
   spans.timestamp = 4_000
   builder.add(spans, 6_000)
@@ -172,7 +172,7 @@ test('an idempotency entry round-trips through the batch metadata', () => {
   addRecordsToBuilder(builder, [createPlainRecord({ tags: ['a'] })])
   const batch = builder.finish({ idempotency: entry })
   const section = [80, 80 + 8 + 4 + 8 + 32] as const
-  expect(readIdempotency(batch, findMetaEntry(batch, ...section, MetaType.idempotency))).toEqual(entry)
+  expect(readIdempotencyEntry(batch, findMetaEntry(batch, ...section, MetaType.idempotency))).toEqual(entry)
 })
 
 test('a batch accepts only records with the same TTL and keeps that TTL when records are filtered out', () => {

@@ -4,7 +4,7 @@
 import {
   BatchAttribute,
   type BatchFields,
-  type HeaderText,
+  type HeaderNameValuePair,
   NO_SEQUENCE,
   RecordAttribute,
 } from '../../../src/core/record/index.ts'
@@ -20,7 +20,7 @@ export interface GoldenBatch {
   /** The TTL that applies to every record in the batch. */
   ttlMs?: number
   /** Shared headers. They apply to every record that does not set the first of these headers itself. */
-  headers?: readonly HeaderText[]
+  headers?: readonly HeaderNameValuePair[]
 }
 
 const NOON = 1_795_780_800_000

@@ -7,7 +7,7 @@ import {
   findMetaEntry,
   metaBytesOf,
   MetaType,
-  readIdempotency,
+  readIdempotencyEntry,
   encodeSharedHeaders,
   assignLeaderHeader,
   validateStoredBatch,
@@ -47,7 +47,7 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
     const { idempotency, attributes, compression } = golden.fields
     if (idempotency !== undefined) {
       const entry = findMetaEntry(bytes, 80, 80 + metaBytesOf(bytes, 0), MetaType.idempotency)
-      expect(readIdempotency(bytes, entry)).toEqual(idempotency)
+      expect(readIdempotencyEntry(bytes, entry)).toEqual(idempotency)
     } else if (attributes === undefined) {
       expect(validateClientBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
       expect(decodeWithReferenceDecoder(bytes)).toEqual(expected)

@@ -2,7 +2,7 @@
 
 import { fc } from '../../fast-check.ts'
 import { concatBytes, writeVarint } from '../../../src/core/base/index.ts'
-import { type BatchBuilder, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
+import { type BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../../src/core/record/index.ts'
 
 export interface PlainRecord {
   offset: number
@@ -47,10 +47,10 @@ function storedHeaders(headers: PlainRecord['headers']): Uint8Array {
 /**
  * Converts a record to spans. Key, value and headers share one buffer with filler bytes around them, as in a request.
  */
-export function toRecordSpans(record: PlainRecord): RecordSpans {
+export function toRecordSpans(record: PlainRecord): RecordFieldSpans {
   const headers = storedHeaders(record.headers)
   const source = concatBytes([textBytes('??'), record.key ?? new Uint8Array(0), record.value, headers, textBytes('?')])
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   let at = 2
   if (record.key !== null) {
     spans.key = source

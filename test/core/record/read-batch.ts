@@ -1,7 +1,7 @@
 // Decodes all records of a batch into plain objects, using the production `RecordReader`.
 
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
-import { RecordReader, type RecordSpans } from '../../../src/core/record/index.ts'
+import { RecordReader, type RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { decodeUtf8Text, type PlainRecord } from './plain-record.ts'
 
@@ -25,7 +25,7 @@ export function readPlainRecords(bytes: Uint8Array, at = 0, from = 0): PlainReco
   return records
 }
 
-function headersOf(record: RecordSpans): [string, string][] {
+function headersOf(record: RecordFieldSpans): [string, string][] {
   let at = record.headersStart
   const text = (): string => {
     const end = readVarint(record.headers, at, record.headersEnd) + varintEnd

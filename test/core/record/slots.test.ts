@@ -2,13 +2,13 @@ import { describe, expect, test } from 'bun:test'
 import { crc32 } from 'node:zlib'
 import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
-import { slotOfKey, SlotTable } from '../../../src/core/record/index.ts'
+import { hashSlotOfKey, HashSlotToPartitionTable } from '../../../src/core/record/index.ts'
 import vectors from './slots.json' with { type: 'json' }
 
 const hashOf = (key: Uint8Array): number => Bun.hash.murmur32v3(key, 0)
 
 function partitionsOf(active: readonly number[]): Uint16Array {
-  const table = new SlotTable(active)
+  const table = new HashSlotToPartitionTable(active)
   return new Uint16Array(limits.SLOTS).map((_, slot) => table.partitionOf(slot))
 }
 
@@ -42,7 +42,7 @@ describe('slotOfKey', () => {
   ])('matches the published murmur3 hash for the hex key %p', (hex, hash) => {
     const key = Uint8Array.fromHex(hex)
     expect(hashOf(key)).toBe(hash)
-    expect(slotOfKey(key, 0, key.length)).toBe(hash % limits.SLOTS)
+    expect(hashSlotOfKey(key, 0, key.length)).toBe(hash % limits.SLOTS)
   })
 
   test('hashes only the bytes within the given range', () => {
@@ -50,7 +50,7 @@ describe('slotOfKey', () => {
       fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(8), (key, at) => {
         const bytes = new Uint8Array(key.length + 16).fill(0xab)
         bytes.set(key, at)
-        expect(slotOfKey(bytes, at, at + key.length)).toBe(hashOf(key) % limits.SLOTS)
+        expect(hashSlotOfKey(bytes, at, at + key.length)).toBe(hashOf(key) % limits.SLOTS)
       }),
       { numRuns: 1_000 },
     )
@@ -58,7 +58,7 @@ describe('slotOfKey', () => {
 
   test.each(vectors.keys)('matches the stored test vector for key $keyHex', ({ keyHex, hash, slot }) => {
     const key = Uint8Array.fromHex(keyHex)
-    expect([hashOf(key), slotOfKey(key, 0, key.length)]).toEqual([hash, slot])
+    expect([hashOf(key), hashSlotOfKey(key, 0, key.length)]).toEqual([hash, slot])
   })
 })
 
@@ -74,9 +74,9 @@ describe('SlotTable', () => {
   )
 
   test('assigns slots independently of partition order and earlier lookups', () => {
-    const table = new SlotTable([3, 1, 2])
+    const table = new HashSlotToPartitionTable([3, 1, 2])
     const twice = [7, 7, 9, 7].map((slot) => table.partitionOf(slot))
-    const other = new SlotTable([1, 2, 3])
+    const other = new HashSlotToPartitionTable([1, 2, 3])
     expect(twice).toEqual([7, 7, 9, 7].map((slot) => other.partitionOf(slot)))
   })
 

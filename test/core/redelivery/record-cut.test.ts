@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { type RecordSlice, RecordSlicer, type RecordSelection } from '../../../src/core/redelivery/record-slicer.ts'
-import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'
 
@@ -20,7 +20,7 @@ const ALL_RECORDS_FILTER: RecordSelection = {
 function buildBatch(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
   for (let i = 0; i < RECORD_COUNT; i++) {
-    const record = new RecordSpans()
+    const record = new RecordFieldSpans()
     record.value = encoder.encode(`${i}`.padEnd(valueBytes, '.'))
     record.valueEnd = record.value.length
     record.tags = i % 3 === 0 ? ['third'] : i % 5 === 0 ? ['fifth', 'third'] : []

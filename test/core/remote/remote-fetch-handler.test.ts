@@ -2,7 +2,7 @@
 // wait.
 
 import { expect, test } from 'bun:test'
-import { WaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
+import { FetchWaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
 import { RemoteFetchHandler } from '../../../src/core/broker/peer-handlers/remote-fetch-handler.ts'
 import type { Replica } from '../../../src/core/replicas/replica.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
@@ -15,7 +15,10 @@ const topic = { id: 'aaaaaaaaaaaaaaaaaaaa' as TopicId, name: 't' } as TopicImage
 
 test('sends a batch that is committed just before the remote fetch starts waiting', async () => {
   const clock = new SimClock()
-  const waiting = new WaitManager(clock, new Timers(clock), { quietSinceMs: -Infinity, afterRound: () => () => {} })
+  const waiting = new FetchWaitManager(clock, new Timers(clock), {
+    quietSinceMs: -Infinity,
+    afterRound: () => () => {},
+  })
   const room = new WaitList()
   let looks = 0
   const replica = {

@@ -4,15 +4,15 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import { concatBytes } from '../../../src/core/base/index.ts'
-import { AppendWindows } from '../../../src/core/remote/append-windows.ts'
-import { AppendPipe, type AppendPipeOptions } from '../../../src/core/remote/append-pipe.ts'
+import { AppendSendWindows } from '../../../src/core/remote/append-windows.ts'
+import { RemoteAppendStream, type RemoteAppendStreamOptions } from '../../../src/core/remote/append-pipe.ts'
 import { LeaderLocator } from '../../../src/core/remote/locator.ts'
 import { PeerDataTransport } from '../../../src/core/remote/peer-data-transport.ts'
 import { PeerRequestHandler } from '../../../src/core/broker/peer-handlers/peer-request-handler.ts'
 import { RemoteFetchManager } from '../../../src/core/remote/remote-fetches.ts'
 import { RemotePartitionAdmin } from '../../../src/core/remote/remote-partition-admin.ts'
-import { WaitManager } from '../../../src/core/contracts/waiting.ts'
-import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
+import { FetchWaitManager } from '../../../src/core/contracts/waiting.ts'
+import { FetchService } from '../../../src/core/fetch/fetch-path.ts'
 import { TopicRoute } from '../../../src/core/replicas/routing.ts'
 import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 import { type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
@@ -25,7 +25,7 @@ import {
   type Peers,
   type PeerSubject,
 } from '../../../src/core/ports/index.ts'
-import { BatchBuilder, type BatchFields, RecordAttribute, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, type BatchFields, RecordAttribute, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
@@ -124,12 +124,12 @@ export class RemotePartitionRig {
   readonly served: PeerRequestHandler
   readonly peers: PeerDataTransport
   readonly reads: RemoteFetchManager
-  readonly waiting: WaitManager
-  readonly fetchPath: FetchPath
+  readonly waiting: FetchWaitManager
+  readonly fetchPath: FetchService
   readonly failures: unknown[] = []
   /** The leader in the metadata of the requesting broker. Null if there is no leader. */
   leaderId: number | null = LEADER_ID
-  readonly #pipes: ConstructorParameters<typeof AppendPipe>[0]
+  readonly #pipes: ConstructorParameters<typeof RemoteAppendStream>[0]
   readonly #locator: LeaderLocator
 
   constructor(seed = 1) {
@@ -178,7 +178,7 @@ export class RemotePartitionRig {
     served.serveWith(this.served)
 
     const timersThere = new Timers(clock)
-    this.waiting = new WaitManager(clock, timersThere, { quietSinceMs: -Infinity, afterRound: () => () => {} })
+    this.waiting = new FetchWaitManager(clock, timersThere, { quietSinceMs: -Infinity, afterRound: () => () => {} })
     this.peers = new PeerDataTransport({
       nodeId: REQUESTER_ID,
       peers: this.wire.end(REQUESTER_ID),
@@ -188,7 +188,7 @@ export class RemotePartitionRig {
     })
     this.#locator = new LeaderLocator(REQUESTER_ID, () => this.#image)
     const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
-    this.#pipes = { ...there, windows: new AppendWindows() }
+    this.#pipes = { ...there, windows: new AppendSendWindows() }
     this.reads = new RemoteFetchManager(there)
     const spanning = (topic: TopicImage): TopicRoute => new TopicRoute(topic, {}, [])
     const routesThere = {
@@ -198,7 +198,7 @@ export class RemotePartitionRig {
       dataRouteOf: (name: string) => spanning(this.topic(name)),
       dataRoute: (id: TopicImage['id']) => spanning(this.#image.topicById(id)!),
     }
-    this.fetchPath = new FetchPath({
+    this.fetchPath = new FetchService({
       waiting: this.waiting,
       reads: this.reads,
       timers: timersThere,
@@ -249,8 +249,8 @@ export class RemotePartitionRig {
     this.#locator.follow({ changed: [this.topic(topic)], removed: [] })
   }
 
-  pipe(topic: string, ask: Partial<AppendPipeOptions> = {}): AppendPipe {
-    return new AppendPipe(this.#pipes, this.topic(topic), 0, { acks: 'all', timeoutMs: null, ...ask })
+  pipe(topic: string, ask: Partial<RemoteAppendStreamOptions> = {}): RemoteAppendStream {
+    return new RemoteAppendStream(this.#pipes, this.topic(topic), 0, { acks: 'all', timeoutMs: null, ...ask })
   }
 
   /** Returns the stored values of the topic, as read locally on the leader. */
@@ -292,7 +292,7 @@ async function valuesOf(session: { next(bytesMax: number): unknown }): Promise<s
 export function buildValueBatch(values: readonly string[], fields: BatchFields = {}): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
   for (const value of values) {
-    const record = new RecordSpans()
+    const record = new RecordFieldSpans()
     record.value = encoder.encode(value)
     record.valueEnd = record.value.length
     record.attributes = RecordAttribute.json

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { Replica } from '../../../src/core/replicas/index.ts'
-import { findStoredKeyParts } from '../../../src/core/produce/idempotency.ts'
+import { findRecordsByIdempotencyKey } from '../../../src/core/produce/idempotency.ts'
 
 const KEY_LOOKUPS_MAX = 10
 
@@ -26,7 +26,7 @@ function createStubReplica(fates: string[]): Replica {
 test('a key lookup returns commit-unknown if the ISR is too small or leadership has ended', async () => {
   for (const fate of ['too-few-in-sync', 'lead-ended']) {
     const fates = Array.from({ length: 100 }, () => fate)
-    expect(await findStoredKeyParts([createStubReplica(fates)], new Uint8Array(32))).toEqual({
+    expect(await findRecordsByIdempotencyKey([createStubReplica(fates)], new Uint8Array(32))).toEqual({
       kind: 'commit-unknown',
       reason: fate,
     } as never)
@@ -34,10 +34,10 @@ test('a key lookup returns commit-unknown if the ISR is too small or leadership 
 })
 
 test('a key lookup waits for the commit outcome of the first attempt and then checks again', async () => {
-  expect(await findStoredKeyParts([createStubReplica(['committed'])], new Uint8Array(32))).toMatchObject([
+  expect(await findRecordsByIdempotencyKey([createStubReplica(['committed'])], new Uint8Array(32))).toMatchObject([
     { partition: 0 },
   ])
-  expect(await findStoredKeyParts([createStubReplica(['disk-full', 'committed'])], new Uint8Array(32))).toMatchObject([
-    { partition: 0 },
-  ])
+  expect(
+    await findRecordsByIdempotencyKey([createStubReplica(['disk-full', 'committed'])], new Uint8Array(32)),
+  ).toMatchObject([{ partition: 0 }])
 })

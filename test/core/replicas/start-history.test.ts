@@ -1,15 +1,18 @@
 // Tests how a broker detects a rolled-back data directory from its `starts` file.
 
 import { expect, test } from 'bun:test'
-import { StartHistory } from '../../../src/core/replicas/start-history.ts'
+import { BrokerStartHistory } from '../../../src/core/replicas/start-history.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { PartitionRig } from '../partition/partition-bench.ts'
 
 /** Returns a data directory on which process `a` stopped cleanly, and a function that starts another process on it. */
-function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: string) => StartHistory } {
+function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: string) => BrokerStartHistory } {
   const bench = new PartitionRig().open()
-  const start = (incarnationId: string): StartHistory => {
-    const history = new StartHistory({ disk: bench.disk, commits: bench.commits, codec: hostCodec }, incarnationId)
+  const start = (incarnationId: string): BrokerStartHistory => {
+    const history = new BrokerStartHistory(
+      { disk: bench.disk, commits: bench.commits, codec: hostCodec },
+      incarnationId,
+    )
     bench.run(history.recordStart())
     return history
   }

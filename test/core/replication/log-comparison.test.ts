@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../src/core/replication/log-comparison.ts'
-import { type ClusterImage, type PartitionImage, RECOVERY_LEVEL } from '../../../src/core/cluster/index.ts'
+import { type ClusterImage, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'
 
 interface ComparisonScenario {
@@ -19,7 +19,7 @@ function compare({
   reported,
   elr = [2],
   hasWaited = false,
-  featureLevel = RECOVERY_LEVEL,
+  featureLevel = RECOVERY_FEATURE_LEVEL,
 }: ComparisonScenario): LogComparisonResult {
   const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
   const inSync = new InSyncSet(1, assignment, 50, 0)

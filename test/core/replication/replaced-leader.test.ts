@@ -2,7 +2,7 @@
 // this replica does not have.
 
 import { expect, test } from 'bun:test'
-import { FetchPath } from '../../../src/core/fetch/fetch-path.ts'
+import { FetchService } from '../../../src/core/fetch/fetch-path.ts'
 import { resolveReplicaPosition } from '../../../src/core/fetch/positions.ts'
 import type { FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
 import type { TopicRoute } from '../../../src/core/replicas/index.ts'
@@ -79,7 +79,7 @@ test('returns trim-unconfirmed if the leader is replaced during a trim', async (
       },
     }
     const route = { topic, replica: () => replica } as unknown as TopicRoute
-    const path = new FetchPath({} as ConstructorParameters<typeof FetchPath>[0])
+    const path = new FetchService({} as ConstructorParameters<typeof FetchService>[0])
     const kind = isReplaced ? { kind: 'trim-unconfirmed' } : {}
     expect(await path.trimLocal(route, 0, 5)).toMatchObject({ ...kind, logStartOffset: 5 })
   }

@@ -10,8 +10,8 @@ import {
   encodeReplicaMessage,
   type ReplicaMessage,
 } from '../../../src/core/replication/fetch-codec.ts'
-import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
-import { LeaderLink } from '../../../src/core/replication/leader-link.ts'
+import { FollowerFetchSession } from '../../../src/core/replication/follower-feed.ts'
+import { ReplicaFetcher } from '../../../src/core/replication/leader-link.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { LeaderAssignment, PartitionConfig } from '../../../src/core/partition/index.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -50,8 +50,8 @@ export class ReplicationRig {
   readonly pace: CatchUpThrottle
   /** Limit on the message numbers of one replication session. */
   numbersMax = 2 ** 31
-  readonly #links = new Map<number, LeaderLink>()
-  readonly #feeds = new Map<number, FollowerFeed>()
+  readonly #links = new Map<number, ReplicaFetcher>()
+  readonly #feeds = new Map<number, FollowerFetchSession>()
   readonly #config: Partial<PartitionConfig>
   readonly #isStreamed: boolean
 
@@ -82,7 +82,7 @@ export class ReplicationRig {
       if (!this.loses(message)) this.world.after(0.1, () => take(message as never))
       return true
     }
-    const feed = new FollowerFeed(nodeId, {
+    const feed = new FollowerFetchSession(nodeId, {
       timers: leader.timers,
       throttle: this.pace,
       localPartition: () => leader.held,
@@ -95,7 +95,7 @@ export class ReplicationRig {
       },
       onBehind: () => {},
     })
-    const link = new LeaderLink(1, {
+    const link = new ReplicaFetcher(1, {
       timers: side.timers,
       random,
       brokerEpoch: () => nodeId,

@@ -8,8 +8,8 @@ import type {
   ReplicaFetchEntry,
   ReplicaMessage,
 } from '../../../src/core/replication/fetch-codec.ts'
-import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
-import { LeaderLink } from '../../../src/core/replication/leader-link.ts'
+import { FollowerFetchSession } from '../../../src/core/replication/follower-feed.ts'
+import { ReplicaFetcher } from '../../../src/core/replication/leader-link.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { SimWorld } from '../../sim/world.ts'
 import { ReplicaHost, ReplicationRig } from './replication-rig.ts'
@@ -112,7 +112,7 @@ test('a follower discards a response for an earlier fetch position even if its o
   const side = new ReplicaHost(2, new SimWorld(), {})
   side.bench.partition.becomeFollower(1)
   const sent: ReplicaMessage[] = []
-  const link = new LeaderLink(1, {
+  const link = new ReplicaFetcher(1, {
     timers: side.timers,
     random: new SimRandom(1, 'link'),
     brokerEpoch: () => 2,
@@ -155,7 +155,7 @@ test('a fetch response lists a partition once even if its follower reports progr
     return side
   })
   const sent: ReplicaMessage[] = []
-  const feed = new FollowerFeed(2, {
+  const feed = new FollowerFetchSession(2, {
     timers: leads[0].timers,
     throttle: new CatchUpThrottle(0),
     yieldToEventLoop: (run) => run(),

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
 import { CatchUpThrottle } from '../../../src/core/replication/catch-up-throttle.ts'
 import type { ReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
-import { FollowerFeed } from '../../../src/core/replication/follower-feed.ts'
+import { FollowerFetchSession } from '../../../src/core/replication/follower-feed.ts'
 import { SimWorld } from '../../sim/world.ts'
 import { buildKeyedBatch } from '../log/keyed-log-model.ts'
 import { createIdempotencyEntry } from '../partition/partition-bench.ts'
@@ -340,7 +340,7 @@ test.each([
     return read(from, bytesMax)
   }
   const answers: ReplicaMessage[] = []
-  const feed = new FollowerFeed(2, {
+  const feed = new FollowerFetchSession(2, {
     timers,
     throttle: new CatchUpThrottle(0),
     localPartition: ({ partition }) => replicas[partition].held,
@@ -371,7 +371,7 @@ test('a response lists a partition once if its follower restarts it while an upd
   bench.run(bench.partition.becomeLeader(assignment))
   for (const value of ['a', 'b']) bench.append([value])
   const answers: ReplicaMessage[] = []
-  const feed = new FollowerFeed(2, {
+  const feed = new FollowerFetchSession(2, {
     timers,
     throttle: new CatchUpThrottle(0),
     localPartition: () => held,

@@ -7,9 +7,9 @@ import type { ScheduledRecordReader } from '../../../src/core/schedules/stored-r
 import { ScheduledPartitionDelivery } from '../../../src/core/schedules/target-delivery.ts'
 import { ScheduledTopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { ScheduledRecordWriter, ScheduleMachine } from '../../../src/core/schedules/index.ts'
-import { TopicSchedule } from '../../../src/core/schedules/machine/topic-schedule.ts'
+import { TopicScheduledRecords } from '../../../src/core/schedules/machine/topic-schedule.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
@@ -66,8 +66,8 @@ test('redirects a scheduled record that a retiring partition rejected once the l
   const clock = new SimClock()
   const topicId = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
   const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
-  writer.add(new RecordSpans(), null, 1)
-  const topic = new TopicSchedule(topicId, clock.now(), () => true)
+  writer.add(new RecordFieldSpans(), null, 1)
+  const topic = new TopicScheduledRecords(topicId, clock.now(), () => true)
   topic.due.add(clock.now(), 0)
   const route = {
     active: [0, 1],

@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
-import { RecordSpans } from '../../../src/core/record/index.ts'
+import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { BrokerRig, buildProduceRequest } from '../../support/broker-rig.ts'
 
@@ -30,7 +30,7 @@ function openScheduleSession(
   const session = rig.run(rig.broker.schedules.open(buildProduceRequest('t', { partition })))
   if (!(session instanceof DelayedProduceSession)) throw new Error(session.kind)
   for (const { value, delayMs, key, id = null } of records) {
-    const record = new RecordSpans()
+    const record = new RecordFieldSpans()
     record.value = encoder.encode(value)
     record.valueEnd = record.value.length
     if (key !== undefined) Object.assign(record, { key: encoder.encode(key), keyStart: 0, keyEnd: key.length })
@@ -105,7 +105,7 @@ test('a deleted schedule stays deleted after a restart from an old snapshot, eve
   const topicDefaults = { partitions: 1, replicationFactor: 1, config }
   const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000, settings: { topicDefaults } }).start().create('t')
   const { crons } = rig.broker.schedules
-  const record = crons.encodeTemplate(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
+  const record = crons.encodeTemplate(rig.broker.image.topicNamed('t')!.id, new RecordFieldSpans())
   for (let hours = 100; hours < 140; hours++) {
     const rule = { cron: null, everyMs: hours * HOUR_MS, timeZone: 'UTC', from: null, until: null }
     rig.run(crons.put({ name: 'c', rule, missed: 'skip', topic: 't', record }))
@@ -148,7 +148,7 @@ test('chooses the partition of a delayed record at delivery time and skips retir
 test("validates a schedule's record against the topic's configuration at the time of each run", () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
-  const record = crons.encodeTemplate(rig.broker.image.topicNamed('t')!.id, new RecordSpans())
+  const record = crons.encodeTemplate(rig.broker.image.topicNamed('t')!.id, new RecordFieldSpans())
   const rule = { cron: null, everyMs: 60_000, timeZone: 'UTC', from: null, until: null }
   expect(rig.run(crons.put({ name: 'c', rule, missed: 'skip', topic: 't', record }))).toHaveProperty('cron')
   rig.pass(61_000)
@@ -202,7 +202,7 @@ test('a schedule loses no missed runs when it is stored again, changed, paused o
   const topicId = rig.broker.image.topicNamed('t')!.id
   const rule = { cron: null, everyMs: 1_000, timeZone: 'UTC', from: null, until: null }
   const put = (value: string): void => {
-    const record = new RecordSpans()
+    const record = new RecordFieldSpans()
     record.value = encoder.encode(value)
     record.valueEnd = record.value.length
     const given = { name: 'c', rule, missed: 'all', topic: 't', record: crons.encodeTemplate(topicId, record) } as const
@@ -248,7 +248,7 @@ test('a schedule returns to its normal interval after a wall clock that was ahea
     ['ended', 20_000, untilMs],
     ['rarely', LONG_INTERVAL_MS, null],
   ] as const) {
-    const record = new RecordSpans()
+    const record = new RecordFieldSpans()
     record.value = encoder.encode(name)
     record.valueEnd = record.value.length
     const rule = { cron: null, everyMs, timeZone: 'UTC', from: null, until }

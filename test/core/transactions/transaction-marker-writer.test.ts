@@ -2,7 +2,7 @@
 // accept.
 
 import { expect, test } from 'bun:test'
-import type { AppendPipeContext } from '../../../src/core/remote/append-pipe.ts'
+import type { RemoteAppendStreamContext } from '../../../src/core/remote/append-pipe.ts'
 import { TransactionMarkerWriter } from '../../../src/core/transactions/marker-writer.ts'
 import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
 import { createTransactionMarker } from '../../../src/core/record/index.ts'
@@ -25,7 +25,7 @@ test.each([
     codec: hostCodec,
     timers: rig.leader.timers,
     routes: routes as TopicRoutes,
-    pipes: {} as AppendPipeContext,
+    pipes: {} as RemoteAppendStreamContext,
     isUpToDate: () => Promise.resolve(true),
     settleGroup: () => Promise.resolve(true),
   })

@@ -8,7 +8,7 @@ import { concatBytes, type TopicId } from '../../../src/core/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
-import { dialPeer, introduceToPeer } from '../../../src/edge/peer/dial.ts'
+import { dialPeer, performPeerIntroduction } from '../../../src/edge/peer/dial.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 import type { PeerSubject } from '../../../src/core/ports/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
@@ -48,7 +48,7 @@ class ScriptedPeer {
 
   static async connect(address = 'http://127.0.0.1:9'): Promise<ScriptedPeer> {
     const self = { clusterId: null, nodeId: 1, directoryId: null, address: 'http://127.0.0.1:9' }
-    const met = await introduceToPeer(peerDeps, self, broker.url)
+    const met = await performPeerIntroduction(peerDeps, self, broker.url)
     if (met.kind !== 'met') throw new Error(met.refused.reason)
     const peer = new ScriptedPeer()
     const known = { ...self, clusterId: met.peer.clusterId, directoryId: DIRECTORY_ID, address }
@@ -117,7 +117,7 @@ const REGISTER_COMMAND = {
 
 test('an invalid peer address is rejected in the handshake and does not prevent startup if it is in the peers file', async () => {
   const self = { clusterId: null, nodeId: 9, directoryId: null, address: 'not a url' }
-  expect((await introduceToPeer(peerDeps, self, broker.url)).kind).toBe('refused')
+  expect((await performPeerIntroduction(peerDeps, self, broker.url)).kind).toBe('refused')
   await expectBrokerWorks('one')
   expect(await broker.stop()).toBe(0)
   writeFileSync(join(scratch.folder, 'data/peers'), '{"9":"not a url","3":"ftp://x"}\n')

@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { encodeHttpRequest } from '../../bench/load.ts'
 import { PendingLongPolls } from '../../bench/parked-polls.ts'
@@ -60,7 +60,7 @@ async function maxHealthLatencyDuring(work: Promise<unknown>): Promise<number> {
  */
 function taggedBatch(): Uint8Array {
   const builder = new BatchBuilder(hostCodec, limits.BATCH_INFLATED_BYTES_MAX)
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   for (let i = 0; i < RECORDS; i++) {
     record.value = new TextEncoder().encode(`${crypto.randomUUID()} ${'compresses well, '.repeat(48)}`)
     record.valueEnd = record.value.length

@@ -1,7 +1,7 @@
 // The soak test's producers, one class for each way of producing. Each sends one request at a time until it is stopped.
 // Idempotent producers retry the same bytes until they are acknowledged.
 
-import { BatchBuilder, RecordSpans } from '../../../src/core/record/index.ts'
+import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { attemptProduce, type ProduceAttemptOutcome } from './produce-attempt.ts'
 import type { AckedOffsetRange, ProducerLedger } from './ledger.ts'
@@ -258,7 +258,7 @@ async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerator<stri
  */
 export class SequenceNumberProducer extends SoakProducer {
   readonly #builder = new BatchBuilder(hostCodec)
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   #identity: { producerId: number; producerEpoch: number } | null = null
   readonly #sequences = new Map<number, number>()
 

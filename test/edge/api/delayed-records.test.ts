@@ -2,7 +2,7 @@
 // key, so they can exist even if that transaction does not commit.
 
 import { expect, test } from 'bun:test'
-import { RecordSpans } from '../../../src/core/record/index.ts'
+import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { ScheduledRecordBuffer } from '../../../src/core/schedules/index.ts'
 import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts'
 import { BrokerRig, buildProduceRequest, buildIdempotencyKey } from '../../support/broker-rig.ts'
@@ -13,7 +13,7 @@ test.each([0, 120_000])(
     const rig = new BrokerRig().start().create('t')
     const { transactions } = rig.broker
     const value = new TextEncoder().encode('remind me')
-    const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
+    const spans = Object.assign(new RecordFieldSpans(), { value, valueEnd: value.length })
     const send = (): object => {
       const request = buildProduceRequest('t', { idempotency: buildIdempotencyKey('once') })
       const later = { delayMs: 60_000, deliverAt: null, scheduleId: null }
@@ -52,7 +52,7 @@ test.each([
       const kept = scheduleDelayedRecords(rig.broker, request, null, new Uint8Array(1), (sink) => {
         for (const [i, text] of values.entries()) {
           const value = new TextEncoder().encode(text)
-          const spans = Object.assign(new RecordSpans(), { value, valueEnd: value.length })
+          const spans = Object.assign(new RecordFieldSpans(), { value, valueEnd: value.length })
           sink.addDelayed!(spans, { delayMs: i === 1 || i === 4 ? 1_000 : 60_000, deliverAt: null, scheduleId: null })
         }
         return 'records'

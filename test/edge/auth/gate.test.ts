@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { type AccessImage, type KeyImage, OPEN_ACCESS } from '../../../src/core/cluster/index.ts'
+import { type AccessImage, type ApiKeyImage, OPEN_ACCESS } from '../../../src/core/cluster/index.ts'
 import { type Caller, RequestAuthenticator, parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -26,7 +26,7 @@ class GateFixture {
     return this.now
   }
 
-  put(fields: Partial<KeyImage> & Pick<KeyImage, 'id' | 'secrets'>): void {
+  put(fields: Partial<ApiKeyImage> & Pick<ApiKeyImage, 'id' | 'secrets'>): void {
     const key = { name: '', grants: [], expiresAt: null, createdAt: 0, createdBy: 'anonymous', ...fields }
     this.access = { ...this.access, keys: this.access.keys.with(key.id, key) }
   }

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { dueCronOccurrences, nextCronOccurrences } from '../../../src/core/schedules/cron-rules.ts'
 import type { CronRule } from '../../../src/core/schedules/index.ts'
-import { hostCronTimes } from '../../../src/edge/host/index.ts'
+import { hostCronEvaluator } from '../../../src/edge/host/index.ts'
 
 const buildRule = (rule: Partial<CronRule>): CronRule => ({
   cron: null,
@@ -15,7 +15,7 @@ const buildRule = (rule: Partial<CronRule>): CronRule => ({
 })
 const parseTime = (text: string): number => Date.parse(text)
 const formatNextTimes = (rule: Partial<CronRule>, after: string, count: number): string[] =>
-  nextCronOccurrences(hostCronTimes, buildRule(rule), parseTime(after), count).map((ms) =>
+  nextCronOccurrences(hostCronEvaluator, buildRule(rule), parseTime(after), count).map((ms) =>
     new Date(ms).toISOString().slice(5, 16),
   )
 
@@ -45,7 +45,7 @@ test('the skip, once and all policies fire none, the latest or up to 100 of the 
   const day = parseTime('2026-05-01T00:00:00Z')
   for (const rule of [buildRule({ everyMs: 60_000 }), buildRule({ cron: '* * * * *' })]) {
     const due = (missed: 'skip' | 'once' | 'all', lateMs: number): unknown => {
-      const { due: times, nextAt } = dueCronOccurrences(hostCronTimes, rule, missed, day, day + lateMs)
+      const { due: times, nextAt } = dueCronOccurrences(hostCronEvaluator, rule, missed, day, day + lateMs)
       return [times.map((ms) => (ms - day) / 60_000), (nextAt! - day) / 60_000]
     }
     for (const missed of ['skip', 'once', 'all'] as const) expect(due(missed, 5)).toEqual([[0], 1])
@@ -56,13 +56,13 @@ test('the skip, once and all policies fire none, the latest or up to 100 of the 
     expect((due('all', 525_600 * 60_000) as number[][])[0]).toHaveLength(100)
   }
   const daily = buildRule({ cron: '0 0 * * *' })
-  expect(dueCronOccurrences(hostCronTimes, daily, 'skip', day, day + 120_000).due).toEqual([])
-  expect(dueCronOccurrences(hostCronTimes, daily, 'once', day, day + 120_000).due).toEqual([day])
+  expect(dueCronOccurrences(hostCronEvaluator, daily, 'skip', day, day + 120_000).due).toEqual([])
+  expect(dueCronOccurrences(hostCronEvaluator, daily, 'once', day, day + 120_000).due).toEqual([day])
 })
 
 test('cron validation distinguishes an invalid expression from an unknown time zone', () => {
-  expect(hostCronTimes.validate('0 9 * * *', 'Europe/Berlin')).toBeNull()
-  expect(hostCronTimes.validate('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
-  expect(hostCronTimes.validate('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
-  expect(hostCronTimes.validate('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
+  expect(hostCronEvaluator.validate('0 9 * * *', 'Europe/Berlin')).toBeNull()
+  expect(hostCronEvaluator.validate('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
+  expect(hostCronEvaluator.validate('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
+  expect(hostCronEvaluator.validate('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
 })

@@ -7,7 +7,7 @@ import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
 import { DialerHandshake } from '../../../src/edge/peer/trust/handshake.ts'
 import type { RequestedChannel, PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
 import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/frames.ts'
-import { introduceToPeer, PEER_PATH } from '../../../src/edge/peer/index.ts'
+import { performPeerIntroduction, PEER_PATH } from '../../../src/edge/peer/index.ts'
 import { TEST_CLUSTER_ID, type PeerNode, TEST_CLUSTER_SECRET, waitForCondition, withPeerNodes } from './peer-rig.ts'
 
 const UNKNOWN_PEER: PeerIdentity = {
@@ -166,19 +166,23 @@ describe('dialing broker', () => {
   test('fails with 4401 if the acceptor has a different secret', () =>
     withPeerNodes(async (make) => {
       const node = make(1, { currentSecrets: () => ['another secret than theirs'] }).start()
-      const met = await introduceToPeer(world, joiner, node.address)
+      const met = await performPeerIntroduction(world, joiner, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4401 } })
     }))
 
   test("fails with 4409 if the acceptor belongs to a different cluster than the dialer's data folder", () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
-      const met = await introduceToPeer(world, { ...joiner, clusterId: 'cluster-b', directoryId: 'f' }, node.address)
+      const met = await performPeerIntroduction(
+        world,
+        { ...joiner, clusterId: 'cluster-b', directoryId: 'f' },
+        node.address,
+      )
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4409 } })
     }))
 
   test('reports a connection failure if no broker listens at the address', async () => {
-    const met = await introduceToPeer(world, joiner, 'http://127.0.0.1:1')
+    const met = await performPeerIntroduction(world, joiner, 'http://127.0.0.1:1')
     expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('connection failed') } })
   })
 
@@ -187,7 +191,7 @@ describe('dialing broker', () => {
       const node = make(1).start()
       const other = make(2, { seeds: [node.address] }).start()
       await waitForCondition(() => node.transport.upCount === 1)
-      const met = await introduceToPeer(world, joiner, node.address)
+      const met = await performPeerIntroduction(world, joiner, node.address)
       expect(met).toEqual({
         kind: 'met',
         peer: {
@@ -265,7 +269,7 @@ test('escapes terminal control characters in a close reason from an untrusted se
   })
   try {
     const world = { clock: hostClock, random: hostRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
-    const met = await introduceToPeer(world, UNKNOWN_PEER, `http://127.0.0.1:${server.port}`)
+    const met = await performPeerIntroduction(world, UNKNOWN_PEER, `http://127.0.0.1:${server.port}`)
     expect(met).toEqual({
       kind: 'refused',
       refused: { code: 4400, reason: String.raw`\u001b[31mred\u009b2J\u202egnp` },

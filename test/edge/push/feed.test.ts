@@ -2,19 +2,23 @@
 
 import { expect, test } from 'bun:test'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { SharedFeed, type FeedMember } from '../../../src/edge/push/feed/feed.ts'
+import { SharedFeed, type SharedFeedSubscriber } from '../../../src/edge/push/feed/feed.ts'
 import { SharedFeedRegistry } from '../../../src/edge/push/feed/feed-registry.ts'
 import { type OpenedPushSession, openPushSession } from '../../../src/edge/push/open-subscription.ts'
-import { ChunkDraftPool, type ChunkReaderStep, ChunkReader } from '../../../src/edge/push/feed/chunk-reader.ts'
+import {
+  SharedChunkEncodingResources,
+  type ChunkReadResult,
+  ChunkReader,
+} from '../../../src/edge/push/feed/chunk-reader.ts'
 import { Problem, RecordsJsonWriter } from '../../../src/edge/wire/index.ts'
 import { PushRig } from './push-rig.ts'
 
-class FakeFeedMember implements FeedMember {
+class FakeFeedMember implements SharedFeedSubscriber {
   taken = 0
   readers: ChunkReader[] = []
-  constructor(readonly onTake: (step: ChunkReaderStep) => boolean = () => true) {}
+  constructor(readonly onTake: (step: ChunkReadResult) => boolean = () => true) {}
 
-  offer(step: ChunkReaderStep): boolean {
+  offer(step: ChunkReadResult): boolean {
     const isTaken = this.onTake(step)
     if (isTaken) this.taken++
     return isTaken
@@ -41,7 +45,7 @@ function createReader(rig: PushRig): ChunkReader {
   const opened = rig.clock.run(openPushSession(rig.broker, asked))
   if (opened instanceof Problem) throw new Error(opened.detail)
   return new ChunkReader(
-    new ChunkDraftPool(new RecordsJsonWriter(hostCodec), 1 << 20),
+    new SharedChunkEncodingResources(new RecordsJsonWriter(hostCodec), 1 << 20),
     (opened as OpenedPushSession).session,
     null,
     {

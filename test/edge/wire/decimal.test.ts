@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { InPlaceDecimal, writeDecimal } from '../../../src/edge/wire/json/decimal.ts'
+import { InPlaceDecimalCounter, writeDecimal } from '../../../src/edge/wire/json/decimal.ts'
 
 const decoder = new TextDecoder()
 
@@ -33,7 +33,7 @@ test('overwrites a number in place only if its length stays the same', () => {
   fc.assert(
     fc.property(number, fc.array(step, { maxLength: 8 }), (first, steps) => {
       const bytes = new Uint8Array(24).fill(0x78)
-      const placed = new InPlaceDecimal()
+      const placed = new InPlaceDecimalCounter()
       let end = placed.writeAt(bytes, 2, first)
       let value = first
       for (const by of steps) {
@@ -54,7 +54,7 @@ test('overwrites a number in place only if its length stays the same', () => {
 
 test('increments a number in place until it needs another digit', () => {
   const bytes = new Uint8Array(6).fill(0x78)
-  const placed = new InPlaceDecimal()
+  const placed = new InPlaceDecimalCounter()
   placed.writeAt(bytes, 1, 9_988)
   for (let value = 9_989; value < 10_000; value++) {
     expect(placed.set(bytes, value)).toBe(true)
@@ -66,7 +66,7 @@ test('increments a number in place until it needs another digit', () => {
 
 test('overwrites timestamps in place for typical clock steps', () => {
   const bytes = new Uint8Array(20)
-  const placed = new InPlaceDecimal()
+  const placed = new InPlaceDecimalCounter()
   placed.writeAt(bytes, 0, 1_790_000_000_000)
   for (const value of [1_790_000_000_001, 1_790_000_000_007, 1_790_000_000_000, 1_790_199_999_999, 1_800_000_000_000]) {
     expect(placed.set(bytes, value)).toBe(true)

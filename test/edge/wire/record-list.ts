@@ -2,7 +2,7 @@
 // valid only during the call.
 
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
-import { NO_TIMESTAMP, RecordAttribute, type RecordSpans } from '../../../src/core/record/index.ts'
+import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../src/core/record/index.ts'
 import type { RecordSink } from '../../../src/edge/wire/bodies/body-parsers.ts'
 
 export interface CapturedRecord {
@@ -28,7 +28,7 @@ function formatBytes(bytes: Uint8Array, start: number, end: number): string {
   }
 }
 
-function captureRecord(record: RecordSpans): CapturedRecord {
+function captureRecord(record: RecordFieldSpans): CapturedRecord {
   const seen: CapturedRecord = {}
   if (record.keyStart >= 0) seen.key = formatBytes(record.key, record.keyStart, record.keyEnd)
   if (record.attributes === RecordAttribute.tombstone) seen.tombstone = true
@@ -40,7 +40,7 @@ function captureRecord(record: RecordSpans): CapturedRecord {
   return seen
 }
 
-function decodeHeaders(record: RecordSpans): [string, string][] {
+function decodeHeaders(record: RecordFieldSpans): [string, string][] {
   const texts: string[] = []
   let at = record.headersStart
   while (at < record.headersEnd) {
@@ -56,7 +56,7 @@ export class RecordList implements RecordSink {
   readonly records: CapturedRecord[] = []
   readonly sources: string[] = []
 
-  add(record: RecordSpans, source: Uint8Array, start: number, end: number): void {
+  add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
     this.records.push(captureRecord(record))
     this.sources.push(formatBytes(source, start, end))
   }

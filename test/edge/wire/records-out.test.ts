@@ -6,7 +6,7 @@ import {
   BatchBuilder,
   type BatchCompression,
   RecordAttribute,
-  RecordSpans,
+  RecordFieldSpans,
   assignLeaderHeader,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -29,8 +29,8 @@ interface TestRecord {
 
 const bytesOf = (value: string | Uint8Array): Uint8Array => (typeof value === 'string' ? encoder.encode(value) : value)
 
-function buildRecordSpans(given: TestRecord): RecordSpans {
-  const record = new RecordSpans()
+function buildRecordSpans(given: TestRecord): RecordFieldSpans {
+  const record = new RecordFieldSpans()
   if (given.key !== undefined) {
     record.key = bytesOf(given.key)
     record.keyStart = 0

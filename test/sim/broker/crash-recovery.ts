@@ -3,7 +3,7 @@
 // call. After each restart, the ledger checks that every guarantee still holds.
 
 import { DiskError } from '../../../src/core/ports/index.ts'
-import { StartRefused } from '../../../src/core/quorum/index.ts'
+import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 import { SimDeadlockError } from '../clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
@@ -123,7 +123,8 @@ class CrashRecoverySim {
     try {
       await this.rig.starting()
     } catch (error) {
-      const isNoSpace = error instanceof StartRefused || (error instanceof DiskError && error.code === 'no-space')
+      const isNoSpace =
+        error instanceof StartupRefusedError || (error instanceof DiskError && error.code === 'no-space')
       if (!isNoSpace || this.rig.disk.totalBytes === Infinity) throw error
       this.rig.disk.totalBytes = Infinity
       this.note('refused to start, for want of space')

@@ -14,7 +14,7 @@ import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import { TopicRoute } from '../../../src/core/replicas/index.ts'
-import { StartRefused } from '../../../src/core/quorum/index.ts'
+import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StorageRefusal } from '../../../src/core/volume/index.ts'
 import { buildFetchRequest, drainFetchSession, buildIdempotencyKey } from '../../support/broker-rig.ts'
@@ -322,7 +322,7 @@ function tryStart(rig: GroupRig, mayRefuse: boolean): boolean {
   } catch (error) {
     if (!mayRefuse) throw error
     if (error instanceof DiskError && error.code === 'io') return false
-    if (!(error instanceof StartRefused || error instanceof StorageRefusal)) throw error
+    if (!(error instanceof StartupRefusedError || error instanceof StorageRefusal)) throw error
     if (!RECOVERY_ADVICE_PATTERN.test(error.message))
       throw new Error(`no advice in: ${error.message}`, { cause: error })
     return false

@@ -9,7 +9,7 @@ import type { TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
-import { RecordSpans } from '../../../src/core/record/index.ts'
+import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import {
   buildFetchRequest,
   buildProduceRequest,
@@ -87,7 +87,7 @@ class Scheduler implements SimBrokerClient {
       const delayMs = this.#random.pick([0, soonMs, laterMs, this.#random.int(LONG_DELAY_MS_MIN, LONG_DELAY_MS_MAX)])
       const id = this.#random.chance(0.4) ? `${this.#name}.${this.#random.int(0, 5)}` : null
       const value = `${this.#name}.${number}|`
-      const record = new RecordSpans()
+      const record = new RecordFieldSpans()
       record.value = encoder.encode(value)
       record.valueEnd = record.value.length
       if (number % 3 === 0)

@@ -2,7 +2,7 @@
 // `edge/peer`. The real `findCluster` decides whether to join or form a cluster.
 
 import { isBrokerVacant } from '../../../src/core/cluster/index.ts'
-import { findCluster, type Formation, type SeedStatus } from '../../../src/core/control/index.ts'
+import { findCluster, type ClusterFormationDecision, type SeedStatus } from '../../../src/core/control/index.ts'
 import type { SimRandom } from '../random.ts'
 import type { SimBrokerEnvironment, SimBrokerProcess, SimBroker } from './sim-broker.ts'
 
@@ -15,7 +15,7 @@ export async function discoverClusterFromSeeds(
   life: SimBrokerProcess,
   random: SimRandom,
   around: SimBrokerEnvironment,
-): Promise<Formation> {
+): Promise<ClusterFormationDecision> {
   const { world, links } = around
   const delayMs = (): number => links.times.delayMsMin + random.exponential(links.times.connectMsMean)
   const probe = (address: string): Promise<SeedStatus> =>

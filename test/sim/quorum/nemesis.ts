@@ -1,7 +1,7 @@
 // Injects and counts the faults that the seed's swarm configuration enables. Each fault is healed after a random delay.
 // A majority of the voters always keeps its data.
 
-import { majorityOf, nodeIdOf } from '../../../src/core/raft/index.ts'
+import { majorityQuorumSize, nodeIdOf } from '../../../src/core/raft/index.ts'
 import { loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import type { QuorumSimulation } from './quorum.ts'
@@ -120,7 +120,7 @@ export class QuorumNemesis {
     const sets = quorum.voterSets()
     const keeps = sets.every((voters) => {
       const whole = voters.filter((voter) => quorum.nodes.some((it) => it.replica === voter && it !== victim))
-      return whole.length >= majorityOf(voters.length)
+      return whole.length >= majorityQuorumSize(voters.length)
     })
     if (sets.length === 0 || !keeps) return false
     victim.wipe()

@@ -16,7 +16,7 @@ import {
   voterSetDistance,
   type RaftEntry,
   lastIndexOf,
-  majorityOf,
+  majorityQuorumSize,
   type RaftMessage,
   type ReplicaId,
 } from '../../../src/core/raft/index.ts'
@@ -215,7 +215,7 @@ export class RaftInvariantChecker {
     const holders = voters.filter(
       (voter) => holds(this.#replicaOf(voter)?.disk.durable) || this.#ghosts.get(voter)?.some(holds),
     )
-    if (holders.length < majorityOf(voters.length))
+    if (holders.length < majorityQuorumSize(voters.length))
       throwViolation('R6', `${index} is committed and durable only at ${holders.join(' ')} of ${voters.join(' ')}`)
   }
 

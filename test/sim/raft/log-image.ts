@@ -8,12 +8,12 @@ import {
   entryBytes,
   lastIndexOf,
   type RaftMembership,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   type RaftWrite,
 } from '../../../src/core/raft/index.ts'
 
 export interface SimRaftSnapshot {
-  readonly head: SnapshotHead
+  readonly head: RaftSnapshotMetadata
   readonly chain: number
 }
 
@@ -106,7 +106,7 @@ export class SimRaftLog {
     if (slot !== undefined) this.#slots.length = slot.entry.index - this.firstIndex
   }
 
-  apply(write: RaftWrite, payload: (head: SnapshotHead) => SimRaftSnapshot): void {
+  apply(write: RaftWrite, payload: (head: RaftSnapshotMetadata) => SimRaftSnapshot): void {
     if (write.kind === 'append') this.append(write.entries)
     else this.install(payload(write.head))
   }

@@ -1,7 +1,7 @@
 // Injects and counts the faults that the seed's swarm configuration enables. Each fault heals after a random delay. A
 // fault is skipped if it would leave no majority with intact data, because the run would then prove nothing.
 
-import { majorityOf } from '../../../src/core/raft/index.ts'
+import { majorityQuorumSize } from '../../../src/core/raft/index.ts'
 import { SimRandom } from '../random.ts'
 import type { SimRaftCluster } from './sim-cluster.ts'
 import type { SimRaftReplica } from './sim-replica.ts'
@@ -141,7 +141,7 @@ export class RaftNemesis {
       if (raft.voters.length <= Math.min(2, swarm.voters) && gone.length === 0) return false
       const replica = gone.length > 0 ? gone[0] : this.#random.pick(raft.voters)
       const left = raft.voters.filter((id) => id !== replica)
-      if (left.filter((id) => this.#cluster.isIntact(id)).length < majorityOf(left.length)) return false
+      if (left.filter((id) => this.#cluster.isIntact(id)).length < majorityQuorumSize(left.length)) return false
       kind = raft.changeMembership({ kind: 'remove', replica }).kind
     }
     this.#cluster.note(`${fault} at ${leader.id}: ${kind}`)

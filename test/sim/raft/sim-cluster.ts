@@ -1,7 +1,7 @@
 // The replicas of one Raft simulation and the network between them, with the cluster-wide queries that fault injection
 // and the liveness check use.
 
-import { majorityOf, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
+import { majorityQuorumSize, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
@@ -95,7 +95,7 @@ export class SimRaftCluster {
   keepsMajority(remain: (id: ReplicaId) => boolean): boolean {
     return this.voterSets().every((set) => {
       const good = set.filter((id) => this.isIntact(id) && remain(id)).length
-      return good >= majorityOf(set.length)
+      return good >= majorityQuorumSize(set.length)
     })
   }
 

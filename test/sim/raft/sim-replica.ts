@@ -12,7 +12,7 @@ import {
   type Ready,
   type ReplicaId,
   replicaIdOf,
-  type SnapshotHead,
+  type RaftSnapshotMetadata,
   type VoteState,
   type RaftWrite,
 } from '../../../src/core/raft/index.ts'
@@ -68,7 +68,7 @@ export class SimRaftReplica {
   #votesToSave: VoteState[] = []
   #writesToSync = 0
   #stored = 0
-  #payloads = new Map<SnapshotHead, SimRaftSnapshot>()
+  #payloads = new Map<RaftSnapshotMetadata, SimRaftSnapshot>()
   #proposals = new Map<number, { term: number; done: (outcome: ProposalOutcome) => void }>()
   #reads = new Map<number, { mustSee: number; done: (answered: boolean) => void }>()
 
@@ -285,7 +285,7 @@ export class SimRaftReplica {
 
   // The replicated state
 
-  #restore(head: SnapshotHead): void {
+  #restore(head: RaftSnapshotMetadata): void {
     const snapshot = this.#payloads.get(head)!
     this.#payloads.clear()
     this.appliedIndex = head.index

@@ -2,7 +2,7 @@
 // later leader has already written.
 
 import type { ArchivedPartitionId } from './names.ts'
-import type { ArchivedPart, DeadObjectRecord } from './records.ts'
+import type { ArchivedPart, PendingObjectDeletionRecord } from './records.ts'
 
 interface LeaderCommandFields extends ArchivedPartitionId {
   readonly leaderEpoch: number
@@ -73,5 +73,5 @@ export type ArchivedLogReply =
 export type ArchiveReply =
   | ArchivedLogReply
   | { readonly kind: 'refreshed'; readonly isMore: boolean }
-  | { readonly kind: 'dead-read'; readonly objects: readonly Omit<DeadObjectRecord, 'kind'>[] }
+  | { readonly kind: 'dead-read'; readonly objects: readonly Omit<PendingObjectDeletionRecord, 'kind'>[] }
   | { readonly kind: 'dead-forgotten' }

@@ -58,7 +58,7 @@ export interface ArchivedLogRecord extends ArchivedPartitionId {
  * Marks an archived object for deletion. The coordinator deletes the object immediately and once more after the time
  * `until`, because an abandoned upload may recreate it until then.
  */
-export interface DeadObjectRecord {
+export interface PendingObjectDeletionRecord {
   readonly kind: 'dead'
   readonly object: string
   readonly until: number
@@ -69,7 +69,7 @@ export type ArchiveRecord =
   | (ArchivedPartitionId & { readonly kind: 'log-removed' })
   | (ArchivedPartitionId & ArchivedPart & { readonly kind: 'part' })
   | (ArchivedPartitionId & { readonly kind: 'part-removed'; readonly baseOffset: number })
-  | DeadObjectRecord
+  | PendingObjectDeletionRecord
   | { readonly kind: 'dead-removed'; readonly object: string }
 
 const { isWhole, orNull, objectOf } = storedFieldValidators
@@ -144,7 +144,7 @@ function decodeDeadObject(object: string, value: Uint8Array | null): ArchiveReco
   return {
     kind: 'dead',
     object,
-    ...(parseStoredJson('dead', value, VALUE_CHECKS.dead) as Pick<DeadObjectRecord, 'until'>),
+    ...(parseStoredJson('dead', value, VALUE_CHECKS.dead) as Pick<PendingObjectDeletionRecord, 'until'>),
   }
 }
 

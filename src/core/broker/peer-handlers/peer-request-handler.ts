@@ -3,18 +3,18 @@
 
 import { isInternalName, limits } from '../../base/index.ts'
 import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../../coordinator/index.ts'
-import type { FetchPath } from '../../fetch/index.ts'
-import type { WaitManager, FetchRefusal } from '../../contracts/index.ts'
+import type { FetchService } from '../../fetch/index.ts'
+import type { FetchWaitManager, FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
-import type { PeerRequestItem, OpenFetchItem, TrimItem, PeerRequestServer } from '../../remote/index.ts'
+import type { PeerRequestItem, OpenFetchItem, TrimRequestItem, PeerRequestServer } from '../../remote/index.ts'
 import { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
 import { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'
 import { RemoteFetchHandler } from './remote-fetch-handler.ts'
 
 export interface PeerRequestHandlerContext
   extends RemoteAppendHandlerContext, RemoteKeyHandlerContext, RemoteCommandHandlerContext {
-  readonly waiting: WaitManager
-  readonly fetchPath: Pick<FetchPath, 'trimLocal'>
+  readonly waiting: FetchWaitManager
+  readonly fetchPath: Pick<FetchService, 'trimLocal'>
   readonly yieldToEventLoop: (run: () => void) => void
 }
 
@@ -115,7 +115,7 @@ export class PeerRequestHandler implements PeerRequestServer {
     return routes.route(topicId)?.replica(partition) ?? (isNearest ? routes.followerReplica(topicId, partition) : null)
   }
 
-  async #trim(from: number, { id, topicId, partition, beforeOffset }: TrimItem): Promise<void> {
+  async #trim(from: number, { id, topicId, partition, beforeOffset }: TrimRequestItem): Promise<void> {
     const { peers, fetchPath, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const trimmed: FetchRefusal | { logStartOffset: number } =

@@ -22,14 +22,14 @@ import {
   recordCountOf,
 } from '../../record/index.ts'
 import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
-import { appendInSequence, appendResultToRefusal, type ProduceHost } from '../../produce/index.ts'
+import { appendInSequence, appendResultToRefusal, type ProduceSessionDependencies } from '../../produce/index.ts'
 import type { Replica, TopicRoute, TopicRoutes } from '../../replicas/index.ts'
 import type { PeerResponseItem, AppendItem, PeerDataTransport } from '../../remote/index.ts'
 
 export interface RemoteAppendHandlerContext {
   readonly peers: PeerDataTransport
   readonly routes: TopicRoutes
-  readonly host: ProduceHost
+  readonly host: ProduceSessionDependencies
   readonly timers: Timers
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
@@ -240,7 +240,7 @@ class ForwardedAppend implements CommitWaiter {
   }
 }
 
-function isValidBatch(bytes: Uint8Array, { codec }: ProduceHost): boolean {
+function isValidBatch(bytes: Uint8Array, { codec }: ProduceSessionDependencies): boolean {
   return (
     validateBatchFrame(bytes, 0, bytes.length) === null &&
     batchBytesOf(bytes, 0) === bytes.length &&

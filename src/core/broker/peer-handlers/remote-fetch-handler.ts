@@ -2,10 +2,10 @@
 // limited by that broker's credit. An idle fetch waits on the replica's wait list, like a fetch session, and uses no
 // CPU.
 
-import type { Lent } from '../../base/index.ts'
+import type { Borrowed } from '../../base/index.ts'
 import type { TopicImage } from '../../cluster/index.ts'
 import { resolveReplicaPosition, applyTimeBound, toFetchRefusal } from '../../fetch/index.ts'
-import { lastReadEpoch, type FetchPosition, type WaitManager, type FetchRefusal } from '../../contracts/index.ts'
+import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
 import type { PeerRequestItem, ReportedOffsets, OpenFetchItem, PeerDataTransport } from '../../remote/index.ts'
 
@@ -16,7 +16,7 @@ const YIELD_AFTER_BYTES = 1024 * 1024
 
 export interface RemoteFetchHandlerContext {
   readonly peers: PeerDataTransport
-  readonly waiting: WaitManager
+  readonly waiting: FetchWaitManager
   readonly yieldToEventLoop: (run: () => void) => void
   /** Called when the fetch ends. */
   readonly onEnd: (read: RemoteFetchHandler) => void
@@ -160,7 +160,7 @@ export class RemoteFetchHandler {
     const turn = this.#seekGeneration
     const { offset } = position
     const bytesMax = Math.min(this.#creditBytes, READ_CHUNK_BYTES)
-    const use = (bytes: Lent<Uint8Array>, nextOffset: number): undefined =>
+    const use = (bytes: Borrowed<Uint8Array>, nextOffset: number): undefined =>
       this.#send(position, bytes, turn, nextOffset)
     const lending = this.#replica.lend(offset, bytesMax, use, this.#isUncommitted)
     try {
@@ -185,7 +185,7 @@ export class RemoteFetchHandler {
     return true
   }
 
-  #send(position: FetchPosition, bytes: Lent<Uint8Array>, turn: number, nextOffset: number): undefined {
+  #send(position: FetchPosition, bytes: Borrowed<Uint8Array>, turn: number, nextOffset: number): undefined {
     // Discard the bytes if a seek or the end of the fetch arrived during the disk read.
     if (this.#isEnded || turn !== this.#seekGeneration || bytes.length === 0) return
     const fromOffset = position.offset

@@ -2,10 +2,15 @@
 // were stored under it in the partitions that this broker leads.
 
 import { limits } from '../../base/index.ts'
-import { findStoredKeyParts, type IdempotencyKeyLocks } from '../../produce/index.ts'
-import type { ProduceRefusal, StoredKeyPart } from '../../contracts/index.ts'
+import { findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
+import type { ProduceRefusal, IdempotencyKeyPartitionRecords } from '../../contracts/index.ts'
 import type { TopicRoutes } from '../../replicas/index.ts'
-import type { KeyLookupRequestItem, WireKeyPart, LockKeyItem, PeerDataTransport } from '../../remote/index.ts'
+import type {
+  KeyLookupRequestItem,
+  WireIdempotencyKeyRecords,
+  LockIdempotencyKeyItem,
+  PeerDataTransport,
+} from '../../remote/index.ts'
 
 export interface RemoteKeyHandlerContext {
   readonly peers: PeerDataTransport
@@ -33,7 +38,7 @@ export class RemoteKeyHandler {
     this.#context = context
   }
 
-  lock(from: number, { id, topicId, partition, keyHash, partitionCount }: LockKeyItem): void {
+  lock(from: number, { id, topicId, partition, keyHash, partitionCount }: LockIdempotencyKeyItem): void {
     const { peers, routes, keysUnderWay } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const isSame = routes.image.topicById(topicId)?.nextPartition === partitionCount
@@ -75,7 +80,8 @@ export class RemoteKeyHandler {
   async #lookUp(from: number, { id, topicId, keyHash }: KeyLookupRequestItem): Promise<void> {
     const { peers, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
-    const held = route === null ? NOT_LEADER : await findStoredKeyParts(route.replicas, Uint8Array.fromHex(keyHash))
+    const held =
+      route === null ? NOT_LEADER : await findRecordsByIdempotencyKey(route.replicas, Uint8Array.fromHex(keyHash))
     if ('kind' in held || route === null) {
       return peers.send(from, { kind: 'refused', id, refusal: 'kind' in held ? held : NOT_LEADER })
     }
@@ -87,7 +93,11 @@ export class RemoteKeyHandler {
   }
 }
 
-function toWireKeyPart({ partition, held, firstAppendedMs }: StoredKeyPart): WireKeyPart {
+function toWireKeyPart({
+  partition,
+  held,
+  firstAppendedMs,
+}: IdempotencyKeyPartitionRecords): WireIdempotencyKeyRecords {
   const { partitionCount, nextOrdinal } = held
   const ranges = held.ranges.map((range) => ({ ...range, digest: String(range.digest) }))
   return { partition, partitionCount, nextOrdinal, firstAppendedMs: Math.floor(firstAppendedMs), ranges }

@@ -2,16 +2,16 @@
 
 import { ALL_GRANTS, type Grant } from '../../access/index.ts'
 import { PersistentMap } from '../../base/index.ts'
-import type { AccessMode, AccessRecord, KeyPutRecord } from './access-records.ts'
+import type { AccessMode, AccessRecord, ApiKeyUpsertedRecord } from './access-records.ts'
 
-export type KeyImage = Readonly<Omit<KeyPutRecord, 'kind'>>
+export type ApiKeyImage = Readonly<Omit<ApiKeyUpsertedRecord, 'kind'>>
 
 export interface AccessImage {
   /** Null if no mode has been set, in which case access is open. */
   readonly mode: AccessMode | null
   readonly anonymous: readonly Grant[]
   /** API keys by key id. */
-  readonly keys: PersistentMap<KeyImage>
+  readonly keys: PersistentMap<ApiKeyImage>
 }
 
 export const OPEN_ACCESS: AccessImage = { mode: null, anonymous: [], keys: PersistentMap.empty() }
@@ -48,7 +48,7 @@ export function* accessSnapshotRecords({ mode, anonymous, keys }: AccessImage): 
 }
 
 /** Returns the API key of a principal, or null if there is no such key or it has expired. */
-function findActiveKey({ keys }: AccessImage, principal: string, now: number): KeyImage | null {
+function findActiveKey({ keys }: AccessImage, principal: string, now: number): ApiKeyImage | null {
   const key = principal.startsWith('key:') ? keys.get(principal.slice('key:'.length)) : undefined
   return key === undefined || (key.expiresAt !== null && key.expiresAt <= now) ? null : key
 }

@@ -4,10 +4,10 @@
 import { type Grant, isGrantList, isQuota, type Quota } from '../../access/index.ts'
 
 /** The feature level that allows API keys and the access mode in the metadata. Older versions would ignore them. */
-export const ACCESS_LEVEL = 3
+export const ACCESS_CONTROL_FEATURE_LEVEL = 3
 
 /** The feature level that allows per-key quotas. */
-export const KEY_QUOTAS_LEVEL = 5
+export const API_KEY_QUOTAS_FEATURE_LEVEL = 5
 
 /**
  * With `open`, any client that reaches the port may do everything. With `required`, every request is authorized against
@@ -19,19 +19,19 @@ export type AccessMode = 'open' | 'required'
  * A secret that authenticates an API key. Only its hash is stored. The secret has 256 random bits, so a fast hash is
  * sufficient.
  */
-export interface KeySecret {
+export interface ApiKeySecret {
   /** SHA-256 in hexadecimal. */
   readonly hash: string
   /** The time at which a rotated secret expires. Null for the current secret. */
   readonly until: number | null
 }
 
-export interface KeyPutRecord {
+export interface ApiKeyUpsertedRecord {
   kind: 'key-put'
   id: string
   name: string
   /** The key's secrets, with the current one first. */
-  secrets: readonly KeySecret[]
+  secrets: readonly ApiKeySecret[]
   grants: readonly Grant[]
   expiresAt: number | null
   createdAt: number
@@ -39,19 +39,19 @@ export interface KeyPutRecord {
   quota?: Quota
 }
 
-export interface KeyRemovedRecord {
+export interface ApiKeyRemovedRecord {
   kind: 'key-removed'
   id: string
 }
 
-export interface AccessSetRecord {
+export interface AccessPolicyChangedRecord {
   kind: 'access-set'
   mode: AccessMode
   /** The grants of unauthenticated requests if the mode is `required`. */
   anonymous: readonly Grant[]
 }
 
-export type AccessRecord = KeyPutRecord | KeyRemovedRecord | AccessSetRecord
+export type AccessRecord = ApiKeyUpsertedRecord | ApiKeyRemovedRecord | AccessPolicyChangedRecord
 
 type Check = (value: unknown) => boolean
 type FieldValidators<Rec> = { readonly [Member in Exclude<keyof Rec, 'kind'>]: Check }

@@ -7,10 +7,16 @@
 // fences itself.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
-import type { BrokerHeartbeat, BrokerReply, ClusterCommand, FenceBroker, RegisterBroker } from '../commands.ts'
+import type {
+  BrokerHeartbeat,
+  BrokerReply,
+  ClusterCommand,
+  FenceBrokerCommand,
+  RegisterBrokerCommand,
+} from '../commands.ts'
 import type { BrokerImage, ClusterImage } from '../image.ts'
 import { isEligibleReplica, isLastEligibleReplica, REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
-import { type ClusterRecord, type PartitionName, RECOVERY_LEVEL } from '../records.ts'
+import { type ClusterRecord, type PartitionName, RECOVERY_FEATURE_LEVEL } from '../records.ts'
 
 /** Session timeout below feature level 2, where heartbeats are 2 s apart. */
 const LEGACY_SESSION_TIMEOUT_MS = 9_000
@@ -40,7 +46,7 @@ export function isBrokerVacant({ directoryId }: BrokerImage): boolean {
   return directoryId === VACANT_DIRECTORY_ID
 }
 
-export function decideRegisterBroker(image: ClusterImage, command: RegisterBroker): BrokerDecision {
+export function decideRegisterBroker(image: ClusterImage, command: RegisterBrokerCommand): BrokerDecision {
   const { nodeId, incarnationId, directoryId, rack, address, isCaughtUp, featureLevel: knows = 0 } = command
   const known = image.broker(nodeId)
   if (known !== null && !isBrokerVacant(known) && known.directoryId !== directoryId) {
@@ -60,7 +66,8 @@ export function decideRegisterBroker(image: ClusterImage, command: RegisterBroke
   // one.
   const brokerEpoch = Math.max(image.nextEpoch + lost.length, command.epochAtLeast)
   const isFenced = !isCaughtUp
-  const previous = known !== null && level >= RECOVERY_LEVEL ? { previousIncarnationId: known.incarnationId } : null
+  const previous =
+    known !== null && level >= RECOVERY_FEATURE_LEVEL ? { previousIncarnationId: known.incarnationId } : null
   return {
     records: [
       ...lost,
@@ -105,7 +112,10 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
  * acknowledged records. Returns a record that marks those replicas as lost. A partition's only replica is not marked,
  * and continues with the data that it still has.
  */
-function unsyncedReplicas(image: ClusterImage, { nodeId, uncleanFlush }: RegisterBroker): readonly ClusterRecord[] {
+function unsyncedReplicas(
+  image: ClusterImage,
+  { nodeId, uncleanFlush }: RegisterBrokerCommand,
+): readonly ClusterRecord[] {
   if (uncleanFlush === undefined || image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
   const partitions: PartitionName[] = []
   for (const { id: topicId, config, partitions: all } of image.topics()) {
@@ -136,7 +146,7 @@ function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeart
  * Fences a broker whose session has expired. If that broker is the controller (`ownNodeId`), renews the session
  * instead.
  */
-export function decideFenceBroker(image: ClusterImage, command: FenceBroker, ownNodeId: number): BrokerDecision {
+export function decideFenceBroker(image: ClusterImage, command: FenceBrokerCommand, ownNodeId: number): BrokerDecision {
   const { nodeId, brokerEpoch } = command
   const broker = image.broker(nodeId)
   const reply = { kind: 'done' } as const

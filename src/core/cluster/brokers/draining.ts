@@ -8,7 +8,12 @@
 import type { TimerChange, Decision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '../image.ts'
-import type { DrainBroker, DrainStep, ForgetBroker, NamedPartition } from '../operations.ts'
+import type {
+  DrainBrokerCommand,
+  BrokerDrainStepCommand,
+  ForgetBrokerCommand,
+  TopicNameAndPartition,
+} from '../operations.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
 import {
   electLeader,
@@ -25,7 +30,7 @@ import {
   type OperatorDecision,
   refuseOperation,
 } from '../placement/reassignment.ts'
-import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
+import { type ClusterRecord, RECOVERY_FEATURE_LEVEL } from '../records.ts'
 import { VACANT_DIRECTORY_ID } from './brokers.ts'
 
 const DRAIN_STEP_INTERVAL_MS = 1_000
@@ -36,7 +41,7 @@ const LISTED_PARTITIONS_MAX = 100
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
-export function decideDrainBroker(image: ClusterImage, { nodeId, drains }: DrainBroker): OperatorDecision {
+export function decideDrainBroker(image: ClusterImage, { nodeId, drains }: DrainBrokerCommand): OperatorDecision {
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
   if (broker === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
@@ -45,7 +50,7 @@ export function decideDrainBroker(image: ClusterImage, { nodeId, drains }: Drain
   const isLast = drains !== 'none' && ![...candidateBrokers(image, nodeId)].some((other) => other.drains === undefined)
   if (isLast) return refuseOperation('no-room', { nodeIds: [nodeId] })
   if (drains === 'replicas') {
-    const stuck: NamedPartition[] = []
+    const stuck: TopicNameAndPartition[] = []
     for (const [topic, known] of partitionsOnBroker(image, nodeId)) {
       if (assignmentWithoutBroker(image, known, nodeId) === null)
         stuck.push({ topic: topic.name, partition: known.partition })
@@ -63,7 +68,7 @@ export function drainStepTimer(nodeId: number): TimerChange<ClusterCommand> {
 /** Runs on the drain timer and starts more reassignments as earlier ones finish. */
 export function decideDrainStep(
   image: ClusterImage,
-  { nodeId }: DrainStep,
+  { nodeId }: BrokerDrainStepCommand,
 ): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   if (image.broker(nodeId)?.drains !== 'replicas') return { records: [], reply }
@@ -99,7 +104,7 @@ function* candidateBrokers(image: ClusterImage, except: number): Iterable<Broker
   }
 }
 
-export function decideForgetBroker(image: ClusterImage, command: ForgetBroker): OperatorDecision {
+export function decideForgetBroker(image: ClusterImage, command: ForgetBrokerCommand): OperatorDecision {
   const { nodeId, isLost, acceptDataLoss } = command
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
@@ -111,7 +116,7 @@ export function decideForgetBroker(image: ClusterImage, command: ForgetBroker): 
   const last = held.filter(([, known]) => !hasOtherEligibleReplica(known, nodeId))
   if (last.length > 0 && !acceptDataLoss)
     return refuseOperation('last-replica', { nodeIds: [nodeId], partitions: namesOf(last) })
-  if (command.isReplaced === true && image.featureLevel >= RECOVERY_LEVEL) return decideVacate(image, broker)
+  if (command.isReplaced === true && image.featureLevel >= RECOVERY_FEATURE_LEVEL) return decideVacate(image, broker)
   const step = held.slice(0, PARTITIONS_PER_STEP)
   const left = held.length - step.length
   const records: ClusterRecord[] = step.map(([topic, known]) =>
@@ -200,6 +205,6 @@ function* partitionsOnBroker(image: ClusterImage, nodeId: number): Iterable<read
   }
 }
 
-function namesOf(held: readonly (readonly [TopicImage, PartitionImage])[]): readonly NamedPartition[] {
+function namesOf(held: readonly (readonly [TopicImage, PartitionImage])[]): readonly TopicNameAndPartition[] {
   return held.slice(0, LISTED_PARTITIONS_MAX).map(([topic, { partition }]) => ({ topic: topic.name, partition }))
 }

@@ -9,7 +9,7 @@
 import type { Decision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
-import { restoreLeadersTimer } from '../placement/leader-restore.ts'
+import { restorePreferredLeadersTimer } from '../placement/leader-restore.ts'
 import { PreferredLeaders } from '../placement/preferred-leaders.ts'
 import { acceptsReplicas, placeReplicas, interleaveByRack } from '../placement/placement.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
@@ -22,18 +22,19 @@ const GROWTH_DELAY_MS = 1_000
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
-export const growReplicasTimer = {
+export const addMissingReplicasTimer = {
   timer: 'grow-replicas',
   afterMs: GROWTH_DELAY_MS,
   command: { kind: 'grow-replicas' },
 } as const
-const continueGrowthTimer = { ...growReplicasTimer, afterMs: 0 }
+const continueGrowthTimer = { ...addMissingReplicasTimer, afterMs: 0 }
 
-export function decideGrowReplicas(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+export function decideAddMissingReplicas(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const ring = interleaveByRack([...image.liveBrokers()].filter(acceptsReplicas))
   const preferred = new PreferredLeaders(image)
   const promoted = new Set<number>()
-  const restoreTimers = (): TimerChange<ClusterCommand>[] => [...promoted].map((nodeId) => restoreLeadersTimer(nodeId))
+  const restoreTimers = (): TimerChange<ClusterCommand>[] =>
+    [...promoted].map((nodeId) => restorePreferredLeadersTimer(nodeId))
   const records: ClusterRecord[] = []
   const reply = { kind: 'done' } as const
   const epoch = image.nextEpoch

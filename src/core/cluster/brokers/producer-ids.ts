@@ -9,7 +9,7 @@
 
 import { assert } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
-import type { AllocateProducerIds, ClusterReply } from '../commands.ts'
+import type { AllocateProducerIdsCommand, ClusterReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import {
@@ -26,7 +26,7 @@ const BLOCK_IDS_MAX = 2 ** 16
  * The producer id prefix of this process. It outlives the state machine, which is recreated whenever its state is
  * reloaded.
  */
-export class ProducerIdPrefix {
+export class ProducerIdPrefixAllocator {
   readonly #random32: () => number
   #current: number | null = null
 
@@ -49,8 +49,8 @@ export class ProducerIdPrefix {
 
 export function decideAllocateProducerIds(
   image: ClusterImage,
-  command: AllocateProducerIds,
-  prefix: ProducerIdPrefix,
+  command: AllocateProducerIdsCommand,
+  prefix: ProducerIdPrefixAllocator,
 ): Decision<ClusterRecord, ClusterReply> {
   const count = Math.min(Math.max(Math.trunc(command.count) || 1, 1), BLOCK_IDS_MAX)
   const firstId = nextIdOf(image, prefix.ensureCapacity(image, count))

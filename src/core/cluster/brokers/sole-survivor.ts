@@ -12,7 +12,7 @@ import type { ClusterRecord } from '../records.ts'
  */
 const EPOCH_GAP = 100_000
 
-export interface TopicSurvival {
+export interface TopicRecoverability {
   readonly topic: string
   /** Partitions whose replica on the survivor was in sync or eligible to lead. */
   readonly inSync: readonly number[]
@@ -23,7 +23,7 @@ export interface TopicSurvival {
 }
 
 /** Describes every topic, including internal ones, sorted by name. */
-export function describeSurvival(image: ClusterImage, survivor: number): TopicSurvival[] {
+export function describeTopicRecoverability(image: ClusterImage, survivor: number): TopicRecoverability[] {
   const topics = [...image.topics()].map(({ name, partitions }) => {
     const numbers = (matches: (one: PartitionImage) => boolean): number[] =>
       partitions.filter(matches).map(({ partition }) => partition)
@@ -42,7 +42,7 @@ export function describeSurvival(image: ClusterImage, survivor: number): TopicSu
  * that join later receive replicas. The records are applied directly to the state and are never appended to the
  * metadata log.
  */
-export function* soleSurvivorRecords(image: ClusterImage, survivor: number): Iterable<ClusterRecord> {
+export function* singleBrokerRecoveryRecords(image: ClusterImage, survivor: number): Iterable<ClusterRecord> {
   const epoch = image.nextEpoch + EPOCH_GAP
   yield { kind: 'epochs-drawn', nextEpoch: epoch + 1 }
   for (const topic of image.topics()) {

@@ -4,14 +4,14 @@
 
 import { isBugInjected } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
-import type { AlterPartition, BrokerReply, ClusterCommand } from '../commands.ts'
+import type { AlterPartitionCommand, BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import type { ClusterRecord, ReplicasChanged } from '../records.ts'
 import { withIsr, minInSyncReplicas, REPLICATION_FEATURE_LEVEL, completeReassignment } from './in-sync.ts'
 
 type AlterDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
 
-export function decideAlterPartition(image: ClusterImage, command: AlterPartition): AlterDecision {
+export function decideAlterPartition(image: ClusterImage, command: AlterPartitionCommand): AlterDecision {
   const { nodeId, topicId, isr } = command
   const sender = image.broker(nodeId)
   if (sender === null || sender.brokerEpoch !== command.brokerEpoch) return refused({ kind: 'stale-broker' })
@@ -65,7 +65,7 @@ function minInSyncAfter(
 function findIneligibleReplicas(
   image: ClusterImage,
   { replicas }: PartitionImage,
-  { isr, brokerEpochs }: AlterPartition,
+  { isr, brokerEpochs }: AlterPartitionCommand,
 ): number[] {
   return isr.filter((nodeId, i) => {
     const broker = image.broker(nodeId)

@@ -5,7 +5,7 @@
 // stable cluster, so a leader that an operator has moved is not moved back.
 
 import type { Decision, TimerChange } from '../../machine/index.ts'
-import type { BrokerReply, ClusterCommand, RestoreLeaders } from '../commands.ts'
+import type { BrokerReply, ClusterCommand, RestorePreferredLeadersCommand } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
@@ -19,7 +19,7 @@ const MOVES_PER_STEP = 100
 const STEP_INTERVAL_MS = 100
 
 /** Starts or restarts the timer of one broker. */
-export function restoreLeadersTimer(nodeId: number, afterMs = RESTORE_DELAY_MS): TimerChange<ClusterCommand> {
+export function restorePreferredLeadersTimer(nodeId: number, afterMs = RESTORE_DELAY_MS): TimerChange<ClusterCommand> {
   return { timer: `restore-leaders/${nodeId}`, afterMs, command: { kind: 'restore-leaders', nodeId } }
 }
 
@@ -27,9 +27,9 @@ export function restoreLeadersTimer(nodeId: number, afterMs = RESTORE_DELAY_MS):
  * Makes the broker the leader of each partition for which it is the preferred leader (the first replica) and is in
  * sync.
  */
-export function decideRestoreLeaders(
+export function decideRestorePreferredLeaders(
   image: ClusterImage,
-  { nodeId }: RestoreLeaders,
+  { nodeId }: RestorePreferredLeadersCommand,
 ): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   const records: ClusterRecord[] = []
@@ -46,11 +46,15 @@ export function decideRestoreLeaders(
         continue
       }
       if (records.length === MOVES_PER_STEP) {
-        return { records, reply, timers: [restoreLeadersTimer(nodeId, STEP_INTERVAL_MS)] }
+        return { records, reply, timers: [restorePreferredLeadersTimer(nodeId, STEP_INTERVAL_MS)] }
       }
       const moved = { ...partition, leader: nodeId, leaderEpoch: epoch, partitionEpoch: epoch }
       records.push(replicasChangedRecord(topic.id, moved))
     }
   }
-  return { records, reply, timers: isCatchingUp ? [restoreLeadersTimer(nodeId, CATCH_UP_CHECK_INTERVAL_MS)] : [] }
+  return {
+    records,
+    reply,
+    timers: isCatchingUp ? [restorePreferredLeadersTimer(nodeId, CATCH_UP_CHECK_INTERVAL_MS)] : [],
+  }
 }

@@ -10,7 +10,7 @@ import type { PartitionsAssigned } from '../records.ts'
 /** Topics that predate broker records were on a standalone broker, which always had this node id. */
 const FIRST_NODE_ID = 1
 
-export function unplacedPartition(partition: number): PartitionImage {
+export function createPartitionWithoutReplicas(partition: number): PartitionImage {
   return {
     partition,
     state: 'active',
@@ -27,7 +27,11 @@ export function unplacedPartition(partition: number): PartitionImage {
 }
 
 /** Assigns a partition to `replicas`. The first becomes the leader, and the others are listed in `adding`. */
-export function placedPartition(known: PartitionImage, replicas: readonly number[], epoch: number): PartitionImage {
+export function assignReplicasWithLeaderInSync(
+  known: PartitionImage,
+  replicas: readonly number[],
+  epoch: number,
+): PartitionImage {
   const [leader, ...adding] = replicas
   return {
     ...known,
@@ -44,7 +48,7 @@ export function placedPartition(known: PartitionImage, replicas: readonly number
  * Assigns an empty partition to `replicas`. All unfenced replicas are in sync, and the first of them becomes the
  * leader.
  */
-export function assignedPartition(
+export function assignReplicasToEmptyPartition(
   known: PartitionImage,
   replicas: readonly number[],
   { fenced, epoch }: Pick<PartitionsAssigned, 'fenced' | 'epoch'>,

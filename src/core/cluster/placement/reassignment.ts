@@ -9,17 +9,17 @@ import type { Decision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type {
-  BalanceLeaders,
-  ResignLeaderships,
+  BalanceLeadersCommand,
+  ResignLeadershipsCommand,
   LeaderMove,
-  MoveLeader,
-  NamedPartition,
+  MoveLeaderCommand,
+  TopicNameAndPartition,
   OperationRefusalReason,
   OperatorReply,
-  ReassignPartition,
-  RecoverPartition,
+  ReassignPartitionCommand,
+  RecoverPartitionCommand,
 } from '../operations.ts'
-import { type ClusterRecord, RECOVERY_LEVEL } from '../records.ts'
+import { type ClusterRecord, RECOVERY_FEATURE_LEVEL } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import {
   withIsr,
@@ -47,7 +47,7 @@ export const autoBalanceTimer = {
 
 export function decideReassign(
   image: ClusterImage,
-  { name, partition, replicas }: ReassignPartition,
+  { name, partition, replicas }: ReassignPartitionCommand,
 ): OperatorDecision {
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
@@ -95,7 +95,10 @@ export function startReassignment(
   return completeReassignment(isr, buildElectionContext(image, topic, isr))
 }
 
-export function decideMoveLeader(image: ClusterImage, { name, partition, nodeId }: MoveLeader): OperatorDecision {
+export function decideMoveLeader(
+  image: ClusterImage,
+  { name, partition, nodeId }: MoveLeaderCommand,
+): OperatorDecision {
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
@@ -112,13 +115,13 @@ function withNewLeader(image: ClusterImage, known: PartitionImage, nodeId: numbe
 
 export function decideRecoverPartition(
   image: ClusterImage,
-  { name, partition, nodeId }: RecoverPartition,
+  { name, partition, nodeId }: RecoverPartitionCommand,
 ): OperatorDecision {
   const found = partitionOf(image, name, partition)
   if ('records' in found) return found
   const { topic, known } = found
   const epoch = image.nextEpoch
-  const accepted = image.featureLevel >= RECOVERY_LEVEL ? { lossAcceptedEpoch: epoch } : null
+  const accepted = image.featureLevel >= RECOVERY_FEATURE_LEVEL ? { lossAcceptedEpoch: epoch } : null
   // Recovery is also allowed for the current leader if the ISR is incomplete. That leader may be waiting for an absent
   // replica, or may lack records that a follower has. Accepting the data loss unblocks it.
   if (accepted !== null && known.leader === nodeId && known.isr.length < known.replicas.length) {
@@ -141,7 +144,7 @@ export function decideRecoverPartition(
 
 export function decideBalanceLeaders(
   image: ClusterImage,
-  { isDryRun }: Pick<BalanceLeaders, 'isDryRun'>,
+  { isDryRun }: Pick<BalanceLeadersCommand, 'isDryRun'>,
 ): OperatorDecision {
   const decision = decideLeaderMoves(image, (_, known) =>
     withNewLeader(image, known, availablePreferredLeader(image, known) ?? known.leader),
@@ -149,7 +152,7 @@ export function decideBalanceLeaders(
   return isDryRun ? { ...decision, records: [] } : decision
 }
 
-export function decideResignLeaderships(image: ClusterImage, { nodeId }: ResignLeaderships): OperatorDecision {
+export function decideResignLeaderships(image: ClusterImage, { nodeId }: ResignLeadershipsCommand): OperatorDecision {
   return decideLeaderMoves(image, (topic, known) =>
     transferLeadershipFrom(known, nodeId, buildElectionContext(image, topic, known)),
   )
@@ -243,7 +246,7 @@ function partitionChangeDecision(topic: TopicImage, known: PartitionImage, next:
 
 export function refuseOperation(
   why: OperationRefusalReason,
-  named: { nodeIds?: readonly number[]; partitions?: readonly NamedPartition[] } = {},
+  named: { nodeIds?: readonly number[]; partitions?: readonly TopicNameAndPartition[] } = {},
 ): OperatorDecision {
   const { nodeIds = [], partitions = [] } = named
   return { records: [], reply: { kind: 'operation-refused', why, nodeIds, partitions } }

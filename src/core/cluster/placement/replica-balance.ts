@@ -4,7 +4,7 @@
 // are already being reassigned are skipped.
 
 import type { ClusterImage, PartitionImage } from '../image.ts'
-import type { BalanceReplicas, LeaderMove } from '../operations.ts'
+import type { BalanceReplicasCommand, LeaderMove } from '../operations.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
@@ -14,7 +14,7 @@ import { startReassignment, type OperatorDecision, refuseOperation } from './rea
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
 const MOVES_PER_STEP = 1_000
 
-export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: BalanceReplicas): OperatorDecision {
+export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: BalanceReplicasCommand): OperatorDecision {
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const sites = [...image.liveBrokers()].filter(({ drains }) => drains === undefined)
   const loads = countLoads(image, sites)

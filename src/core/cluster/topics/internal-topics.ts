@@ -4,7 +4,7 @@
 
 import { assert, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
-import type { CreateInternalTopic, TopicReply } from '../commands.ts'
+import type { CreateInternalTopicCommand, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import type { TopicConfigPatch } from '../topic-config.ts'
@@ -34,7 +34,7 @@ const SCHEDULES_SEGMENT_BYTES = 32 * MIB
 /** Creates an internal topic unless it exists. */
 export function decideCreateInternalTopic(
   image: ClusterImage,
-  { name }: CreateInternalTopic,
+  { name }: CreateInternalTopicCommand,
   now: number,
   newTopicId: () => TopicId,
 ): Decision<ClusterRecord, TopicReply> {

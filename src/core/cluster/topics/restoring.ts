@@ -3,7 +3,7 @@
 
 import { isInternalName, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
-import type { RestoreTopic, TopicReply } from '../commands.ts'
+import type { RestoreTopicCommand, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import { type ClusterRecord, clusterRecordCodec } from '../records.ts'
 import { clusterSnapshotRecords } from '../snapshot.ts'
@@ -21,18 +21,21 @@ export function* topicBackupRecords(image: ClusterImage): Iterable<ClusterRecord
 }
 
 /** The topic metadata of a lost cluster, as read from its backup. */
-export interface LostCluster {
-  readonly topics: readonly LostTopic[]
+export interface ClusterMetadataBackup {
+  readonly topics: readonly BackedUpTopic[]
   readonly deleted: ReadonlySet<TopicId>
   /** All epochs that the cluster had used at the time of the backup are below this value. */
   readonly nextEpoch: number
 }
 
-export type LostTopic = Omit<RestoreTopic, 'kind' | 'begins' | 'epochAtLeast'>
+export type BackedUpTopic = Omit<RestoreTopicCommand, 'kind' | 'begins' | 'epochAtLeast'>
 
 /** Parses the encoded records of `topicBackupRecords`. Throws `UnreadableRecord` if one is invalid. */
-export function parseTopicBackup(records: Iterable<Uint8Array>): LostCluster {
-  const topics = new Map<TopicId, LostTopic & { removed: number[]; retiring: LostTopic['retiring'][number][] }>()
+export function parseTopicBackup(records: Iterable<Uint8Array>): ClusterMetadataBackup {
+  const topics = new Map<
+    TopicId,
+    BackedUpTopic & { removed: number[]; retiring: BackedUpTopic['retiring'][number][] }
+  >()
   const deleted = new Set<TopicId>()
   let nextEpoch = 1
   for (const bytes of records) {
@@ -53,7 +56,10 @@ export function parseTopicBackup(records: Iterable<Uint8Array>): LostCluster {
 }
 
 /** Restores a topic. If its id or name is in use, changes nothing and replies `exists` with the existing topic. */
-export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): Decision<ClusterRecord, TopicReply> {
+export function decideRestoreTopic(
+  image: ClusterImage,
+  command: RestoreTopicCommand,
+): Decision<ClusterRecord, TopicReply> {
   const { kind: _, removed, retiring, epochAtLeast, ...topic } = command
   const { id, name } = topic
   if (isInternalName(name)) return { records: [], reply: { kind: 'internal-name', name } }

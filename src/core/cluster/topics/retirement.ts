@@ -7,7 +7,13 @@
 
 import { isInternalName, limits, type TopicId } from '../../base/index.ts'
 import type { Decision, TimerChange } from '../../machine/index.ts'
-import type { BrokerReply, ClusterCommand, RemovePartition, RetirePartition, TopicReply } from '../commands.ts'
+import type {
+  BrokerReply,
+  ClusterCommand,
+  RemovePartitionCommand,
+  RetirePartitionCommand,
+  TopicReply,
+} from '../commands.ts'
 import type { ClusterImage, TopicImage } from '../image.ts'
 import type { ClusterRecord, PartitionRetiring } from '../records.ts'
 
@@ -16,7 +22,7 @@ const DAY_MS = 24 * 60 * 60_000
 /** Retires a partition. Repeating the command can bring the removal time forward, but cannot postpone it. */
 export function decideRetirePartition(
   image: ClusterImage,
-  command: RetirePartition,
+  command: RetirePartitionCommand,
   now: number,
 ): Decision<ClusterRecord, TopicReply> {
   const { name, partition, afterMs } = command
@@ -45,7 +51,7 @@ export function decideRetirePartition(
  */
 export function decideRemovePartition(
   image: ClusterImage,
-  { id, partition }: RemovePartition,
+  { id, partition }: RemovePartitionCommand,
   now: number,
 ): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const

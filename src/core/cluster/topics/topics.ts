@@ -2,14 +2,25 @@
 
 import { assert, isInternalName, isValidResourceName, limits, type TopicId } from '../../base/index.ts'
 import type { Decision } from '../../machine/index.ts'
-import type { AddPartitions, AlterTopic, CreateTopic, DeleteTopic, TopicDifference, TopicReply } from '../commands.ts'
+import type {
+  AddPartitionsCommand,
+  AlterTopicCommand,
+  CreateTopicCommand,
+  DeleteTopicCommand,
+  TopicSettingMismatch,
+  TopicReply,
+} from '../commands.ts'
 import type { ClusterImage, TopicImage } from '../image.ts'
-import { assignedPartition, placedPartition, unplacedPartition } from '../placement/partitions.ts'
+import {
+  assignReplicasToEmptyPartition,
+  assignReplicasWithLeaderInSync,
+  createPartitionWithoutReplicas,
+} from '../placement/partitions.ts'
 import { REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
 import { validateReplicationFactor, replicationFactorRecords } from '../placement/replication-factor.ts'
 import { acceptsReplicas, placeReplicas, interleaveByRack, type BrokerLocation } from '../placement/placement.ts'
 import {
-  ARCHIVE_LEVEL,
+  ARCHIVE_FEATURE_LEVEL,
   type ClusterRecord,
   LIFETIME_PARTITIONS_MAX,
   type PartitionsAssigned,
@@ -36,7 +47,7 @@ export interface TopicDefaults {
 
 export function decideCreateTopic(
   image: ClusterImage,
-  command: CreateTopic,
+  command: CreateTopicCommand,
   now: number,
   defaults: TopicDefaults,
   newTopicId: () => TopicId,
@@ -107,7 +118,11 @@ export function topicCreationDecision(image: ClusterImage, record: TopicCreated)
   }
 }
 
-export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defaults: TopicDefaults): TopicDecision {
+export function decideAlterTopic(
+  image: ClusterImage,
+  command: AlterTopicCommand,
+  defaults: TopicDefaults,
+): TopicDecision {
   const topic = findTopic(image, command.name)
   if ('kind' in topic) return refused(topic)
   const { patch, cleared, errors: faults } = checkTopicConfig(command.config, '/config', true)
@@ -139,7 +154,7 @@ export function decideAlterTopic(image: ClusterImage, command: AlterTopic, defau
   return { records, reply: { kind: 'altered', topic: altered } }
 }
 
-export function decideAddPartitions(image: ClusterImage, command: AddPartitions): TopicDecision {
+export function decideAddPartitions(image: ClusterImage, command: AddPartitionsCommand): TopicDecision {
   const topic = findTopic(image, command.name)
   if ('kind' in topic) return refused(topic)
   const errors = countErrors('/count', command.count, limits.PARTITIONS_PER_TOPIC_MAX)
@@ -161,7 +176,7 @@ export function decideAddPartitions(image: ClusterImage, command: AddPartitions)
   }
 }
 
-export function decideDeleteTopic(image: ClusterImage, command: DeleteTopic, now: number): TopicDecision {
+export function decideDeleteTopic(image: ClusterImage, command: DeleteTopicCommand, now: number): TopicDecision {
   const topic = findTopic(image, command.name)
   if ('kind' in topic) return refused(topic)
   return {
@@ -194,7 +209,7 @@ export function topicImageFromRecord(record: TopicCreated): TopicImage {
 /** Adds unassigned partitions up to the partition number `end` (exclusive). */
 export function withAddedPartitions(topic: TopicImage, end: number): TopicImage {
   const partitions = [...topic.partitions]
-  for (let next = topic.nextPartition; next < end; next++) partitions.push(unplacedPartition(next))
+  for (let next = topic.nextPartition; next < end; next++) partitions.push(createPartitionWithoutReplicas(next))
   return { ...topic, partitions, nextPartition: Math.max(topic.nextPartition, end) }
 }
 
@@ -204,8 +219,8 @@ export function applyReplicaAssignment(topic: TopicImage, record: PartitionsPlac
     const nodes = replicas[known.partition - first]
     if (nodes === undefined) return known
     return record.kind === 'partitions-placed'
-      ? placedPartition(known, nodes, record.epoch)
-      : assignedPartition(known, nodes, record)
+      ? assignReplicasWithLeaderInSync(known, nodes, record.epoch)
+      : assignReplicasToEmptyPartition(known, nodes, record)
   })
   return { ...topic, partitions }
 }
@@ -307,17 +322,17 @@ function validateArchiveChange(
   // If the request changes `cleanup`, validate the topic's existing `archive` setting too, so that compaction cannot be
   // enabled on an archived topic.
   const requested = given.cleanup === undefined || archive === undefined ? given : { ...given, archive }
-  return validateArchiveSettings(requested, config, featureLevel >= ARCHIVE_LEVEL)
+  return validateArchiveSettings(requested, config, featureLevel >= ARCHIVE_FEATURE_LEVEL)
 }
 
 /** Compares the fields specified in the request with the existing topic's effective values. */
 function differencesOf(
   topic: TopicImage,
-  given: CreateTopic,
+  given: CreateTopicCommand,
   patch: TopicConfigPatch,
   brokerDefaults: TopicConfigPatch,
-): TopicDifference[] {
-  const differences: TopicDifference[] = []
+): TopicSettingMismatch[] {
+  const differences: TopicSettingMismatch[] = []
   const compare = (pointer: string, wanted: unknown, existing: unknown): void => {
     if (wanted !== undefined && wanted !== existing) differences.push({ pointer, given: wanted, existing })
   }

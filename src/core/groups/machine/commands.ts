@@ -60,7 +60,7 @@ export interface PendingOffset {
 }
 
 /** An assigned partition that cannot be read yet, because a transaction has a pending offset in it. */
-export interface UndecidedPartition {
+export interface PartitionWithPendingOffset {
   readonly topicId: TopicId
   readonly partition: number
   readonly transaction: GroupTransaction
@@ -123,11 +123,11 @@ export interface JoinCommand extends Partial<GroupSettings>, CallerIdentity {
    */
   takeOver?: boolean
   /** For `from: latest`, the end offsets of remotely led partitions, keyed by `<topic id>/<partition>`. */
-  ends?: ReadonlyMap<string, PartitionEnd>
+  ends?: ReadonlyMap<string, PartitionEndOffset>
 }
 
 /** The end offset of a partition as consumers see it. */
-export interface PartitionEnd {
+export interface PartitionEndOffset {
   readonly nextOffset: number
   readonly leaderEpoch: number | null
 }
@@ -213,7 +213,7 @@ export interface CommitOffsetsCommand extends CallerIdentity {
 /**
  * Commits or discards the offsets that an ended transaction has pending in the group. Also succeeds if there are none.
  */
-export interface SettleOffsetsCommand {
+export interface ResolvePendingOffsetsCommand {
   kind: 'settle'
   group: string
   producerId: number
@@ -241,18 +241,18 @@ export interface ClaimOffsetsCommand {
 }
 
 /** The partitions that a plan assigns to one member. */
-export interface PlannedMember {
+export interface PlannedMemberAssignment {
   readonly member: string
   readonly partitions: readonly { readonly topic: string; readonly partitions: readonly number[] }[]
 }
 
-/** Submits the assignment that the group leader computed for a `PlanRequest`. */
-export interface PutPlanCommand extends CallerIdentity {
+/** Submits the assignment that the group leader computed for a `LeaderAssignmentPlanRequest`. */
+export interface SubmitAssignmentPlanCommand extends CallerIdentity {
   kind: 'put-plan'
   group: string
   member: string
   epoch: number
-  plan: readonly PlannedMember[]
+  plan: readonly PlannedMemberAssignment[]
 }
 
 /** Deletes a group and its offsets. Must be resubmitted while the reply is `deleting`. */
@@ -303,9 +303,9 @@ export type GroupCommand =
   | RenewSessionCommand
   | LeaveCommand
   | CommitOffsetsCommand
-  | SettleOffsetsCommand
+  | ResolvePendingOffsetsCommand
   | ClaimOffsetsCommand
-  | PutPlanCommand
+  | SubmitAssignmentPlanCommand
   | DeleteGroupCommand
   | DeleteOffsetsCommand
   | RefreshGroupCommand
@@ -315,7 +315,7 @@ export type GroupCommand =
 // --- replies ---------------------------------------------------------------------------------------------------------
 
 /** Asks the group leader to assign all partitions of all subscribed topics. */
-export interface PlanRequest {
+export interface LeaderAssignmentPlanRequest {
   readonly epoch: number
   readonly members: readonly { readonly member: string; readonly topics: readonly string[] }[]
   readonly partitions: readonly { readonly topic: string; readonly partitions: readonly number[] }[]
@@ -330,7 +330,7 @@ export interface Membership {
   /** The member that computes the assignment. Null unless the assignor is `leader`. */
   readonly leader: string | null
   /** The members and partitions to assign. Set only for the group leader, and only while its plan is awaited. */
-  readonly plan: PlanRequest | null
+  readonly plan: LeaderAssignmentPlanRequest | null
 }
 
 export type GroupReply =
@@ -340,7 +340,7 @@ export type GroupReply =
   | ({
       kind: 'polled'
       positions: readonly AssignedPosition[]
-      undecided: readonly UndecidedPartition[]
+      undecided: readonly PartitionWithPendingOffset[]
     } & Membership)
   | { kind: 'touched' }
   | { kind: 'left' }
@@ -372,7 +372,7 @@ export type GroupReply =
   | { kind: 'timed' }
   | GroupRefusal
 
-export interface SettingDifference {
+export interface GroupSettingMismatch {
   readonly field: keyof GroupSettings
   readonly given: unknown
   readonly existing: unknown
@@ -433,11 +433,11 @@ export type GroupRefusal =
    * ends.
    */
   | { kind: 'offsets-pending'; group: string; topicId: TopicId; partition: number; transaction: GroupTransaction }
-  | { kind: 'group-differs'; group: string; differences: readonly SettingDifference[] }
+  | { kind: 'group-differs'; group: string; differences: readonly GroupSettingMismatch[] }
   | { kind: 'too-many-members'; group: string; membersMax: number }
   | { kind: 'too-many-groups'; groupsMax: number }
   | { kind: 'invalid-name'; field: 'group' | 'member' | 'topics' | 'static'; name: string }
-  | { kind: 'out-of-bounds'; field: LimitedJoinField; given: number; min: number; max: number }
+  | { kind: 'out-of-bounds'; field: JoinFieldWithLimit; given: number; min: number; max: number }
   | { kind: 'not-leader-member'; group: string; member: string; leader: string | null }
   | { kind: 'stale-plan'; group: string; epoch: number; currentEpoch: number }
   /**
@@ -450,4 +450,4 @@ export type GroupRefusal =
   | { kind: 'topic-subscribed'; group: string; topicId: TopicId; members: number }
 
 /** The join fields that have limits. For `topics` and `tags`, the limit applies to the number of entries. */
-export type LimitedJoinField = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'
+export type JoinFieldWithLimit = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'

@@ -4,11 +4,11 @@
 
 import { isValidResourceName, limits, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
-import { decideAssignmentPlan, decidePlanExpiry, decideRefreshGroup } from './rebalancing.ts'
-import { GROUP_DRAFT_BYTES_MAX } from './assign/draft.ts'
-import type { CommittedOffset, GroupCommand, GroupReply, UndecidedPartition } from './commands.ts'
+import { decideAssignmentPlan, decideAssignmentPlanTimeout, decideRefreshGroup } from './rebalancing.ts'
+import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/draft.ts'
+import type { CommittedOffset, GroupCommand, GroupReply, PartitionWithPendingOffset } from './commands.ts'
 import {
-  decideClaim,
+  decideClaimOffsets,
   decideCommit,
   decideDeleteGroup,
   decideDeleteOffsets,
@@ -22,7 +22,7 @@ import {
 } from './commands/decision.ts'
 import { decideJoin } from './commands/joining.ts'
 import { decideMemberExpiry, decideHeartbeat, decideLeave, decideRenewSession } from './commands/membership.ts'
-import { decideSettleOffsets, isPendingInTransaction } from './commands/pending.ts'
+import { decideResolvePendingOffsets, isPendingInTransaction } from './commands/pending.ts'
 import { decidePoll } from './commands/polling.ts'
 import type { InjectedGroupBug } from './injected-bugs.ts'
 import { groupTimerChanges, cancelGroupTimers, memberTimerChanges, cancelMemberTimers } from './state/timers.ts'
@@ -52,7 +52,7 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   readonly #outdated = new Set<string>()
 
   constructor({ planted = {}, ...options }: GroupMachineOptions) {
-    const { mistake = null, draftBytesMax = GROUP_DRAFT_BYTES_MAX } = planted
+    const { mistake = null, draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX } = planted
     this.#context = { ...options, mistake, draftBytesMax }
   }
 
@@ -69,7 +69,7 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   }
 
   /** Whether `transaction` still has a pending offset for the group in the given partition. */
-  isUndecided(group: string, { topicId, partition, transaction }: UndecidedPartition): boolean {
+  isUndecided(group: string, { topicId, partition, transaction }: PartitionWithPendingOffset): boolean {
     const pending = this.#groups.get(group)?.pending.get(topicId, partition) ?? null
     return pending !== null && isPendingInTransaction(pending, transaction)
   }
@@ -220,9 +220,9 @@ function decideKnown(
     case 'commit':
       return decideCommit(group, command, now, context)
     case 'settle':
-      return decideSettleOffsets(group, command, now, context)
+      return decideResolvePendingOffsets(group, command, now, context)
     case 'claim-offsets':
-      return decideClaim(group, command, now, context)
+      return decideClaimOffsets(group, command, now, context)
     case 'put-plan':
       return decideAssignmentPlan(group, command, context)
     case 'delete-group':
@@ -238,7 +238,7 @@ function decideKnown(
     case 'rebalance-expired':
       return decideMemberExpiry(group, command, now, context)
     case 'plan-expired':
-      return decidePlanExpiry(group, command, context)
+      return decideAssignmentPlanTimeout(group, command, context)
     case 'offsets-expired':
       return decideOffsetsExpiry(group, now, context)
     default:

@@ -1,10 +1,10 @@
 // Decides rebalances that follow a topic change, continue a partially applied decision, apply the group leader's plan,
 // or replace a plan that timed out.
 
-import type { GroupCommand, GroupReply, PutPlanCommand } from './commands.ts'
+import type { GroupCommand, GroupReply, SubmitAssignmentPlanCommand } from './commands.ts'
 import { tombstonesForDeletedTopics } from './commands/committing.ts'
 import {
-  createGroupDraft,
+  createGroupChangeSet,
   type GroupDecisionContext,
   type GroupDecision,
   findActiveMember,
@@ -25,7 +25,7 @@ export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDeci
     // The tombstones alone may fill a batch, so the rebalance follows in the next decision.
     return { records: removed, reply, timers: [scheduleGroupRefresh(group.name)] }
   }
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   const { epoch, plannedEpoch, isCut, settings } = groupRecordOf(group)
   if (plannedEpoch < epoch && (isCut || settings.assignor !== 'leader')) draft.computeTargets()
   else if (group.members.size > 0 && !coversTopics(group, context)) {
@@ -41,7 +41,7 @@ export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDeci
  */
 export function decideAssignmentPlan(
   group: ConsumerGroupState,
-  command: PutPlanCommand,
+  command: SubmitAssignmentPlanCommand,
   context: GroupDecisionContext,
 ): GroupDecision {
   const { member: name, epoch } = command
@@ -53,7 +53,7 @@ export function decideAssignmentPlan(
   const timers = renewSessionTimers(member.record, 0, false)
   const stale = { kind: 'stale-plan' as const, group: group.name, epoch, currentEpoch: record.epoch }
   if (epoch !== record.epoch) return rejectGroupCommand(stale)
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   const plan = validateAssignmentPlan(command.plan, [...draft.members.values()], context.topics)
   if (record.plannedEpoch === record.epoch) {
     // A retry of the accepted plan succeeds again. A different plan for the same epoch is stale.
@@ -69,14 +69,14 @@ export function decideAssignmentPlan(
 }
 
 /** Falls back to the sticky assignor for this epoch, because the group leader did not submit its plan in time. */
-export function decidePlanExpiry(
+export function decideAssignmentPlanTimeout(
   group: ConsumerGroupState,
   { epoch }: Extract<GroupCommand, { kind: 'plan-expired' }>,
   context: GroupDecisionContext,
 ): GroupDecision {
   const record = groupRecordOf(group)
   if (record.epoch !== epoch || record.plannedEpoch === epoch) return { records: [], reply: { kind: 'timed' } }
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   draft.target(draft.sticky())
   draft.reconcile()
   return { records: draft.records(), reply: { kind: 'timed' } }

@@ -15,7 +15,7 @@ import type { GroupCommitMember, SyncRound } from '../../volume/index.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext, LogListener } from '../log-context.ts'
-import { movePointToNewSegment, copyLogPoint, type LogPoint } from '../log-point.ts'
+import { moveLogEndToNewSegment, copyLogEndPosition, type LogEndPosition } from '../log-point.ts'
 import type { LogReader } from '../read/log-reader.ts'
 import type { RecoveredLogState } from '../recover/recovery.ts'
 import type { SegmentSet } from '../segment-set.ts'
@@ -43,8 +43,8 @@ export class LogTail implements GroupCommitMember {
   #pending: Uint8Array[] = []
   #endOffset: number
   #appendedAtMax: number
-  readonly #syncing: LogPoint
-  readonly #synced: LogPoint
+  readonly #syncing: LogEndPosition
+  readonly #synced: LogEndPosition
   #durableEnd: number
   /**
    * Progress of rejecting the unwritten batches after the disk filled up. They may be rejected only after the truncated
@@ -88,7 +88,7 @@ export class LogTail implements GroupCommitMember {
   }
 
   /** The log position that the last sync covered. */
-  get synced(): Readonly<LogPoint> {
+  get synced(): Readonly<LogEndPosition> {
     return this.#synced
   }
 
@@ -138,17 +138,17 @@ export class LogTail implements GroupCommitMember {
   /** Makes the next batch start a new segment. All existing segments must be synced and sealed. */
   startNewSegment(): void {
     for (const point of [this.writer.written, this.#syncing, this.#synced])
-      movePointToNewSegment(point, this.#endOffset)
+      moveLogEndToNewSegment(point, this.#endOffset)
   }
 
   /**
    * Resets the tail after a truncation, so that the log consists of `segments` and ends at `point`. No batch may be
    * pending.
    */
-  restart(segments: SegmentSet, point: LogPoint): void {
+  restart(segments: SegmentSet, point: LogEndPosition): void {
     this.writer.restart(segments, point)
-    copyLogPoint(this.#syncing, point)
-    copyLogPoint(this.#synced, point)
+    copyLogEndPosition(this.#syncing, point)
+    copyLogEndPosition(this.#synced, point)
     this.#endOffset = point.end
     this.#durableEnd = point.end
     this.#appendedAtMax = point.appendedAtMax
@@ -178,12 +178,12 @@ export class LogTail implements GroupCommitMember {
     this.writer.addUnsynced(round)
     if (this.#owner.config.syncsCheckpoint === true) round.files.push(this.#owner.checkpointFile())
     if (isTruncated) this.#refusal = 'syncing'
-    copyLogPoint(this.#syncing, this.writer.written)
+    copyLogEndPosition(this.#syncing, this.writer.written)
     return true
   }
 
   onSynced(): void {
-    copyLogPoint(this.#synced, this.#syncing)
+    copyLogEndPosition(this.#synced, this.#syncing)
     this.#isCheckpointDue = true
     this.#acknowledge(this.#synced.end)
     if (this.#refusal === 'syncing') this.#refuse()

@@ -8,7 +8,7 @@ import type { DiskSpaceMonitor, SyncRound } from '../../volume/index.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext } from '../log-context.ts'
-import { movePointToNewSegment, copyLogPoint, type LogPoint } from '../log-point.ts'
+import { moveLogEndToNewSegment, copyLogEndPosition, type LogEndPosition } from '../log-point.ts'
 import type { LogReader } from '../read/log-reader.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
@@ -23,7 +23,7 @@ const SEGMENT_BYTES_MAX = 0xffff_ffff
 
 export class SegmentWriter {
   /** The log position after the last batch that was written to a file. */
-  readonly written: LogPoint
+  readonly written: LogEndPosition
   readonly #folder: string
   readonly #disk: Disk
   readonly #codec: Codec
@@ -45,7 +45,7 @@ export class SegmentWriter {
   constructor(
     folder: string,
     { disk, codec, recent, space }: Pick<LogContext, 'disk' | 'codec' | 'recent' | 'space'>,
-    { segments, epochs, end }: { segments: SegmentSet; epochs: LeaderEpochCache; end: LogPoint },
+    { segments, epochs, end }: { segments: SegmentSet; epochs: LeaderEpochCache; end: LogEndPosition },
     reader: LogReader,
     onRoll: (sealedEnd: number) => void,
   ) {
@@ -162,7 +162,7 @@ export class SegmentWriter {
     active.index.truncateTo(active.bytes)
     active.index.persist()
     this.#unsynced.add(active)
-    movePointToNewSegment(this.written, this.written.end)
+    moveLogEndToNewSegment(this.written, this.written.end)
   }
 
   seal(): void {
@@ -199,10 +199,10 @@ export class SegmentWriter {
   }
 
   /** Resets the writer after a truncation. The next batch starts a new segment. */
-  restart(segments: SegmentSet, point: LogPoint): void {
+  restart(segments: SegmentSet, point: LogEndPosition): void {
     this.#segments = segments
     this.#active = null
-    copyLogPoint(this.written, point)
+    copyLogEndPosition(this.written, point)
   }
 
   /** Releases the resources of segments that have not been used recently. */

@@ -39,7 +39,7 @@ import {
   RecordAttribute,
   recordCountOf,
   recordsBytesOf,
-  type RecordSpans,
+  type RecordFieldSpans,
   recomputeBatchChecksums,
   withCompressedRecords,
 } from '../../record/index.ts'
@@ -307,13 +307,13 @@ export class Compaction {
     return sieve.droppedCount > 0 || this.#horizonToSet !== null || !isSettled ? 'changed' : 'as-is'
   }
 
-  #isSuperseded(record: RecordSpans): boolean {
+  #isSuperseded(record: RecordFieldSpans): boolean {
     if (record.keyStart < 0) return false
     return this.#latest.offsetOf(record.key, record.keyStart, record.keyEnd) > record.offset
   }
 
   /** Returns true if a tombstone or marker is past its delete horizon and is stored on every replica. */
-  #isOverdue(record: RecordSpans): boolean {
+  #isOverdue(record: RecordFieldSpans): boolean {
     const horizon = this.#sieve.deleteHorizon
     const { nowMs, stableEnd } = this.#plan
     return horizon !== null && horizon <= nowMs && record.offset < stableEnd

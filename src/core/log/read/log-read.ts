@@ -1,6 +1,6 @@
 // Result types of log reads, which return either owned or borrowed bytes, and the log interface that a reader needs.
 
-import type { Lent } from '../../base/index.ts'
+import type { Borrowed } from '../../base/index.ts'
 import type { Clock, Codec } from '../../ports/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
 import type { LogCorruption } from '../corruption.ts'
@@ -21,10 +21,10 @@ export type ReadFailure =
   | { readonly kind: 'damaged'; readonly offset: number; readonly nextReadableOffset: number }
 
 /** Visits the batch that starts at `at`. `bytes` is valid only until the visitor returns. */
-export type BatchVisitor = (bytes: Lent<Uint8Array>, at: number) => void
+export type BatchVisitor = (bytes: Borrowed<Uint8Array>, at: number) => void
 
 /** The log state that a reader needs. */
-export interface ReadSource {
+export interface ReadableLogState {
   readonly segments: SegmentSet
   readonly startOffset: number
   readonly endOffset: number
@@ -33,7 +33,7 @@ export interface ReadSource {
   noteDamage(damage: LogCorruption): void
 }
 
-export interface ReadContext {
+export interface LogReadContext {
   readonly codec: Codec
   readonly clock: Clock
   readonly commits: { readonly readBuffer: ReadBuffer }

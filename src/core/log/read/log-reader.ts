@@ -6,7 +6,7 @@
 // The next position of a sequential reader is cached. Other reads start at the sparse index and scan forward.
 // Corruption is reported together with the next readable offset.
 
-import type { Lent, BorrowedBytesCallback } from '../../base/index.ts'
+import type { Borrowed, BorrowedBytesCallback } from '../../base/index.ts'
 import { type Codec, DiskError } from '../../ports/index.ts'
 import {
   appendedAtOf,
@@ -23,7 +23,13 @@ import { findNextValidBatch, walkBatches } from '../batch-walk.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
 import { INDEX_INTERVAL_BYTES } from '../sparse-index.ts'
-import type { BorrowedLogReadResult, LogReadResult, ReadSource, ReadContext, BatchVisitor } from './log-read.ts'
+import type {
+  BorrowedLogReadResult,
+  LogReadResult,
+  ReadableLogState,
+  LogReadContext,
+  BatchVisitor,
+} from './log-read.ts'
 import { rebuildIndex } from './index-rebuild.ts'
 import { type SegmentBatchPosition, ReadPositionCache } from './read-position-cache.ts'
 
@@ -43,8 +49,8 @@ interface BatchLocation {
 }
 
 export class LogReader {
-  readonly #source: ReadSource
-  readonly #context: ReadContext
+  readonly #source: ReadableLogState
+  readonly #context: LogReadContext
   readonly #positions = new ReadPositionCache()
   /**
    * The number of bytes that the next read must fetch, starting at `#reachedPosition`. `#parse` sets it when the buffer
@@ -54,7 +60,7 @@ export class LogReader {
   #reachedPosition = 0
   #reachedOffset = 0
 
-  constructor(source: ReadSource, context: ReadContext) {
+  constructor(source: ReadableLogState, context: LogReadContext) {
     this.#source = source
     this.#context = context
   }
@@ -165,7 +171,7 @@ export class LogReader {
   async scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
     let sliceEndMs = this.#context.clock.monotonic() + SCAN_SLICE_MS
     let next = from
-    const use = (bytes: Lent<Uint8Array>, nextOffset: number): undefined => {
+    const use = (bytes: Borrowed<Uint8Array>, nextOffset: number): undefined => {
       for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) visit(bytes, at)
       next = nextOffset
     }

@@ -1,8 +1,8 @@
 // Computes the state that a log returns to when it is truncated.
 
 import type { LeaderEpochCache } from '../epochs.ts'
-import type { LogPoint } from '../log-point.ts'
-import type { ReadSource } from './log-read.ts'
+import type { LogEndPosition } from '../log-point.ts'
+import type { ReadableLogState } from './log-read.ts'
 import type { LogReader } from './log-reader.ts'
 
 /**
@@ -11,10 +11,10 @@ import type { LogReader } from './log-reader.ts'
  */
 export async function findTruncationPoint(
   offset: number,
-  log: ReadSource & { readonly appendedAtMax: number },
+  log: ReadableLogState & { readonly appendedAtMax: number },
   reader: LogReader,
   epochs: LeaderEpochCache,
-): Promise<LogPoint | null> {
+): Promise<LogEndPosition | null> {
   const { list } = log.segments
   const i = log.segments.indexOf(offset)
   const segment = list[i]

@@ -5,9 +5,9 @@
 import type { Codec, Disk } from '../../ports/index.ts'
 import { RecoveryCheckpoint } from '../recovery-checkpoint.ts'
 import { LeaderEpochCache } from '../epochs.ts'
-import { emptyLogPoint } from '../log-point.ts'
+import { emptyLogEndPosition } from '../log-point.ts'
 import { SegmentSet } from '../segment-set.ts'
-import { TruncationFlag } from './truncation-flag.ts'
+import { TruncationMarkerFile } from './truncation-flag.ts'
 import type { RecoveredLogState } from './recovery.ts'
 
 export function createOfflineLogState(
@@ -21,9 +21,9 @@ export function createOfflineLogState(
     epochs: new LeaderEpochCache(disk, codec, folder),
     segments: SegmentSet.empty,
     startOffset: 0,
-    end: emptyLogPoint(1),
+    end: emptyLogEndPosition(1),
     damages: [{ offset: 0, nextReadableOffset: 1, path: folder, detail }],
-    truncationFlag: new TruncationFlag(disk, folder),
+    truncationFlag: new TruncationMarkerFile(disk, folder),
     hasSegmentCountMismatch: false,
   }
 }

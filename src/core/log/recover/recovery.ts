@@ -21,7 +21,12 @@ import { finishInterruptedSwaps } from '../compact/segment-swap.ts'
 import type { LogCorruption } from '../corruption.ts'
 import { RecoveryCheckpoint, type RecoveryCheckpointFields } from '../recovery-checkpoint.ts'
 import { LeaderEpochCache } from '../epochs.ts'
-import { movePointToNewSegment, emptyLogPoint, type LogPoint, buildCheckpointFields } from '../log-point.ts'
+import {
+  moveLogEndToNewSegment,
+  emptyLogEndPosition,
+  type LogEndPosition,
+  buildCheckpointFields,
+} from '../log-point.ts'
 import type { LogContext } from '../log-context.ts'
 import { SegmentSet } from '../segment-set.ts'
 import { Segment, parseSegmentBaseOffset } from '../segment.ts'
@@ -33,7 +38,7 @@ import {
   walkBatches,
   type BatchWalkResult,
 } from '../batch-walk.ts'
-import { TruncationFlag } from './truncation-flag.ts'
+import { TruncationMarkerFile } from './truncation-flag.ts'
 import { finishTruncation } from './truncation.ts'
 import { rebuildEpochs } from './epoch-rebuild.ts'
 
@@ -44,9 +49,9 @@ export interface RecoveredLogState {
   readonly segments: SegmentSet
   readonly startOffset: number
   /** The end of the log. All data before it is synced. */
-  readonly end: LogPoint
+  readonly end: LogEndPosition
   readonly damages: LogCorruption[]
-  readonly truncationFlag: TruncationFlag
+  readonly truncationFlag: TruncationMarkerFile
   /** True if the segment count differs from the checkpoint, so the log must be checked for gaps. */
   readonly hasSegmentCountMismatch: boolean
 }
@@ -65,7 +70,7 @@ class Recovery {
   readonly #checkpoint: RecoveryCheckpoint
   readonly #epochs: LeaderEpochCache
   readonly #damages: LogCorruption[] = []
-  readonly #truncationFlag: TruncationFlag
+  readonly #truncationFlag: TruncationMarkerFile
   #segments = SegmentSet.empty
   #checkedBytes = 0
 
@@ -74,7 +79,7 @@ class Recovery {
     this.#context = context
     this.#checkpoint = new RecoveryCheckpoint(context.disk, context.codec, folder)
     this.#epochs = new LeaderEpochCache(context.disk, context.codec, folder)
-    this.#truncationFlag = new TruncationFlag(context.disk, folder)
+    this.#truncationFlag = new TruncationMarkerFile(context.disk, folder)
   }
 
   async run(mustExist: boolean): Promise<RecoveredLogState> {
@@ -153,7 +158,7 @@ class Recovery {
   async #create(isFirst: boolean): Promise<RecoveredLogState> {
     const { disk, commits } = this.#context
     disk.createFolder(this.#folder)
-    const fields = buildCheckpointFields(0, emptyLogPoint(0), 0)
+    const fields = buildCheckpointFields(0, emptyLogEndPosition(0), 0)
     await commits.syncNow([isFirst ? this.#checkpoint.create(fields) : this.#checkpoint.reinitialize(fields)], [])
     if (isFirst) this.#checkpoint.publish()
     const folders = [this.#folder]
@@ -165,7 +170,7 @@ class Recovery {
     this.#checkpoint.write(fields)
     // Discard epochs from a log whose creation a crash partly undid.
     if (!this.#epochs.load() || this.#epochs.count > 0) this.#epochs.clear()
-    return this.#recovered(0, emptyLogPoint(0), false)
+    return this.#recovered(0, emptyLogEndPosition(0), false)
   }
 
   async #recoverFromCheckpoint(fields: RecoveryCheckpointFields, areEpochsGood: boolean): Promise<RecoveredLogState> {
@@ -181,7 +186,7 @@ class Recovery {
       if (this.#epochs.latest < fields.latestEpoch)
         this.#epochs.note(fields.latestEpoch, Math.max(fields.durableEnd - 1, 0))
     }
-    const point: LogPoint = {
+    const point: LogEndPosition = {
       end: fields.durableEnd,
       segmentBase: fields.segmentBase,
       segmentBytes: fields.segmentBytes,
@@ -255,7 +260,7 @@ class Recovery {
    * Verifies the `tail` segments from `point` and truncates after the last valid batch. Advances `point` to the new
    * end.
    */
-  async #recoverTail(point: LogPoint, tail: readonly Segment[], durableEnd: number): Promise<void> {
+  async #recoverTail(point: LogEndPosition, tail: readonly Segment[], durableEnd: number): Promise<void> {
     const kept: { segment: Segment; from: number }[] = []
     const gone: Segment[] = []
     let cut: { segment: Segment; end: BatchWalkResult } | null = null
@@ -289,7 +294,7 @@ class Recovery {
     })
   }
 
-  async #walk(segment: Segment, track: ScanPosition, point: LogPoint): Promise<BatchWalkResult> {
+  async #walk(segment: Segment, track: ScanPosition, point: LogEndPosition): Promise<BatchWalkResult> {
     const { codec, events } = this.#context
     await segment.index.load(segment.bytes)
     segment.index.truncateTo(track.position)
@@ -316,7 +321,7 @@ class Recovery {
     segment: Segment,
     end: BatchWalkResult,
     gone: readonly Segment[],
-    point: LogPoint,
+    point: LogEndPosition,
   ): Promise<void> {
     const { codec, events, commits } = this.#context
     let droppedBatches = await countBatches(segment, end, segment.bytes, codec)
@@ -345,7 +350,7 @@ class Recovery {
     if (gone.includes(segment)) return
     segment.file().truncate(end.position)
     segment.bytes = end.position
-    movePointToNewSegment(point, point.end)
+    moveLogEndToNewSegment(point, point.end)
   }
 
   /** Rewrites the bytes in place, which marks their pages dirty so that the next sync writes them to the device. */
@@ -375,9 +380,9 @@ class Recovery {
     if (list.length === 0) {
       // The log end offset is unknown, so an append could reuse an offset.
       this.#reportCorruption(lastStart, lastStart, this.#folder, 'the recovery checkpoint and all segments are missing')
-      return this.#recovered(lastStart, emptyLogPoint(lastStart), false)
+      return this.#recovered(lastStart, emptyLogEndPosition(lastStart), false)
     }
-    const point = emptyLogPoint(list[0].base)
+    const point = emptyLogEndPosition(list[0].base)
     await this.#checkAll(point, true)
     return this.#finishFullCheck(list[0].base, point)
   }
@@ -394,7 +399,7 @@ class Recovery {
     this.#dropBelow(fields.startOffset)
     const { list } = this.#segments
     const { startOffset } = fields
-    const point = emptyLogPoint(startOffset)
+    const point = emptyLogEndPosition(startOffset)
     if (list.length > 0) {
       point.end = Math.max(list[0].base, 0)
       if (point.end > startOffset)
@@ -423,7 +428,7 @@ class Recovery {
   /**
    * Completes a full verification that ended at `point`: rewrites and syncs all segments, then writes a new checkpoint.
    */
-  async #finishFullCheck(startOffset: number, point: LogPoint): Promise<RecoveredLogState> {
+  async #finishFullCheck(startOffset: number, point: LogEndPosition): Promise<RecoveredLogState> {
     const files = await this.#rewrite(this.#segments.list.map((segment) => ({ segment, from: 0 })))
     files.push(this.#epochs.writeUnlessDiskFull())
     await this.#context.commits.syncNow(files, [this.#folder])
@@ -436,7 +441,7 @@ class Recovery {
    * Verifies all segments. Invalid bytes that are followed by an intact batch are corruption. At the end of the log,
    * they are truncated if `mayTruncate` is set.
    */
-  async #checkAll(point: LogPoint, mayTruncate: boolean): Promise<void> {
+  async #checkAll(point: LogEndPosition, mayTruncate: boolean): Promise<void> {
     this.#epochs.clear()
     const { codec } = this.#context
     const { list } = this.#segments
@@ -460,7 +465,7 @@ class Recovery {
           if (mayTruncate) return this.#truncateTail(segment, end, list.slice(end.position === 0 ? i : i + 1), point)
           point.end = end.offset + 1
           this.#reportCorruption(end.offset, point.end, segment.path, end.fault.detail)
-          return movePointToNewSegment(point, point.end)
+          return moveLogEndToNewSegment(point, point.end)
         }
         const nextOffset = nextInFile?.offset ?? later!
         this.#reportCorruption(end.offset, nextOffset, segment.path, end.fault.detail)
@@ -488,7 +493,7 @@ class Recovery {
     this.#context.events.error('log-damaged', { path, offset, nextReadableOffset, detail })
   }
 
-  #recovered(startOffset: number, end: LogPoint, isCountWrong: boolean): RecoveredLogState {
+  #recovered(startOffset: number, end: LogEndPosition, isCountWrong: boolean): RecoveredLogState {
     const { list } = this.#segments
     // Close the files, because a broker may have thousands of idle logs.
     for (const segment of list) segment.closeFile()
@@ -508,7 +513,7 @@ class Recovery {
   }
 }
 
-function endsAt(last: Segment, point: LogPoint): boolean {
+function endsAt(last: Segment, point: LogEndPosition): boolean {
   if (point.segmentBytes === 0) return last.base < point.end
   return last.base === point.segmentBase && last.bytes === point.segmentBytes
 }

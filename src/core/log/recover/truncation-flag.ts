@@ -12,7 +12,7 @@ import type { GroupCommit } from '../../volume/index.ts'
 
 const FILE_NAME = 'cut'
 
-export class TruncationFlag {
+export class TruncationMarkerFile {
   readonly #disk: Disk
   readonly #folder: string
   #isSet: boolean

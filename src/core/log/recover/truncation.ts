@@ -5,7 +5,7 @@ import type { DiskFile } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
 import type { RecoveryCheckpoint, RecoveryCheckpointFields } from '../recovery-checkpoint.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
-import { movePointToNewSegment } from '../log-point.ts'
+import { moveLogEndToNewSegment } from '../log-point.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 /**
@@ -44,7 +44,7 @@ export async function finishTruncation(
   // Leave the `truncating` state. This must be durable before the next append, because a recovery that finds that state
   // deletes all batches after the checkpoint.
   fields.state = 'unsettled'
-  movePointToNewSegment(fields, fields.durableEnd)
+  moveLogEndToNewSegment(fields, fields.durableEnd)
   await commits.syncNow([mark.writeBothSlots(fields)], [])
   return rest
 }

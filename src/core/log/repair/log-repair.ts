@@ -9,7 +9,12 @@ import type { LogCorruption } from '../corruption.ts'
 import type { LogContext } from '../log-context.ts'
 import { rebuildIndex } from '../read/index-rebuild.ts'
 import type { SegmentSet } from '../segment-set.ts'
-import { fetchReplacement, type RepairSource, type RepairTarget, type Replacement } from './replacement.ts'
+import {
+  fetchReplacementBatches,
+  type RepairSource,
+  type RepairTarget,
+  type ReplacementBatches,
+} from './replacement.ts'
 import { type CorruptRange, SegmentScan } from './segment-scan.ts'
 
 /** Large writes are split so that none blocks the event loop. */
@@ -32,7 +37,7 @@ export interface RepairableLog {
   exclusively(generation: number, job: () => Promise<boolean>): Promise<boolean>
 }
 
-export interface VerifyStep {
+export interface LogVerificationStepResult {
   readonly bytes: number
   /** The offset at which to continue, or null at the end of the log. */
   readonly nextOffset: number | null
@@ -57,7 +62,7 @@ export class LogRepair {
   }
 
   /** Verifies a few MiB starting at `from`, and records any corruption in the log. */
-  async verify(from: number): Promise<VerifyStep> {
+  async verify(from: number): Promise<LogVerificationStepResult> {
     const log = this.#log
     const { generation } = log
     const offset = Math.max(from, log.startOffset, log.segments.list[0]?.base ?? 0)
@@ -163,7 +168,7 @@ export class LogRepair {
       epochAt: (at) => log.epochAt(at),
     }
     for (const source of sources) {
-      const replacement = await fetchReplacement(target, source, this.#context.codec)
+      const replacement = await fetchReplacementBatches(target, source, this.#context.codec)
       if (replacement === null) continue
       if (!(await log.exclusively(generation, () => this.#write(range, replacement)))) return false
       const { length } = replacement.bytes
@@ -173,7 +178,7 @@ export class LogRepair {
     return false
   }
 
-  async #write({ segment, position, endOffset }: CorruptRange, { bytes }: Replacement): Promise<boolean> {
+  async #write({ segment, position, endOffset }: CorruptRange, { bytes }: ReplacementBatches): Promise<boolean> {
     const { commits, codec, space } = this.#context
     if (segment.isDeleted) return false
     for (let at = 0; at < bytes.length; at += WRITE_BYTES) {

@@ -34,10 +34,10 @@ const BODY_STAMP = [24, 32] as const
 export interface RepairSource {
   readonly nodeId: number
   /** Resolves to batches starting with the one that contains `offset`, or to null if the replica cannot supply it. */
-  read(offset: number, anchorOffset: number): Promise<SourceBatches | null>
+  read(offset: number, anchorOffset: number): Promise<RepairSourceBatches | null>
 }
 
-export interface SourceBatches {
+export interface RepairSourceBatches {
   readonly bytes: Uint8Array
   /** Leader epoch of the source's batch at `anchorOffset`, or -1 if its log ends before that. */
   readonly anchorEpoch: number
@@ -60,18 +60,18 @@ export interface RepairTarget {
   epochAt(offset: number): number
 }
 
-export interface Replacement {
+export interface ReplacementBatches {
   readonly bytes: Uint8Array
   /** The offset after the last batch. It is below the end of the range if more steps are needed. */
   readonly endOffset: number
 }
 
 /** Resolves to null if the source has no intact copy, or if its copy cannot be proved to be the same. */
-export async function fetchReplacement(
+export async function fetchReplacementBatches(
   target: RepairTarget,
   source: RepairSource,
   codec: Codec,
-): Promise<Replacement | null> {
+): Promise<ReplacementBatches | null> {
   const { range } = target
   const pieces: Uint8Array[] = []
   let { offset, position } = range

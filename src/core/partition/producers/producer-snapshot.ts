@@ -22,15 +22,20 @@ import type { Codec } from '../../ports/index.ts'
 import type { IdempotencyKeyBudget } from '../idempotency-keys.ts'
 import {
   restoreTransactions,
-  TRANSACTION_BYTES_MAX,
-  transactionBytes,
-  encodeTransactionRows,
-  transactionsBelow,
+  TRANSACTION_STATE_BYTES_MAX,
+  encodedTransactionStateBytes,
+  encodeTransactionState,
+  transactionsBelowOffset,
 } from '../transactions/transaction-rows.ts'
 import type { TransactionsCapture } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
 import type { ProducerEntry, ProducerBatch } from './producers.ts'
-import { capturedRange, countRangesBelow, type RangeCapture, STORED_WORDS_PER_RANGE } from '../range-ring.ts'
+import {
+  locateSnapshotRange,
+  countRangesBelowOffset,
+  type IdempotencyRangeSnapshot,
+  STORED_WORDS_PER_RANGE,
+} from '../range-ring.ts'
 
 const MAGIC = 0x5350_524e
 const HEADER_BYTES = 32
@@ -49,7 +54,7 @@ export interface ProducerStateCapture {
   nextOffset: number
   epoch: number
   producers: readonly ProducerEntry[]
-  ranges: RangeCapture
+  ranges: IdempotencyRangeSnapshot
   /** Null if the partition has never had a transaction. */
   transactions: TransactionsCapture | null
 }
@@ -74,12 +79,12 @@ export function captureProducerStateBelow(state: ProducerState, offset: number, 
   }
   producers.sort((a, b) => a.batches.at(-1)!.baseOffset - b.batches.at(-1)!.baseOffset)
   const ranges = state.keys.capture()
-  const transactions = transactionsBelow(state.transactions.capture(), offset)
+  const transactions = transactionsBelowOffset(state.transactions.capture(), offset)
   return {
     nextOffset: offset,
     epoch,
     producers,
-    ranges: { ...ranges, count: countRangesBelow(ranges, offset) },
+    ranges: { ...ranges, count: countRangesBelowOffset(ranges, offset) },
     transactions,
   }
 }
@@ -89,12 +94,12 @@ export const SNAPSHOT_BYTES_MAX =
   HEADER_BYTES +
   limits.PRODUCERS_PER_PARTITION_MAX * (PRODUCER_BYTES + limits.PRODUCER_BATCHES_KEPT * PRODUCER_BATCH_BYTES) +
   limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX * RANGE_BYTES +
-  TRANSACTION_BYTES_MAX +
+  TRANSACTION_STATE_BYTES_MAX +
   CRC_BYTES
 
 export function snapshotBytes(capture: ProducerStateCapture): number {
   let bytes = HEADER_BYTES + capture.ranges.count * RANGE_BYTES + CRC_BYTES
-  if (capture.transactions !== null) bytes += transactionBytes(capture.transactions)
+  if (capture.transactions !== null) bytes += encodedTransactionStateBytes(capture.transactions)
   for (const { batches } of capture.producers) bytes += PRODUCER_BYTES + batches.length * PRODUCER_BATCH_BYTES
   return bytes
 }
@@ -118,12 +123,12 @@ export function* encodeSnapshot(capture: ProducerStateCapture, codec: Codec): It
       yield chunk.subarray(0, at)
       at = 0
     }
-    const range = capturedRange(capture.ranges, i)
+    const range = locateSnapshotRange(capture.ranges, i)
     for (let word = 0; word < STORED_WORDS_PER_RANGE; word++)
       writeU32(chunk, at + word * 4, range.page[range.at + word])
     at += RANGE_BYTES
   }
-  for (const row of capture.transactions === null ? [] : encodeTransactionRows(capture.transactions)) {
+  for (const row of capture.transactions === null ? [] : encodeTransactionState(capture.transactions)) {
     if (at + row.length > CHUNK_BYTES) {
       crc = codec.crc32(chunk.subarray(0, at), crc)
       yield chunk.subarray(0, at)

@@ -14,7 +14,7 @@ import {
   MetaType,
   producerEpochOf,
   producerIdOf,
-  readIdempotency,
+  readIdempotencyEntry,
 } from '../../record/index.ts'
 import { IdempotencyKeys, type IdempotencyKeyBudget } from '../idempotency-keys.ts'
 import { PartitionTransactions } from '../transactions/transactions.ts'
@@ -57,7 +57,7 @@ export class ProducerState {
       const batch = { baseSequence: baseSequenceOf(bytes, at), count, baseOffset, appendedAt }
       this.producers.apply(producerIdOf(bytes, at), producerEpochOf(bytes, at), batch, expiryMs)
     }
-    if (keyAt >= 0) this.keys.apply(readIdempotency(bytes, keyAt), count, baseOffset, appendedAt, expiryMs)
+    if (keyAt >= 0) this.keys.apply(readIdempotencyEntry(bytes, keyAt), count, baseOffset, appendedAt, expiryMs)
   }
 
   expire(beforeMs: number): void {

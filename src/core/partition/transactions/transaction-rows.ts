@@ -18,19 +18,19 @@ const ROWS_PER_STEP = 500
 
 const Kind = { open: 0, aborted: 1, committed: 2, inLog: 3 } as const
 
-export const TRANSACTION_BYTES_MAX =
+export const TRANSACTION_STATE_BYTES_MAX =
   HEAD_BYTES + (limits.TRANSACTIONS_PER_PARTITION_MAX + limits.ABORTED_PER_PARTITION_MAX) * ROW_BYTES
 
 function rowCount({ open, ended, aborted }: TransactionsCapture): number {
   return aborted.reduce((count, { epochs }) => count + epochs.length, open.length + ended.length)
 }
 
-export function transactionBytes(capture: TransactionsCapture): number {
+export function encodedTransactionStateBytes(capture: TransactionsCapture): number {
   return HEAD_BYTES + rowCount(capture) * ROW_BYTES
 }
 
 /** Yields the encoded header and then the rows. Each is valid only until the next is requested. */
-export function* encodeTransactionRows(capture: TransactionsCapture): Iterable<Uint8Array> {
+export function* encodeTransactionState(capture: TransactionsCapture): Iterable<Uint8Array> {
   const head = new Uint8Array(HEAD_BYTES)
   writeU64(head, 0, capture.end)
   writeU64(head, 8, capture.visibleEnd)
@@ -83,7 +83,10 @@ export function* restoreTransactions(
  * Returns the transaction state as of `offset`, for a log that starts there. It omits state that replaying from
  * `offset` will rebuild.
  */
-export function transactionsBelow(capture: TransactionsCapture | null, offset: number): TransactionsCapture | null {
+export function transactionsBelowOffset(
+  capture: TransactionsCapture | null,
+  offset: number,
+): TransactionsCapture | null {
   if (capture === null) return null
   const open = capture.open.filter(({ firstOffset }) => firstOffset < offset)
   return {

@@ -46,10 +46,10 @@ export interface LeaseRecordsCommand extends QueueName {
   /** The offsets in `again` and `next` whose TTL has expired. These records become dead instead of being delivered. */
   readonly expired: readonly number[]
   /** The next unread records of the partition, or null if there are none. */
-  readonly next: NextQueueRecords | null
+  readonly next: NextDeliverableRecords | null
 }
 
-export interface NextQueueRecords {
+export interface NextDeliverableRecords {
   /** The queue's position at the time the records were read. */
   readonly from: number
   /**

@@ -4,10 +4,10 @@
 // crash loses these recent leases, and their records become ready as if they had not been delivered.
 
 import { isBugInjected, limits } from '../../base/index.ts'
-import type { NextQueueRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
+import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { UnacknowledgedDraft } from './unacknowledged-draft.ts'
-import { deadGroupLeaseName, type QueueState } from './queue.ts'
+import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
+import { deadLetterGroupLeaseName, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { DEAD_RECORDS_RETAINED_MAX } from './settings.ts'
 
@@ -36,7 +36,7 @@ function readyState(keyHash: number | undefined): UnacknowledgedRecord {
 }
 
 class LeaseBuilder {
-  readonly draft: UnacknowledgedDraft
+  readonly draft: UnacknowledgedRecordChangeSet
   readonly taken: LeasedRecord[] = []
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
@@ -56,7 +56,7 @@ class LeaseBuilder {
 
   constructor(queue: QueueState, take: LeaseRecordsCommand) {
     this.#expired = take.expired.length === 0 ? null : new Set(take.expired)
-    this.draft = new UnacknowledgedDraft(queue)
+    this.draft = new UnacknowledgedRecordChangeSet(queue)
     this.#queue = queue
     this.#take = take
     const dead = queue.partitions.get(take.partition)?.held.dead ?? 0
@@ -90,7 +90,7 @@ class LeaseBuilder {
    * Processes unread records and returns the queue's new position. `capacity` is the number of additional
    * unacknowledged records that the partition may hold.
    */
-  leaseUnread({ offsets, keyHashes, nextOffset }: NextQueueRecords, capacity: number): number {
+  leaseUnread({ offsets, keyHashes, nextOffset }: NextDeliverableRecords, capacity: number): number {
     const { partition, recordsMax } = this.#take
     for (const [i, offset] of offsets.entries()) {
       if (this.draft.isFull || i >= capacity) return offset
@@ -117,7 +117,7 @@ class LeaseBuilder {
 
   #expire(offset: number, held: UnacknowledgedRecord): void {
     const { partition } = this.#take
-    const lease = deadGroupLeaseName(this.#take.lease)
+    const lease = deadLetterGroupLeaseName(this.#take.lease)
     const isKept = this.#expiredMax-- > 0
     this.draft.set(partition, offset, isKept ? { ...held, state: 'dead', lease, reason: TTL_EXPIRED_REASON } : null)
   }

@@ -119,11 +119,11 @@ export class QueueState {
    * Returns up to `limit` groups of dead records that are not yet in the dead-letter topic, lowest offsets first within
    * each partition.
    */
-  deaths(limit: number): DeadRecordGroup[] {
-    const deaths: DeadRecordGroup[] = []
+  deaths(limit: number): DeadLetterGroup[] {
+    const deaths: DeadLetterGroup[] = []
     for (const at of this.partitions.values()) {
       const { partition } = at
-      const shared = new Map<string, DeadRecordGroup>()
+      const shared = new Map<string, DeadLetterGroup>()
       for (const run of at.held.dead === 0 ? NO_RUNS : at.ascending().flatMap(({ runs }) => runs)) {
         const { state, lease } = run
         if (state !== 'dead' || lease === null) continue
@@ -164,7 +164,7 @@ export class QueueState {
 }
 
 /** A group of records that one decision marked as dead. `name` identifies the group and is never reused. */
-export interface DeadRecordGroup {
+export interface DeadLetterGroup {
   readonly partition: number
   readonly lease: string
   readonly name: string
@@ -182,7 +182,7 @@ const SHARED_LEASE_SUFFIX = '.expired'
  * Returns the lease name stored for records that died in one decision. `name` must be unique to that decision. The
  * records are copied together, so there must be few of them.
  */
-export function deadGroupLeaseName(name: string): string {
+export function deadLetterGroupLeaseName(name: string): string {
   return name + SHARED_LEASE_SUFFIX
 }
 

@@ -10,9 +10,9 @@ import type {
   QueueSettlement,
 } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { UnacknowledgedDraft } from './unacknowledged-draft.ts'
+import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
 import { isLeaseForPartition } from './lease-name.ts'
-import { isAwaitingDeadLetterCopy, deadGroupLeaseName, type QueueState } from './queue.ts'
+import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseName, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, DEAD_RECORDS_RETAINED_MAX, type QueueSettings } from './settings.ts'
 
@@ -23,7 +23,7 @@ export function decideSettleReceipts(
   { receipts, settlement, timer }: SettleReceiptsCommand,
 ): QueueDecision {
   const { settings } = queue.record!
-  const draft = new UnacknowledgedDraft(queue)
+  const draft = new UnacknowledgedRecordChangeSet(queue)
   const lost: number[] = []
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
@@ -95,7 +95,7 @@ function failDelivery(
 
 /** Marks a record as dead. Records that share a lease and die in one decision are copied together. */
 function markDeadInGroup(held: UnacknowledgedRecord, reason: string | null, death: string): UnacknowledgedRecord {
-  return { ...dead(held, reason), lease: deadGroupLeaseName(`${held.lease}.${death}`) }
+  return { ...dead(held, reason), lease: deadLetterGroupLeaseName(`${held.lease}.${death}`) }
 }
 
 /** Sets the dead state. The lease name is retained to identify the record until it is copied. */
@@ -110,7 +110,7 @@ function ready(held: UnacknowledgedRecord, attempts: number, reason: string | nu
 /** Handles an expired timer. Its leases count as failed deliveries, and its waiting records become ready. */
 export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueDecision {
   const { settings } = queue.record!
-  const draft = new UnacknowledgedDraft(queue)
+  const draft = new UnacknowledgedRecordChangeSet(queue)
   const reply = { kind: 'time-taken' } as const
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
     if (draft.isFull) return { records: draft.records(), reply, timers: [queue.refireTimer(timer)] }
@@ -130,7 +130,7 @@ export function decideDeadLetterCopied(
   queue: QueueState,
   { receipts, areThere }: DeadLetterCopiedCommand,
 ): QueueDecision {
-  const draft = new UnacknowledgedDraft(queue)
+  const draft = new UnacknowledgedRecordChangeSet(queue)
   /** Number of dead records that remain in each partition. */
   const dead = new Map<number, number>()
   for (const { partition, offset, lease } of receipts) {
@@ -152,7 +152,7 @@ export function decideSettleDeadRecords(
   queue: QueueState,
   { kind, limit, from, until, gone }: SettleDeadRecordsCommand,
 ): QueueDecision {
-  const draft = new UnacknowledgedDraft(queue)
+  const draft = new UnacknowledgedRecordChangeSet(queue)
   const { settings } = queue.record!
   let count = 0
   let uncopied = 0

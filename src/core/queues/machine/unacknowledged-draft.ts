@@ -30,7 +30,7 @@ interface DraftBlock {
   isChanged: boolean
 }
 
-export class UnacknowledgedDraft {
+export class UnacknowledgedRecordChangeSet {
   readonly #queue: QueueState
   readonly #blocks = new Map<string, DraftBlock>()
   #bytes = 0

@@ -16,7 +16,7 @@ export function isPositionBefore(a: RaftLogPosition, b: RaftLogPosition): boolea
 }
 
 /** Describes a snapshot. `index` and `term` identify the last entry that it includes. */
-export interface SnapshotHead extends RaftLogPosition {
+export interface RaftSnapshotMetadata extends RaftLogPosition {
   readonly voters: readonly ReplicaId[]
 }
 
@@ -29,7 +29,7 @@ export interface RaftStorage {
   /** Returns the last saved term and vote, or term 0 and no vote for a new folder. */
   vote(): VoteState
   /** Returns the newest intact snapshot. The log starts at or before the index that follows it. */
-  snapshot(): SnapshotHead | null
+  snapshot(): RaftSnapshotMetadata | null
   /** Returns the first index in the log, or `lastIndex() + 1` if the log is empty. */
   firstIndex(): number
   /** Returns the last index of the log, or of the snapshot if no entry follows it. Returns 0 for a new folder. */

@@ -7,7 +7,7 @@
 
 import type { RaftEntry } from '../log/entry.ts'
 import type { ReplicaId } from '../replica-id.ts'
-import type { RaftLogPosition, RaftStorage, SnapshotHead, VoteState } from './storage.ts'
+import type { RaftLogPosition, RaftStorage, RaftSnapshotMetadata, VoteState } from './storage.ts'
 
 export interface RaftStore extends RaftStorage {
   listen(listener: RaftStoreListener): void
@@ -16,17 +16,17 @@ export interface RaftStore extends RaftStorage {
   /** Appends entries, after truncating the log at the index of the first one. */
   append(seq: number, entries: readonly RaftEntry[]): void
   /** Installs the received snapshot and resets the log to start after it. */
-  install(seq: number, head: SnapshotHead): void
+  install(seq: number, head: RaftSnapshotMetadata): void
   settled(): Promise<void>
   close(): Promise<void>
   /** Reads a chunk of the newest snapshot. Returns null if that snapshot is not at `position`. */
   snapshotChunk(position: RaftLogPosition, from: number, bytesMax: number): SnapshotChunk | null
   /** Starts receiving a snapshot and discards any earlier one that was not installed. */
-  beginReceiving(head: SnapshotHead): void
+  beginReceiving(head: RaftSnapshotMetadata): void
   /** Writes a chunk of the incoming snapshot. Returns false if the disk is full. */
   receive(from: number, bytes: Uint8Array): boolean
   /** Resolves to whether the received snapshot is complete, durable and matches `head`. */
-  verifyReceived(head: SnapshotHead): Promise<boolean>
+  verifyReceived(head: RaftSnapshotMetadata): Promise<boolean>
 }
 
 /**

@@ -16,7 +16,7 @@ import {
   lastOffsetDeltaOf,
   leaderEpochOf,
   RecordReader,
-  RecordSpans,
+  RecordFieldSpans,
   assignLeaderHeader,
   validateStoredBatch,
 } from '../../record/index.ts'
@@ -35,7 +35,7 @@ export function encodeRaftEntry(entry: RaftEntry, codec: Codec): Uint8Array {
 }
 
 export function encodeControlBatch(value: object, index: number, term: number, codec: Codec): Uint8Array {
-  const spans = new RecordSpans()
+  const spans = new RecordFieldSpans()
   spans.value = encoder.encode(JSON.stringify(value))
   spans.valueEnd = spans.value.length
   const builder = new BatchBuilder(codec)

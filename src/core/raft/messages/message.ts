@@ -4,7 +4,7 @@
 // delivers `install` once it is complete.
 
 import type { ReplicaId } from '../replica-id.ts'
-import type { RaftLogPosition, SnapshotHead } from '../driver/storage.ts'
+import type { RaftLogPosition, RaftSnapshotMetadata } from '../driver/storage.ts'
 import type { RaftEntry } from '../log/entry.ts'
 
 export interface RaftEnvelope {
@@ -42,7 +42,7 @@ export type RaftMessageBody =
   | { readonly kind: 'heartbeat'; readonly commit: number; readonly round: number }
   /** `abstaining` means that the sender lost acknowledged entries and currently does not vote. */
   | { readonly kind: 'heartbeat-reply'; readonly round: number; readonly abstaining: boolean }
-  | { readonly kind: 'install'; readonly head: SnapshotHead }
+  | { readonly kind: 'install'; readonly head: RaftSnapshotMetadata }
   /** Sent during a leadership transfer to make an up-to-date voter campaign immediately. */
   | { readonly kind: 'timeout-now' }
   /** Notifies the receiver that its term is stale. The envelope carries the newer term. */

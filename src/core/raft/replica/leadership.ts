@@ -9,10 +9,10 @@ import type { ReplicaId } from '../replica-id.ts'
 import { type RaftEntry, type RaftEntryBody, entryBytes, lastIndexOf } from '../log/entry.ts'
 import type { RaftLog } from '../raft-log.ts'
 import type { RaftMessageBody, RaftMessageOf } from '../messages/message.ts'
-import { applyMembershipChange, type MembershipChange, type VotersRefusal } from '../membership.ts'
+import { applyMembershipChange, type MembershipChange, type VoterChangeRefusal } from '../membership.ts'
 import type { RaftOptions } from './options.ts'
 import { FollowerProgress } from './progress.ts'
-import { majorityOf, reachedByMajority } from './quorum.ts'
+import { majorityQuorumSize, highestValueReachedByMajority } from './quorum.ts'
 import { ReadIndexQueue } from './read-rounds.ts'
 
 export interface LeaderContext {
@@ -35,7 +35,7 @@ export type ProposeRefusal =
 
 export type MembershipChangeRefusal =
   | LeaderRefusal
-  | VotersRefusal
+  | VoterChangeRefusal
   | { readonly kind: 'change-in-flight'; readonly index: number }
   | { readonly kind: 'not-caught-up'; readonly matchIndex: number; readonly commitIndex: number }
   /** Too few of the resulting voters are live and caught up to commit anything. */
@@ -43,7 +43,7 @@ export type MembershipChangeRefusal =
 
 export type TransferRefusal =
   | Extract<LeaderRefusal, { kind: 'transferring' }>
-  | Extract<VotersRefusal, { kind: 'not-a-voter' }>
+  | Extract<VoterChangeRefusal, { kind: 'not-a-voter' }>
   | { readonly kind: 'already-leader' }
 
 export interface ProposedEntry {
@@ -148,7 +148,7 @@ export class Leadership {
         return { kind: 'not-caught-up', matchIndex, commitIndex: this.#commitAtLastHeartbeat }
       }
     }
-    const needed = majorityOf(changed.length)
+    const needed = majorityQuorumSize(changed.length)
     const caughtUp = changed.filter((voter) => this.#isCaughtUp(voter)).length
     if (caughtUp < needed) return { kind: 'would-lose-quorum', caughtUp, needed }
     const entry = this.#append({ kind: 'voters', voters: changed }, 1)
@@ -253,7 +253,7 @@ export class Leadership {
       if (now - progress.lastActiveAt >= observerTicks && !voters.includes(replica)) this.#progress.delete(replica)
     }
     if (now - this.#lastHeartbeatAt >= heartbeatTicks) this.#broadcastHeartbeat()
-    return reachedByMajority(this.#mapVoters((progress) => progress.supportedAt, now)) > now - quorumTicks
+    return highestValueReachedByMajority(this.#mapVoters((progress) => progress.supportedAt, now)) > now - quorumTicks
   }
 
   /** Queues the pending heartbeats and appends. */
@@ -266,7 +266,7 @@ export class Leadership {
   takeReads(): readonly number[] {
     if (!this.#reads.waiting) return []
     return this.#reads.take(
-      reachedByMajority(this.#mapVoters((progress) => progress.round, this.#reads.round)),
+      highestValueReachedByMajority(this.#mapVoters((progress) => progress.round, this.#reads.round)),
       this.#log.applied,
     )
   }
@@ -296,7 +296,7 @@ export class Leadership {
    * figure 8).
    */
   #advanceCommit(): void {
-    const reached = reachedByMajority(this.#mapVoters((progress) => progress.match, this.#log.durable))
+    const reached = highestValueReachedByMajority(this.#mapVoters((progress) => progress.match, this.#log.durable))
     if (reached <= this.#log.commit) return
     const countsOldTerms = NARU_PLANTS && this.#context.options.planted === 'count-old-terms'
     if (!this.#log.matches(reached, this.#context.term) && !countsOldTerms) return

@@ -3,12 +3,12 @@
 
 import { assert } from '../../base/index.ts'
 
-export function majorityOf(voters: number): number {
+export function majorityQuorumSize(voters: number): number {
   return (voters >> 1) + 1
 }
 
 /** Returns the highest value that a majority has reached. `values` has one element per voter and is sorted in place. */
-export function reachedByMajority(values: number[]): number {
+export function highestValueReachedByMajority(values: number[]): number {
   assert(values.length > 0, 'a quorum without voters')
   for (let i = 1; i < values.length; i++) {
     const value = values[i]
@@ -16,7 +16,7 @@ export function reachedByMajority(values: number[]): number {
     for (; at > 0 && values[at - 1] < value; at--) values[at] = values[at - 1]
     values[at] = value
   }
-  return values[majorityOf(values.length) - 1]
+  return values[majorityQuorumSize(values.length) - 1]
 }
 
 export type ElectionResult = 'won' | 'lost' | 'open'
@@ -43,7 +43,7 @@ export class VoteTracker<Voter> {
       if (vote === true) granted++
       else if (vote === false) refused++
     }
-    const needed = majorityOf(this.#voters.length)
+    const needed = majorityQuorumSize(this.#voters.length)
     if (granted >= needed) return 'won'
     return this.#voters.length - refused < needed ? 'lost' : 'open'
   }

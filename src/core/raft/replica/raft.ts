@@ -35,7 +35,7 @@ import type { Ready, RaftRole, RaftSoftState } from '../ready.ts'
 import { type RollbackEvidence, RollbackGuard } from './rollback-guard.ts'
 
 /** Returned by a replica that is not the leader. `leader` is the current leader, if it is known. */
-export interface NotLeader {
+export interface NotLeaderRefusal {
   readonly kind: 'not-leader'
   readonly leader: ReplicaId | null
 }
@@ -215,26 +215,28 @@ export class Raft {
    * Appends one entry that takes `count` indices. The proposal has committed if a `Ready` later contains that index
    * with the same term.
    */
-  propose(bytes: Uint8Array, count = 1): ProposedEntry | ProposeRefusal | NotLeader {
+  propose(bytes: Uint8Array, count = 1): ProposedEntry | ProposeRefusal | NotLeaderRefusal {
     if (this.#state.role !== 'leader') return this.#notLeader()
     return this.#state.leadership.propose(bytes, count)
   }
 
   /** Starts a linearizable read. Its id appears in `reads` or `droppedReads` of a later `Ready`. */
   readIndex():
-    { readonly kind: 'reading'; readonly id: number } | Extract<LeaderRefusal, { kind: 'not-ready' }> | NotLeader {
+    | { readonly kind: 'reading'; readonly id: number }
+    | Extract<LeaderRefusal, { kind: 'not-ready' }>
+    | NotLeaderRefusal {
     if (this.#state.role !== 'leader') return this.#notLeader()
     const id = ++this.#readIds
     const read = this.#state.leadership.read(id)
     return read.kind === 'reading' ? { kind: 'reading', id } : read
   }
 
-  changeMembership(change: MembershipChange): ProposedEntry | MembershipChangeRefusal | NotLeader {
+  changeMembership(change: MembershipChange): ProposedEntry | MembershipChangeRefusal | NotLeaderRefusal {
     if (this.#state.role !== 'leader') return this.#notLeader()
     return this.#state.leadership.change(change)
   }
 
-  transfer(to: ReplicaId): { readonly kind: 'started' } | TransferRefusal | NotLeader {
+  transfer(to: ReplicaId): { readonly kind: 'started' } | TransferRefusal | NotLeaderRefusal {
     if (this.#state.role !== 'leader') return this.#notLeader()
     return this.#state.leadership.transfer(to)
   }
@@ -751,7 +753,7 @@ export class Raft {
     this.#outbox.push({ from: this.id, to, term, ...body })
   }
 
-  #notLeader(): NotLeader {
+  #notLeader(): NotLeaderRefusal {
     return { kind: 'not-leader', leader: this.#leader }
   }
 

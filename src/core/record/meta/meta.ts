@@ -119,7 +119,7 @@ export function readMetaEntry(
 }
 
 /** Decodes the idempotency entry whose payload starts at `at`. */
-export function readIdempotency(bytes: Uint8Array, at: number): IdempotencyEntry {
+export function readIdempotencyEntry(bytes: Uint8Array, at: number): IdempotencyEntry {
   return {
     keyHash: bytes.slice(at, at + 16),
     firstOrdinal: readU32(bytes, at + 16),

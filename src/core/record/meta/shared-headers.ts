@@ -5,14 +5,14 @@
 
 import { limits, readVarint, varintBytes, varintEnd, writeVarint } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import type { RecordSpans } from '../record/record.ts'
+import type { RecordFieldSpans } from '../record/record.ts'
 
-export type HeaderText = readonly [name: string, value: string]
+export type HeaderNameValuePair = readonly [name: string, value: string]
 
 const encoder = new TextEncoder()
 
 /** Encodes shared headers. Together they must fit the header limits of one record. */
-export function encodeSharedHeaders(headers: readonly HeaderText[]): Uint8Array {
+export function encodeSharedHeaders(headers: readonly HeaderNameValuePair[]): Uint8Array {
   const parts = headers.flat().map((text) => encoder.encode(text))
   const bytes = new Uint8Array(1 + parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
   bytes[0] = headers.length
@@ -50,7 +50,7 @@ export class SharedHeaderMerger {
    * Appends the validated `shared` headers to the record's own. Leaves the record unchanged if it would exceed the
    * header limits.
    */
-  add(record: RecordSpans, shared: Uint8Array): void {
+  add(record: RecordFieldSpans, shared: Uint8Array): void {
     const { headersStart, headersEnd, headerCount } = record
     const ownBytes = headersEnd - headersStart
     const sharedBytes = shared.length - 1
@@ -68,7 +68,7 @@ export class SharedHeaderMerger {
 
 /** Returns true if the record has a header with the same name as the first shared header. */
 function hasFirstSharedHeader(
-  { headers, headersStart, headersEnd, headerCount }: RecordSpans,
+  { headers, headersStart, headersEnd, headerCount }: RecordFieldSpans,
   shared: Uint8Array,
 ): boolean {
   const firstBytes = readVarint(shared, 1, shared.length)

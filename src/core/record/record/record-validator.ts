@@ -4,7 +4,7 @@
 import { limits, readVarint, varintEnd } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { isJson, createJsonWordView } from './json.ts'
-import { RecordAttribute, type RecordSpans } from './record.ts'
+import { RecordAttribute, type RecordFieldSpans } from './record.ts'
 
 const LINE_BREAK = 1
 const NOT_ASCII = 2
@@ -26,7 +26,7 @@ export class ClientRecordValidator {
   }
 
   /** Returns an error message that continues "record N …", or null if the record is valid. */
-  validate(record: RecordSpans): string | null {
+  validate(record: RecordFieldSpans): string | null {
     if (!(record.timestamp >= limits.TIMESTAMP_MS_MIN && record.timestamp <= limits.TIMESTAMP_MS_MAX)) {
       return 'has a timestamp outside the years 0000 to 9999'
     }
@@ -45,7 +45,7 @@ export class ClientRecordValidator {
   /**
    * Validates a JSON value. Line breaks are rejected, because the value is embedded unchanged in line-based formats.
    */
-  #validateJson(record: RecordSpans): string | null {
+  #validateJson(record: RecordFieldSpans): string | null {
     const { value, valueStart, valueEnd } = record
     const traits = classifyBytes(value, valueStart, valueEnd, this.#words)
     if ((traits & LINE_BREAK) !== 0) return 'is flagged as JSON but has line breaks in its value'
@@ -58,7 +58,7 @@ export class ClientRecordValidator {
   }
 
   /** Checks that the headers are UTF-8 name and value pairs that fill their span exactly. */
-  #validateHeaders(record: RecordSpans): string | null {
+  #validateHeaders(record: RecordFieldSpans): string | null {
     const { headers, headersStart, headersEnd } = record
     if (record.headerCount > limits.RECORD_HEADERS_MAX) return 'has too many headers'
     if (headersEnd - headersStart > limits.RECORD_HEADERS_BYTES_MAX) return 'has headers that are too long'
@@ -75,7 +75,7 @@ export class ClientRecordValidator {
   }
 }
 
-function validateTombstone(record: RecordSpans): string | null {
+function validateTombstone(record: RecordFieldSpans): string | null {
   if (record.keyStart < 0) return 'is a tombstone without a key'
   const hasValue = record.valueEnd > record.valueStart || record.attributes !== RecordAttribute.tombstone
   return hasValue ? 'is a tombstone with a value' : null

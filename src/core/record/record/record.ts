@@ -4,7 +4,7 @@
 //   varint offset − baseOffset · varint key length + 1 (0 = no key) · key · varint value length · value
 //   varint header count · { varint name length · name · varint value length · value }…
 //
-// `RecordSpans` passes a record from a reader to a writer as ranges in byte arrays. It is overwritten for each record
+// `RecordFieldSpans` passes a record from a reader to a writer as ranges in byte arrays. It is overwritten for each record
 // and must not be retained, so streaming records allocates no objects.
 
 import { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from '../../base/index.ts'
@@ -19,7 +19,7 @@ const NO_TAGS: readonly string[] = []
 /** Marks a missing timestamp. NaN is avoided because reading it makes the JavaScript engine leave optimized code. */
 export const NO_TIMESTAMP = Number.NEGATIVE_INFINITY
 
-export class RecordSpans {
+export class RecordFieldSpans {
   attributes = 0
   /** Timestamp in milliseconds. With `NO_TIMESTAMP`, the batch builder uses the current time. */
   timestamp = NO_TIMESTAMP
@@ -66,18 +66,18 @@ export class RecordSpans {
 }
 
 /** Returns an upper bound on the encoded size, without measuring each varint. */
-export function recordBytesBound(record: RecordSpans): number {
+export function maxEncodedRecordBytes(record: RecordFieldSpans): number {
   return record.payloadBytes + 40
 }
 
 /**
- * Encodes a record at `at` and returns the position after it. `into` must have space for `recordBytesBound(record)`
+ * Encodes a record at `at` and returns the position after it. `into` must have space for `maxEncodedRecordBytes(record)`
  * bytes.
  */
 export function writeRecord(
   into: Uint8Array,
   at: number,
-  record: RecordSpans,
+  record: RecordFieldSpans,
   timestampDelta: number,
   offsetDelta: number,
   codec: Pick<Codec, 'copy'>,
@@ -150,7 +150,7 @@ export function readRecord(
   end: number,
   baseOffset: number,
   firstTimestamp: number,
-  record: RecordSpans,
+  record: RecordFieldSpans,
 ): number {
   const bodyBytes = readVarint(bytes, at, end)
   if (bodyBytes < 0) return -1

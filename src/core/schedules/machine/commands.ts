@@ -18,7 +18,7 @@ export interface ScheduleRecordsCommand {
 }
 
 /** Cancels a scheduled record by its id, or by its position if it has no id. The command is idempotent. */
-export interface CancelScheduledCommand {
+export interface CancelScheduledRecordCommand {
   readonly kind: 'cancel'
   readonly topicId: TopicId
   readonly id: string | null
@@ -28,7 +28,7 @@ export interface CancelScheduledCommand {
 /**
  * Assigns scheduled records to a target partition for delivery. After this they can no longer be cancelled or replaced.
  */
-export interface BindToPartitionCommand extends DeliveryTargetId {
+export interface AssignDeliveryPartitionCommand extends DeliveryTargetId {
   readonly kind: 'hand-over'
   /** The positions of the records in delivery order. Records that were cancelled in the meantime are skipped. */
   readonly places: readonly number[]
@@ -88,8 +88,8 @@ export type CronReply =
 
 export type ScheduleCommand =
   | ScheduleRecordsCommand
-  | CancelScheduledCommand
-  | BindToPartitionCommand
+  | CancelScheduledRecordCommand
+  | AssignDeliveryPartitionCommand
   | ConfirmDeliveryCommand
   /**
    * Gives the unconfirmed batch of a target partition a new producer sequence. Used if the partition has expired the

@@ -1,6 +1,6 @@
 // A binary min-heap of scheduled records, ordered by due time and then by log position. Each entry takes two numbers.
 
-export class DueHeap {
+export class DueTimeMinHeap {
   readonly #times: number[] = []
   readonly #positions: number[] = []
 

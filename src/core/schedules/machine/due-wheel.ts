@@ -11,11 +11,11 @@
 // again.
 
 import { Deque, isBugInjected } from '../../base/index.ts'
-import { DueHeap } from './due-heap.ts'
-import { PackedDueTimes, type PackedTimesChunk, type DueEntryVisitor } from './packed-times.ts'
+import { DueTimeMinHeap } from './due-heap.ts'
+import { PackedDueTimes, type PackedDueTimesChunk, type DueEntryVisitor } from './packed-times.ts'
 
 /** A chunk of the entries of one wheel slot, as stored in a snapshot. */
-export interface DueWheelChunk extends PackedTimesChunk {
+export interface DueTimeWheelChunk extends PackedDueTimesChunk {
   readonly level: number
   readonly slot: number
   /** Lower bound on the due times in the slot. */
@@ -38,11 +38,11 @@ const HEAP_HORIZON_MS = 2_000
 /** Number of entries processed per step, which takes about a millisecond. */
 const ENTRIES_PER_STEP = 10_000
 
-export class DueWheel {
+export class DueTimeWheel {
   count = 0
   #nowMs: number
   readonly #isWanted: (place: number) => boolean
-  readonly #near = new DueHeap()
+  readonly #near = new DueTimeMinHeap()
   /** The entries that `take` has returned, stored as alternating due times and log positions. */
   readonly #taken = new Deque<number>()
   /** The slots of each level, keyed by start time divided by slot length. */
@@ -148,7 +148,7 @@ export class DueWheel {
    * Returns a snapshot of the wheel as chunks, which `addPiece` loads into another wheel. It includes all pending
    * entries and may include stale ones. Each iteration step takes about a millisecond.
    */
-  capture(): Iterable<DueWheelChunk> {
+  capture(): Iterable<DueTimeWheelChunk> {
     const slots = this.#levels.flatMap((level, i) =>
       Array.from(level, ([slot, times]) => ({ level: i, slot, times: times.copy() })),
     )
@@ -158,7 +158,7 @@ export class DueWheel {
     return capturedPieces(slots, others)
   }
 
-  addPiece({ level, slot, earliestMs, count, bytes }: DueWheelChunk): void {
+  addPiece({ level, slot, earliestMs, count, bytes }: DueTimeWheelChunk): void {
     this.count += count
     this.#slot(level, slot).addPiece({ count, bytes }, earliestMs)
   }
@@ -226,7 +226,7 @@ interface CapturedSlot {
  * Encodes a snapshot of the wheel as chunks. `others` holds the entries that are in no slot, as alternating due times
  * and log positions.
  */
-function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number[]): Iterable<DueWheelChunk> {
+function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number[]): Iterable<DueTimeWheelChunk> {
   for (const { level, slot, times } of slots) {
     const { earliestMs } = times
     for (const piece of times.pieces()) yield { level, slot, earliestMs, ...piece }
@@ -234,7 +234,7 @@ function* capturedPieces(slots: readonly CapturedSlot[], others: readonly number
   for (let from = 0; from < others.length; from += ENTRIES_PER_STEP * 2) {
     // Use a temporary wheel to encode these entries. Its current time is in the distant past, so it puts them all in
     // its coarsest level.
-    const some = new DueWheel(Number.NEGATIVE_INFINITY, () => true)
+    const some = new DueTimeWheel(Number.NEGATIVE_INFINITY, () => true)
     const end = Math.min(from + ENTRIES_PER_STEP * 2, others.length)
     for (let i = from; i < end; i += 2) some.add(others[i], others[i + 1])
     yield* some.capture()

@@ -9,7 +9,7 @@ import { readVarint, unzigzag, varintEnd, writeVarint, zigzag } from '../../base
 export type DueEntryVisitor = (dueMs: number, place: number) => void
 
 /** A chunk of packed entries that can be decoded independently. */
-export interface PackedTimesChunk {
+export interface PackedDueTimesChunk {
   readonly count: number
   readonly bytes: Uint8Array
 }
@@ -24,7 +24,7 @@ export class PackedDueTimes {
   earliestMs = Number.POSITIVE_INFINITY
   readonly #startMs: number
   /** The completed chunks. Each may have unused bytes at its end. */
-  readonly #full: PackedTimesChunk[] = []
+  readonly #full: PackedDueTimesChunk[] = []
   #open = new Uint8Array(PIECE_BYTES_MIN)
   #openBytes = 0
   #openCount = 0
@@ -55,7 +55,7 @@ export class PackedDueTimes {
   }
 
   /** Appends a chunk that `pieces` returned for a slot with the same start. Takes ownership of its bytes. */
-  addPiece(piece: PackedTimesChunk, earliestMs: number): void {
+  addPiece(piece: PackedDueTimesChunk, earliestMs: number): void {
     if (this.#openCount > 0) this.#endPiece(PIECE_BYTES_MIN)
     this.#full.push(piece)
     this.count += piece.count
@@ -92,7 +92,7 @@ export class PackedDueTimes {
   }
 
   /** Yields all remaining entries as chunks. Must be called on a copy, which is unusable afterwards. */
-  *pieces(): Iterable<PackedTimesChunk> {
+  *pieces(): Iterable<PackedDueTimesChunk> {
     const [first, ...others] = this.#full
     if (this.#takenCount > 0) {
       const rest = new PackedDueTimes(this.#startMs)

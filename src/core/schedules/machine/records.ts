@@ -13,22 +13,22 @@ import { isTopicId, type TopicId } from '../../base/index.ts'
 import {
   storedFieldValidators,
   type StoredRecord,
-  type StoredRecordRun,
+  type ConsecutiveStoredRecords,
   parseStoredJson,
   UnreadableRecordError,
-  type StoredRunVisitor,
+  type ConsecutiveRecordsVisitor,
 } from '../../machine/index.ts'
-import { RecordSpans } from '../../record/index.ts'
+import { RecordFieldSpans } from '../../record/index.ts'
 import { NO_DELAY, ScheduledRecordChunk } from './scheduled-record-buffer.ts'
-import { isScheduledRecordValue, decodeScheduledRecord, decodeScheduledFields } from './scheduled-record.ts'
+import { isScheduledRecordValue, decodeScheduledRecord, decodeScheduledRecordMetadata } from './scheduled-record.ts'
 import { decodeSnapshotRecord, encodeSnapshotRecord, type ScheduleSnapshotRecord } from './snapshot-records.ts'
 
 /** Whether Base64 text from another broker is a scheduled record that this version can deliver. */
-export function isValidScheduledBase64(text: string): boolean {
+export function isValidBase64ScheduledRecord(text: string): boolean {
   try {
     const bytes = Uint8Array.fromBase64(text)
-    decodeScheduledRecord(bytes, new RecordSpans())
-    decodeScheduledFields(bytes)
+    decodeScheduledRecord(bytes, new RecordFieldSpans())
+    decodeScheduledRecordMetadata(bytes)
     return true
   } catch {
     return false
@@ -191,7 +191,7 @@ export const scheduleRecordCodec = {
   decode({ key, value }: StoredRecord): ScheduleRecord {
     const scheduledPlace = key !== null && value !== null && isScheduledRecordValue(value) ? parsePositionKey(key) : -1
     if (scheduledPlace >= 0) {
-      const { topicId, id, deliverAt } = decodeScheduledFields(value!)
+      const { topicId, id, deliverAt } = decodeScheduledRecordMetadata(value!)
       const part = new ScheduledRecordChunk(value!)
       part.add(value!.length, id, deliverAt, NO_DELAY)
       return { kind: 'scheduled', place: scheduledPlace, topicId, part }
@@ -230,7 +230,7 @@ export const scheduleRecordCodec = {
 }
 
 /** Adapts a chunk of scheduled records, so that the log encoder can write each of them as a separate log record. */
-class ScheduledRun implements StoredRecordRun {
+class ScheduledRun implements ConsecutiveStoredRecords {
   readonly count: number
   readonly bytes: number
   readonly #place: number
@@ -243,7 +243,7 @@ class ScheduledRun implements StoredRecordRun {
     this.bytes = part.end + part.count * KEY_BYTES_MAX
   }
 
-  each(visit: StoredRunVisitor): void {
+  each(visit: ConsecutiveRecordsVisitor): void {
     const part = this.#part
     const key = new Uint8Array(KEY_BYTES_MAX)
     for (let i = 0; i < this.count; i++) {

@@ -11,16 +11,16 @@
 import { assert, isBugInjected, limits, type TopicId, unreachable } from '../../base/index.ts'
 import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
-  CancelScheduledCommand,
+  CancelScheduledRecordCommand,
   FireCronCommand,
   ConfirmDeliveryCommand,
-  BindToPartitionCommand,
+  AssignDeliveryPartitionCommand,
   ScheduleRecordsCommand,
   ScheduleCommand,
   ScheduleReply,
 } from './commands.ts'
 import { CronScheduleState } from './crons.ts'
-import type { DueWheelChunk } from './due-wheel.ts'
+import type { DueTimeWheelChunk } from './due-wheel.ts'
 import type { ScheduledIdEntry } from './scheduled-id-index.ts'
 import { type PositionBitsetPage, PositionBitset } from './position-set.ts'
 import type {
@@ -30,7 +30,7 @@ import type {
   DeliveryTargetRecord,
   DeliveryTargetId,
 } from './records.ts'
-import { TopicSchedule } from './topic-schedule.ts'
+import { TopicScheduledRecords } from './topic-schedule.ts'
 
 type ScheduleDecision = Decision<ScheduleRecord, ScheduleReply, ScheduleCommand>
 
@@ -44,14 +44,14 @@ const NAMES_PER_RECORD = 1_000
 
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
-  readonly #topics = new Map<TopicId, TopicSchedule>()
+  readonly #topics = new Map<TopicId, TopicScheduledRecords>()
   readonly #waiting = new PositionBitset()
   /** Log positions of the records that are assigned to a target partition but not yet confirmed as delivered. */
   readonly #bound = new Set<number>()
   /** The outcomes of delivered and cancelled records, keyed by the record's log position, oldest first. */
   readonly #ended = new Map<number, ScheduledOutcomeRecord>()
   /** Topics that received new records since the last call to `takeWoken`. */
-  readonly #woken = new Set<TopicSchedule>()
+  readonly #woken = new Set<TopicScheduledRecords>()
   readonly crons = new CronScheduleState()
   #producerId: number | null = null
 
@@ -65,11 +65,11 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return this.#waiting.size
   }
 
-  get topics(): Iterable<TopicSchedule> {
+  get topics(): Iterable<TopicScheduledRecords> {
     return this.#topics.values()
   }
 
-  topic(topicId: TopicId): TopicSchedule | null {
+  topic(topicId: TopicId): TopicScheduledRecords | null {
     return this.#topics.get(topicId) ?? null
   }
 
@@ -102,7 +102,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return place === undefined || this.#waiting.has(place) || this.#ended.has(place) ? place : undefined
   }
 
-  takeWoken(): readonly TopicSchedule[] {
+  takeWoken(): readonly TopicScheduledRecords[] {
     const woken = [...this.#woken]
     this.#woken.clear()
     return woken
@@ -213,7 +213,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   /** Removes the state of a deleted topic that has no pending records left. */
-  removeTopic({ topicId }: TopicSchedule): void {
+  removeTopic({ topicId }: TopicScheduledRecords): void {
     this.#topics.delete(topicId)
   }
 
@@ -275,7 +275,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return { records: [...scheduled.records, fired], reply: { kind: 'done' } }
   }
 
-  #decideCancel({ topicId, id, place: given }: CancelScheduledCommand, endedAt: number): ScheduleDecision {
+  #decideCancel({ topicId, id, place: given }: CancelScheduledRecordCommand, endedAt: number): ScheduleDecision {
     const place = id === null ? given : this.positionOfId(topicId, id)
     if (place === undefined) return replyOnly({ kind: 'unknown-scheduled' })
     const ended = this.outcomeAt(place)
@@ -297,7 +297,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   // --- bound records -------------------------------------------------------------------------------------------------
 
-  #decideBind({ topicId, partition, places, freshProducerId }: BindToPartitionCommand): ScheduleDecision {
+  #decideBind({ topicId, partition, places, freshProducerId }: AssignDeliveryPartitionCommand): ScheduleDecision {
     const before = this.#topics.get(topicId)?.targets.get(partition)
     // Only one batch is in flight per partition. It is resent until its delivery is confirmed.
     if (before !== undefined && before.places.length > 0) return replyOnly({ kind: 'handing-over', target: before })
@@ -402,10 +402,10 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (id !== null && ids?.get(id) === place) ids.delete(id)
   }
 
-  #topicOf(topicId: TopicId): TopicSchedule {
+  #topicOf(topicId: TopicId): TopicScheduledRecords {
     let topic = this.#topics.get(topicId)
     if (topic !== undefined) return topic
-    topic = new TopicSchedule(topicId, this.#nowMs, (place) => this.#waiting.has(place))
+    topic = new TopicScheduledRecords(topicId, this.#nowMs, (place) => this.#waiting.has(place))
     this.#topics.set(topicId, topic)
     return topic
   }
@@ -413,7 +413,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
 interface CapturedTopic {
   readonly topicId: TopicId
-  readonly due: Iterable<DueWheelChunk>
+  readonly due: Iterable<DueTimeWheelChunk>
   readonly ids: Iterable<ScheduledIdEntry>
   readonly targets: readonly DeliveryTargetRecord[]
 }

@@ -13,7 +13,7 @@ const SPARE_PARTS_MAX = 128
 const NO_BYTES = new Uint8Array(0)
 
 /** A pool of part buffers, reused because allocating memory costs more than writing the records. */
-export class PartBufferPool {
+export class ScheduledRecordBufferPool {
   readonly #idle: Uint8Array[] = []
 
   /** Returns a buffer, which may still contain old data. */
@@ -30,9 +30,9 @@ export class ScheduledRecordBuffer {
   readonly parts: ScheduledRecordChunk[] = []
   count = 0
   bytes = 0
-  readonly #spare: PartBufferPool
+  readonly #spare: ScheduledRecordBufferPool
 
-  constructor(spare = new PartBufferPool()) {
+  constructor(spare = new ScheduledRecordBufferPool()) {
     this.#spare = spare
   }
 

@@ -26,13 +26,13 @@ import {
   BatchBuilder,
   NO_TIMESTAMP,
   readRecord,
-  recordBytesBound,
-  RecordSpans,
+  maxEncodedRecordBytes,
+  RecordFieldSpans,
   writeRecord,
 } from '../../record/index.ts'
-import { ScheduledRecordBuffer, NO_DELAY, type PartBufferPool } from './scheduled-record-buffer.ts'
+import { ScheduledRecordBuffer, NO_DELAY, type ScheduledRecordBufferPool } from './scheduled-record-buffer.ts'
 
-export interface ScheduledFields {
+export interface ScheduledRecordMetadata {
   readonly topicId: TopicId
   readonly deliverAt: number
   readonly scheduledAt: number
@@ -43,7 +43,7 @@ export interface ScheduledFields {
 }
 
 /** The fields shared by all scheduled records that one writer encodes. */
-export type SharedScheduledFields = Pick<ScheduledFields, 'scheduledAt' | 'topicId' | 'partition'>
+export type SharedScheduledRecordMetadata = Pick<ScheduledRecordMetadata, 'scheduledAt' | 'topicId' | 'partition'>
 
 const FORMAT_VERSION = 1
 const TTL_AT = 1
@@ -73,7 +73,11 @@ export class ScheduledRecordWriter {
   /** The encoded `naru-scheduled-at` header that is added to every record. */
   readonly #header: Uint8Array
 
-  constructor(codec: Codec, { scheduledAt, topicId, partition }: SharedScheduledFields, spare?: PartBufferPool) {
+  constructor(
+    codec: Codec,
+    { scheduledAt, topicId, partition }: SharedScheduledRecordMetadata,
+    spare?: ScheduledRecordBufferPool,
+  ) {
     this.written = new ScheduledRecordBuffer(spare)
     this.#codec = codec
     this.#scheduledAt = scheduledAt
@@ -89,7 +93,7 @@ export class ScheduledRecordWriter {
    * Appends a record to `written`. Leaves `record` unchanged, because the caller may reuse it with another value.
    * `delayMs` is the delay from the record's arrival at the coordinator, or `NO_DELAY` if `deliverAt` applies.
    */
-  add(record: RecordSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY): void {
+  add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY): void {
     const { headers, headersStart, headersEnd, headerCount } = record
     this.#addHeader(record)
     this.written.add(this.#write(record, id, deliverAt), id, deliverAt, delayMs)
@@ -100,10 +104,10 @@ export class ScheduledRecordWriter {
   }
 
   /** Encodes a record at the end of the buffer and returns its size in bytes. */
-  #write(record: RecordSpans, id: string | null, deliverAt: number): number {
+  #write(record: RecordFieldSpans, id: string | null, deliverAt: number): number {
     const tags = record.tags.length === 0 ? NO_TAGS : record.tags.map((tag) => encoder.encode(tag))
     const idBytes = id?.length ?? 0
-    let bytesMax = ID_AT + 2 + idBytes + recordBytesBound(record) + TTL_BYTES
+    let bytesMax = ID_AT + 2 + idBytes + maxEncodedRecordBytes(record) + TTL_BYTES
     for (const tag of tags) bytesMax += 1 + tag.length
     const { bytes, end: start } = this.written.partFor(bytesMax)
     bytes.set(this.#head, start)
@@ -126,7 +130,7 @@ export class ScheduledRecordWriter {
   }
 
   /** Adds the `naru-scheduled-at` header, unless that would exceed the header limits. */
-  #addHeader(record: RecordSpans): void {
+  #addHeader(record: RecordFieldSpans): void {
     const own = record.headersEnd - record.headersStart
     const header = this.#header
     if (header === NO_HEADER || record.headerCount >= limits.RECORD_HEADERS_MAX) return
@@ -149,7 +153,7 @@ export function isScheduledRecordValue(value: Uint8Array): boolean {
 }
 
 /** Decodes the scheduling fields of a stored record. Throws `UnreadableRecordError` if the format is not supported. */
-export function decodeScheduledFields(value: Uint8Array): ScheduledFields {
+export function decodeScheduledRecordMetadata(value: Uint8Array): ScheduledRecordMetadata {
   const topicId = decoder.decode(value.subarray(TOPIC_ID_AT, ID_AT))
   const idEnd = ID_AT + 1 + value[ID_AT]
   if (value[0] !== FORMAT_VERSION || value[TTL_AT] > 1 || !isTopicId(topicId) || idEnd >= value.length) {
@@ -166,20 +170,20 @@ export function decodeScheduledFields(value: Uint8Array): ScheduledFields {
 }
 
 /** Appends an already validated record in its stored format. `dueAt` overrides its delivery time unless it is null. */
-export function appendEncodedScheduled(to: ScheduledRecordBuffer, value: Uint8Array, dueAt: number | null): void {
+export function appendEncodedScheduledRecord(to: ScheduledRecordBuffer, value: Uint8Array, dueAt: number | null): void {
   const { bytes, end } = to.partFor(value.length)
   bytes.set(value, end)
   if (dueAt !== null) writeU64(bytes, end + DELIVER_AT, dueAt)
-  const { id, deliverAt } = decodeScheduledFields(value)
+  const { id, deliverAt } = decodeScheduledRecordMetadata(value)
   to.add(value.length, id, dueAt ?? deliverAt, NO_DELAY)
 }
 
 /** Returns the TTL that applies once the record is delivered, or 0 if it has none. */
-export function scheduledTtlMs(value: Uint8Array): number {
+export function readScheduledRecordTtlMs(value: Uint8Array): number {
   return value[TTL_AT] === 0 ? 0 : readU64(value, value.length - TTL_BYTES)
 }
 
-export function scheduledTags(value: Uint8Array): readonly string[] {
+export function readScheduledRecordTags(value: Uint8Array): readonly string[] {
   let at = ID_AT + 1 + value[ID_AT]
   if (value[at] === 0) return NO_TAGS
   const tags: string[] = []
@@ -193,19 +197,19 @@ export function scheduledTags(value: Uint8Array): readonly string[] {
  * Decodes the payload, tags and TTL into `record`, whose spans then point into `value`. `value` was validated when it
  * was loaded.
  */
-export function decodeScheduledRecord(value: Uint8Array, record: RecordSpans): void {
+export function decodeScheduledRecord(value: Uint8Array, record: RecordFieldSpans): void {
   let at = ID_AT + 1 + value[ID_AT]
   for (let left = value[at++]; left > 0; left--) at += 1 + value[at]
   if (readRecord(value, at, value.length, 0, readU64(value, SCHEDULED_AT), record) < 0) {
     throw new UnreadableRecordError('the delayed record has a payload that this version does not support')
   }
-  record.tags = scheduledTags(value)
-  record.ttlMs = scheduledTtlMs(value)
+  record.tags = readScheduledRecordTags(value)
+  record.ttlMs = readScheduledRecordTtlMs(value)
 }
 
 /** Builds an unstamped batch with only this record, for code that renders records from batches. */
 export function buildScheduledRecordBatch(value: Uint8Array, codec: Codec): Uint8Array {
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   decodeScheduledRecord(value, record)
   const builder = new BatchBuilder(codec)
   builder.add(record, 0)

@@ -7,13 +7,13 @@
 
 import { isTopicId, readU64, type TopicId, writeU64 } from '../../base/index.ts'
 import { type StoredRecord, UnreadableRecordError } from '../../machine/index.ts'
-import type { DueWheelChunk } from './due-wheel.ts'
+import type { DueTimeWheelChunk } from './due-wheel.ts'
 import type { ScheduledIdEntry } from './scheduled-id-index.ts'
 import type { PositionBitsetPage } from './position-set.ts'
 
 export type ScheduleSnapshotRecord =
   | { readonly kind: 'waiting-places'; readonly page: PositionBitsetPage }
-  | { readonly kind: 'due-times'; readonly topicId: TopicId; readonly piece: DueWheelChunk }
+  | { readonly kind: 'due-times'; readonly topicId: TopicId; readonly piece: DueTimeWheelChunk }
   | { readonly kind: 'named-places'; readonly topicId: TopicId; readonly places: readonly ScheduledIdEntry[] }
 
 const POSITION_BYTES = 8
@@ -42,7 +42,7 @@ export function decodeSnapshotRecord(key: string, value: Uint8Array): ScheduleSn
   const topicId = dueTopic ?? namedTopic ?? ''
   if (!isTopicId(topicId)) throw new UnreadableRecordError(`key ${JSON.stringify(key)} is not known to this version`)
   if (namedTopic !== undefined) return { kind: 'named-places', topicId, places: decodeNames(value) }
-  const piece: DueWheelChunk = {
+  const piece: DueTimeWheelChunk = {
     level: Number(level),
     slot: Number(slot),
     count: Number(count),

@@ -2,14 +2,14 @@
 // each partition.
 
 import type { TopicId } from '../../base/index.ts'
-import { DueWheel } from './due-wheel.ts'
+import { DueTimeWheel } from './due-wheel.ts'
 import { ScheduledIdIndex } from './scheduled-id-index.ts'
 import type { DeliveryTargetRecord } from './records.ts'
 
-export class TopicSchedule {
+export class TopicScheduledRecords {
   readonly topicId: TopicId
   /** The due times, including stale entries for records that are no longer pending. See `ScheduleMachine.isWaiting`. */
-  readonly due: DueWheel
+  readonly due: DueTimeWheel
   /** Positions by id, including ended records whose outcome is still retained. */
   readonly ids = new ScheduledIdIndex()
   /** Approximate number of entries in `due` whose records were cancelled or replaced. */
@@ -19,6 +19,6 @@ export class TopicSchedule {
 
   constructor(topicId: TopicId, nowMs: number, isWanted: (place: number) => boolean) {
     this.topicId = topicId
-    this.due = new DueWheel(nowMs, isWanted)
+    this.due = new DueTimeWheel(nowMs, isWanted)
   }
 }

@@ -2,7 +2,7 @@
 // changed. All commands except `begin` are idempotent.
 
 import type { TopicId, TransactionEndCause, TransactionId, TransactionRefusal } from '../../base/index.ts'
-import type { TransactionRunner, TransactionStateRecord } from './records.ts'
+import type { TransactionOwnerBroker, TransactionStateRecord } from './records.ts'
 
 /**
  * Begins a transaction. An open transaction with the same name is aborted first, because its producer has been
@@ -17,7 +17,7 @@ export interface BeginTransactionCommand {
    */
   readonly owner?: string | undefined
   /** The broker that runs the transaction, if it is a one-shot transaction. */
-  readonly runner?: TransactionRunner | undefined
+  readonly runner?: TransactionOwnerBroker | undefined
   readonly timeoutMs: number
   /** Used if no existing producer id can be reused. If it is needed but null, the reply is `needs-producer-id`. */
   readonly fresh: UnusedProducerId | null

@@ -9,7 +9,7 @@ import type { TopicPartitions, TransactionStateRecord } from './records.ts'
  * Returns the transaction with the participants added, the same object if it already has them all, or an error if a
  * limit is exceeded.
  */
-export function addParticipants(
+export function addTransactionParticipants(
   transaction: TransactionStateRecord,
   partitions: readonly TransactionPartition[],
   groups: readonly string[],

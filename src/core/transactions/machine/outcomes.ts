@@ -9,7 +9,7 @@ const UNCOUNTED_MAX = 64
 
 const RUN_PATTERN = /([ca])(\d*)/g
 
-export function prependOutcome(outcomes: string, isCommitted: boolean, countsRows: boolean): string {
+export function prependTransactionOutcome(outcomes: string, isCommitted: boolean, countsRows: boolean): string {
   const outcome = isCommitted ? 'c' : 'a'
   if (!countsRows) return (outcome + outcomes).slice(0, UNCOUNTED_MAX)
   const [row = '', of = '', count = ''] = /^([ca])(\d*)/.exec(outcomes) ?? []
@@ -21,7 +21,7 @@ export function prependOutcome(outcomes: string, isCommitted: boolean, countsRow
  * Whether the transaction that ended `before` epochs before the newest one committed. Returns null if it is no longer
  * in the history.
  */
-export function lookUpPastOutcome(outcomes: string, before: number): boolean | null {
+export function lookUpPastTransactionOutcome(outcomes: string, before: number): boolean | null {
   let seen = 0
   for (const [, outcome, count] of outcomes.matchAll(RUN_PATTERN)) {
     seen += countOf(count)

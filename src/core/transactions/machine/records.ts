@@ -27,7 +27,7 @@ export type TransactionState = 'open' | 'committing' | 'aborting' | 'committed' 
  * time the transaction began. No other broker can commit the transaction, so it is aborted if this broker is fenced or
  * restarts in `epoch` or later.
  */
-export interface TransactionRunner {
+export interface TransactionOwnerBroker {
   readonly nodeId: number
   readonly epoch: number
   /**
@@ -53,7 +53,7 @@ export interface TransactionStateRecord {
   /** The principal that began a named transaction, if principals are distinguished. */
   readonly owner?: string | undefined
   /** The broker that runs a one-shot transaction. Absent if a client ends the transaction. */
-  readonly runner?: TransactionRunner | undefined
+  readonly runner?: TransactionOwnerBroker | undefined
   readonly state: TransactionState
   /** The actor or event that ended the transaction, or null while it is open. */
   readonly by: TransactionEndCause | null

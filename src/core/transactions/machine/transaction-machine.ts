@@ -26,8 +26,8 @@ import type {
   TransactionCommand,
   TransactionReply,
 } from './commands.ts'
-import { addParticipants } from './joining.ts'
-import { lookUpPastOutcome, prependOutcome } from './outcomes.ts'
+import { addTransactionParticipants } from './joining.ts'
+import { lookUpPastTransactionOutcome, prependTransactionOutcome } from './outcomes.ts'
 import type { IdempotentRequestRecord, TransactionStateRecord, TransactionsRecord } from './records.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
@@ -204,7 +204,7 @@ export class TransactionMachine implements StateMachine<
     const begun =
       before === null ? firstTransaction(command, now) : nextTransaction(before, command, now, this.#countsRows())
     if (begun === null) return replyOnly({ kind: 'needs-producer-id' })
-    const transaction = addParticipants(begun, command.partitions, [])
+    const transaction = addTransactionParticipants(begun, command.partitions, [])
     if ('max' in transaction) return replyOnly(transaction)
     return {
       records: request === null ? [transaction] : [transaction, ...this.#requestRecords(request, transaction)],
@@ -276,7 +276,7 @@ export class TransactionMachine implements StateMachine<
       return replyOnly({ kind: 'transaction-ended', isCommitted, by: null })
     }
     if (found.state !== 'open') return replyOnly(refusalOf(found))
-    const joined = addParticipants(found, partitions, groups)
+    const joined = addTransactionParticipants(found, partitions, groups)
     if ('max' in joined) return replyOnly(joined)
     return { records: joined === found ? [] : [joined], reply: { kind: 'joined' } }
   }
@@ -328,7 +328,7 @@ export class TransactionMachine implements StateMachine<
     }
     const { producerEpoch: currentEpoch, past, name } = transaction
     if (producerEpoch === currentEpoch || (NARU_PLANTS && isBugInjected('end-any-epoch'))) return transaction
-    const isCommitted = lookUpPastOutcome(past, currentEpoch - producerEpoch - 1)
+    const isCommitted = lookUpPastTransactionOutcome(past, currentEpoch - producerEpoch - 1)
     if (isCommitted === null) return { kind: 'transaction-expired' }
     return { kind: 'past', isCommitted, isNamed: name !== null, currentEpoch }
   }
@@ -417,7 +417,7 @@ function nextTransaction(
 ): TransactionStateRecord {
   const producerEpoch = before.producerEpoch + 1
   const { stretchEpoch, stretchAt } = isRateLimited(before) ? { stretchEpoch: producerEpoch, stretchAt: now } : before
-  const past = prependOutcome(before.past, wasCommitted(before), countsRows)
+  const past = prependTransactionOutcome(before.past, wasCommitted(before), countsRows)
   return {
     ...before,
     producerEpoch,

@@ -7,7 +7,7 @@ import { JOURNAL_BLOCK_BYTES, declaredEntryBytesAt, decodeJournalEntry, type Jou
 import { findUnoccupiedBlocks, type LostWrite, findLostWrites } from './lost-entries.ts'
 
 /** File position of the first half, after the two header slots. */
-export const JOURNAL_HALVES_POSITION = 2 * JOURNAL_BLOCK_BYTES
+export const JOURNAL_DATA_START_POSITION = 2 * JOURNAL_BLOCK_BYTES
 
 interface FoundEntry extends JournalEntry {
   /** The entry's position in the journal file. */
@@ -84,9 +84,9 @@ function mayHideNewer(
 ): boolean {
   const newest = entries.at(-1)
   const other =
-    newest !== undefined && newest.at < JOURNAL_HALVES_POSITION + halfBytes
-      ? JOURNAL_HALVES_POSITION + halfBytes
-      : JOURNAL_HALVES_POSITION
+    newest !== undefined && newest.at < JOURNAL_DATA_START_POSITION + halfBytes
+      ? JOURNAL_DATA_START_POSITION + halfBytes
+      : JOURNAL_DATA_START_POSITION
   return [newest === undefined ? other : newest.at + newest.blockBytes, other].some((from) => {
     const end =
       from + Math.max(declaredEntryBytesAt(bytes, from, salt, (newest?.sequence ?? -1) + 1), JOURNAL_BLOCK_BYTES)
@@ -102,7 +102,7 @@ function mayHideNewer(
  */
 function scanEntries(bytes: Uint8Array, salt: Uint8Array, codec: Codec): JournalContent {
   const found: FoundEntry[] = []
-  for (let at = JOURNAL_HALVES_POSITION; at < bytes.length;) {
+  for (let at = JOURNAL_DATA_START_POSITION; at < bytes.length;) {
     const entry = decodeJournalEntry(bytes, at, salt, codec)
     if (entry !== null) found.push({ ...entry, at })
     at += entry?.blockBytes ?? JOURNAL_BLOCK_BYTES
@@ -117,6 +117,6 @@ function scanEntries(bytes: Uint8Array, salt: Uint8Array, codec: Codec): Journal
     else missing.add(next)
   }
   if (missing.size === 0) return { entries, missing: 0, lost: [] }
-  const blocks = findUnoccupiedBlocks(JOURNAL_HALVES_POSITION, bytes.length, found)
+  const blocks = findUnoccupiedBlocks(JOURNAL_DATA_START_POSITION, bytes.length, found)
   return { entries, missing: missing.size, lost: findLostWrites(bytes, blocks, salt, missing, codec) }
 }

@@ -13,7 +13,7 @@ import { assert, equalBytes, readU32, readU64, writeU32, writeU64 } from '../../
 import { type Codec, type Disk, DiskError, type DiskFile, type Random } from '../../ports/index.ts'
 import {
   readJournalContent,
-  JOURNAL_HALVES_POSITION,
+  JOURNAL_DATA_START_POSITION,
   type JournalContent,
   EMPTY_JOURNAL_CONTENT,
   readSkippingBadBlocks,
@@ -79,7 +79,9 @@ export class WriteAheadJournal {
     try {
       const slot = readNewestSlot(file, codec)
       if (slot === null)
-        return file.size() <= JOURNAL_HALVES_POSITION ? EMPTY_JOURNAL_CONTENT : { entries: [], missing: 1, lost: null }
+        return file.size() <= JOURNAL_DATA_START_POSITION
+          ? EMPTY_JOURNAL_CONTENT
+          : { entries: [], missing: 1, lost: null }
       if (slot.isClean) return EMPTY_JOURNAL_CONTENT
       return readJournalContent(file, slot, codec)
     } finally {
@@ -188,7 +190,7 @@ export class WriteAheadJournal {
   }
 
   #startOf(half: JournalHalf): number {
-    return JOURNAL_HALVES_POSITION + half * this.#slot.halfBytes
+    return JOURNAL_DATA_START_POSITION + half * this.#slot.halfBytes
   }
 
   #grow(half: JournalHalf, toBytes: number): void {
@@ -226,7 +228,7 @@ function decodeSlot(bytes: Uint8Array, at: number, codec: Codec): Slot | null {
 
 /** Returns the newest valid header slot, or null. */
 function readNewestSlot(file: DiskFile, codec: Codec): Slot | null {
-  const { bytes, refused } = readSkippingBadBlocks(file, JOURNAL_HALVES_POSITION)
+  const { bytes, refused } = readSkippingBadBlocks(file, JOURNAL_DATA_START_POSITION)
   const [a, b] = [decodeSlot(bytes, 0, codec), decodeSlot(bytes, JOURNAL_BLOCK_BYTES, codec)]
   if (a === null && b === null && refused.size > 0) throw journalReadError(file)
   if (a === null || b === null) return a ?? b

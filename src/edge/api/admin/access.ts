@@ -12,28 +12,28 @@ import {
   isActionIn,
   TOPIC_ACTIONS,
 } from '../../../core/access/index.ts'
-import { type AccessCommand, type KeyImage, BROKER_SESSION_TIMEOUT_MS } from '../../../core/cluster/index.ts'
+import { type AccessCommand, type ApiKeyImage, BROKER_SESSION_TIMEOUT_MS } from '../../../core/cluster/index.ts'
 import { type Caller, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,
-  AccessPutSchema,
-  AccessSchema,
+  SetAccessPolicyRequestSchema,
+  AccessPolicySchema,
   AccessCheckResponseSchema,
-  type AccessView,
-  KeyAlterSchema,
-  KeyCreateSchema,
-  KeyListSchema,
-  KeyRemovedSchema,
-  KeyRotateSchema,
+  type AccessPolicyView,
+  AlterApiKeyRequestSchema,
+  CreateApiKeyRequestSchema,
+  ApiKeyListSchema,
+  RemoveApiKeyResponseSchema,
+  RotateApiKeyRequestSchema,
   ApiKeySchema,
-  type KeyView,
-  NewKeySchema,
+  type ApiKeyView,
+  ApiKeyWithSecretSchema,
   Problem,
   refusalToProblem,
   accessRefusalToProblem,
   parseJsonWithSchema,
-  TicketRequestSchema,
-  TicketSchema,
+  ReadTicketRequestSchema,
+  ReadTicketSchema,
   WhoAmISchema,
   type WhoAmIView,
 } from '../../wire/index.ts'
@@ -41,7 +41,7 @@ import {
   jsonResponse,
   problemResponse,
   omitUndefined,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -103,8 +103,8 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: [['read', 'any-topic']],
     tag: 'access',
     summary: 'Create a short-lived read ticket for clients that cannot send headers',
-    body: { shape: TicketRequestSchema, isOptional: false },
-    responses: { 201: { about: 'The ticket was created.', shape: TicketSchema } },
+    body: { shape: ReadTicketRequestSchema, isOptional: false },
+    responses: { 201: { about: 'The ticket was created.', shape: ReadTicketSchema } },
     problems: ['malformed', 'invalid'],
     run: createTicket,
   },
@@ -116,7 +116,7 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Get the access mode and the permissions of anonymous clients',
-    responses: { 200: { about: 'The current access settings.', shape: AccessSchema } },
+    responses: { 200: { about: 'The current access settings.', shape: AccessPolicySchema } },
     problems: [],
     run: ({ broker }) => {
       const { mode, anonymous } = broker.image.access
@@ -131,8 +131,8 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Change the access mode or the permissions of anonymous clients',
-    body: { shape: AccessPutSchema, isOptional: false },
-    responses: { 200: { about: 'The updated access settings.', shape: AccessSchema } },
+    body: { shape: SetAccessPolicyRequestSchema, isOptional: false },
+    responses: { 200: { about: 'The updated access settings.', shape: AccessPolicySchema } },
     problems: ACCESS_CHANGE_PROBLEMS,
     run: putAccess,
   },
@@ -152,7 +152,7 @@ export const accessOperations: readonly ControlOperation[] = [
         shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
       },
     ],
-    responses: { 200: { about: 'One page of keys, without their secrets.', shape: KeyListSchema } },
+    responses: { 200: { about: 'One page of keys, without their secrets.', shape: ApiKeyListSchema } },
     problems: ['malformed', 'unknown-parameter'],
     run: listKeys,
   },
@@ -164,8 +164,8 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Create an API key',
-    body: { shape: KeyCreateSchema, isOptional: false },
-    responses: { 201: { about: 'The new key, including its secret.', shape: NewKeySchema } },
+    body: { shape: CreateApiKeyRequestSchema, isOptional: false },
+    responses: { 201: { about: 'The new key, including its secret.', shape: ApiKeyWithSecretSchema } },
     problems: [...ACCESS_CHANGE_PROBLEMS, 'limit-reached'],
     run: createKey,
   },
@@ -192,7 +192,7 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Update an API key',
-    body: { shape: KeyAlterSchema, isOptional: false },
+    body: { shape: AlterApiKeyRequestSchema, isOptional: false },
     responses: { 200: { about: 'The updated key.', shape: ApiKeySchema } },
     problems: [...ACCESS_CHANGE_PROBLEMS, 'unknown-key'],
     run: alterKey,
@@ -205,8 +205,8 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Rotate the secret of an API key',
-    body: { shape: KeyRotateSchema, isOptional: true },
-    responses: { 201: { about: 'The key, including its new secret.', shape: NewKeySchema } },
+    body: { shape: RotateApiKeyRequestSchema, isOptional: true },
+    responses: { 201: { about: 'The key, including its new secret.', shape: ApiKeyWithSecretSchema } },
     problems: [...ACCESS_CHANGE_PROBLEMS, 'unknown-key'],
     run: rotateKey,
   },
@@ -218,14 +218,14 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'Revoke an API key',
-    responses: { 200: { about: 'The key was revoked.', shape: KeyRemovedSchema } },
+    responses: { 200: { about: 'The key was revoked.', shape: RemoveApiKeyResponseSchema } },
     problems: [...ACCESS_CHANGE_PROBLEMS, 'unknown-key'],
     run: (path, { address, caller }) =>
       submitKeyCommand(path, caller, { kind: 'remove-key', id: address.key, by: caller.principal }),
   },
 ]
 
-function checkAccess({ authenticator: gate }: ControlPathDeps, { caller, body }: ControlCall): Response {
+function checkAccess({ authenticator: gate }: ControlPathDeps, { caller, body }: ControlRequestContext): Response {
   const given = parseJsonWithSchema(AccessCheckRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { principal = caller.principal, action, topic, group } = given
@@ -259,8 +259,11 @@ function authorizeAction(caller: Caller, action: Action, topic?: string, group?:
   )
 }
 
-function createTicket({ broker, authenticator: gate }: ControlPathDeps, { caller, body }: ControlCall): Response {
-  const given = parseJsonWithSchema(TicketRequestSchema, body)
+function createTicket(
+  { broker, authenticator: gate }: ControlPathDeps,
+  { caller, body }: ControlRequestContext,
+): Response {
+  const given = parseJsonWithSchema(ReadTicketRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { topics, ttlMs = 600_000 } = given
   const denied = caller.topicsRefusal('read', topics)
@@ -270,9 +273,9 @@ function createTicket({ broker, authenticator: gate }: ControlPathDeps, { caller
   return jsonResponse({ ticket, expiresAt, url: `/v1/records/stream?topics=${topics.join()}&ticket=${ticket}` }, 201)
 }
 
-async function putAccess(path: ControlPathDeps, { caller, body }: ControlCall): Promise<Response> {
+async function putAccess(path: ControlPathDeps, { caller, body }: ControlRequestContext): Promise<Response> {
   const { broker } = path
-  const given = parseJsonWithSchema(AccessPutSchema, body)
+  const given = parseJsonWithSchema(SetAccessPolicyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { mode, anonymous } = given
   const grants = anonymous && parseGrants(anonymous.grants, '/anonymous/grants')
@@ -283,7 +286,7 @@ async function putAccess(path: ControlPathDeps, { caller, body }: ControlCall): 
   return (await awaitPropagation(path, caller)) ?? jsonResponse(accessView(reply.mode, reply.anonymous))
 }
 
-function listKeys({ broker }: ControlPathDeps, { query }: ControlCall): Response {
+function listKeys({ broker }: ControlPathDeps, { query }: ControlRequestContext): Response {
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
   if (limit instanceof Problem) return problemResponse(limit)
   const after = query.get('after') ?? ''
@@ -292,8 +295,8 @@ function listKeys({ broker }: ControlPathDeps, { query }: ControlCall): Response
   return jsonResponse({ keys: keys.map(keyView), after: remaining.length > limit ? keys.at(-1)!.id : null })
 }
 
-async function createKey(path: ControlPathDeps, { caller, body }: ControlCall): Promise<Response> {
-  const given = parseJsonWithSchema(KeyCreateSchema, body)
+async function createKey(path: ControlPathDeps, { caller, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(CreateApiKeyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const grants = parseGrants(given.grants, '/grants')
   if (grants instanceof Problem) return problemResponse(grants)
@@ -308,8 +311,8 @@ async function createKey(path: ControlPathDeps, { caller, body }: ControlCall): 
   )
 }
 
-async function alterKey(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = parseJsonWithSchema(KeyAlterSchema, body)
+async function alterKey(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AlterApiKeyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const grants = given.grants && parseGrants(given.grants, '/grants')
   if (grants instanceof Problem) return problemResponse(grants)
@@ -322,8 +325,8 @@ async function alterKey(path: ControlPathDeps, { address, caller, body }: Contro
   return submitKeyCommand(path, caller, { kind: 'alter-key', by: caller.principal, id: address.key, ...changes })
 }
 
-async function rotateKey(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : parseJsonWithSchema(KeyRotateSchema, body)
+async function rotateKey(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(RotateApiKeyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const id = address.key
   if (path.broker.image.access.keys.get(id) === undefined) return unknownKeyResponse()
@@ -410,15 +413,15 @@ function parseGrants(given: z.infer<typeof ApiKeySchema>['grants'], pointer: str
   return Problem.ofErrors(faults.map((fault) => ({ pointer: pointer + fault.pointer, message: fault.message })))
 }
 
-function keyView({ id, name, grants, expiresAt, createdAt, createdBy, quota }: KeyImage): KeyView {
+function keyView({ id, name, grants, expiresAt, createdAt, createdBy, quota }: ApiKeyImage): ApiKeyView {
   return { id, name, grants: grantsView(grants), expiresAt, createdAt, createdBy, ...(quota && { quota }) }
 }
 
-function accessView(mode: AccessView['mode'], anonymous: readonly Grant[]): AccessView {
+function accessView(mode: AccessPolicyView['mode'], anonymous: readonly Grant[]): AccessPolicyView {
   return { mode, anonymous: { grants: grantsView(anonymous) } }
 }
 
-function grantsView(grants: readonly Grant[]): KeyView['grants'] {
+function grantsView(grants: readonly Grant[]): ApiKeyView['grants'] {
   return grants.map(({ actions, topics, groups, cluster }) => ({
     actions: [...actions],
     ...(topics && { topics: [...topics] }),

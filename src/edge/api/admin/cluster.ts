@@ -3,7 +3,7 @@
 
 import { unreachable } from '../../../core/base/index.ts'
 import { partitionHealth, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
-import type { QuorumReply, UpgradeReply, VoterChangeRefusalReason } from '../../../core/control/index.ts'
+import type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from '../../../core/control/index.ts'
 import {
   BrokerListSchema,
   type BrokerListView,
@@ -12,16 +12,16 @@ import {
   Problem,
   refusalToProblem,
   parseJsonWithSchema,
-  UpgradeRequestSchema,
-  UpgradeSchema,
-  type UpgradeView,
+  FeatureLevelUpgradeRequestSchema,
+  FeatureLevelUpgradeResponseSchema,
+  type FeatureLevelUpgradeView,
   VotersSchema,
   type VotersView,
 } from '../../wire/index.ts'
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -85,8 +85,8 @@ export const clusterOperations: readonly ControlOperation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Raise the feature level of the cluster',
-    body: { shape: UpgradeRequestSchema, isOptional: true },
-    responses: { 200: { about: 'The new and the previous feature level.', shape: UpgradeSchema } },
+    body: { shape: FeatureLevelUpgradeRequestSchema, isOptional: true },
+    responses: { 200: { about: 'The new and the previous feature level.', shape: FeatureLevelUpgradeResponseSchema } },
     problems: ['malformed', 'invalid', 'upgrade-conflict', 'no-leader', 'outcome-unknown'],
     run: upgradeCluster,
   },
@@ -156,15 +156,19 @@ async function listBrokers({ broker }: ControlPathDeps): Promise<Response> {
   return jsonResponse(view)
 }
 
-async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : parseJsonWithSchema(UpgradeRequestSchema, body)
+async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(FeatureLevelUpgradeRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { level, dryRun: isDryRun = false } = given
   const command = { kind: 'upgrade-cluster', isDryRun, ...(level === undefined ? {} : { level }) } as const
   const reply = await broker.member.upgrade(command)
   if (reply.kind === 'level-refused') return problemResponse(featureLevelProblem(reply))
   if (reply.kind !== 'level-raised') return problemResponse(refusalToProblem(reply))
-  const view: UpgradeView = { featureLevel: reply.level, was: reply.was, ...(isDryRun ? { dryRun: true } : {}) }
+  const view: FeatureLevelUpgradeView = {
+    featureLevel: reply.level,
+    was: reply.was,
+    ...(isDryRun ? { dryRun: true } : {}),
+  }
   return jsonResponse(view)
 }
 
@@ -174,7 +178,7 @@ function featureLevelProblem({
   was,
   newest,
   unable,
-}: Extract<UpgradeReply, { kind: 'level-refused' }>): Problem {
+}: Extract<FeatureLevelUpgradeReply, { kind: 'level-refused' }>): Problem {
   const numbers = { level, featureLevel: was, featureLevelNewest: newest }
   if (level < was)
     return new Problem('invalid', `The cluster is at feature level ${was}, and the level cannot be lowered`, numbers)
@@ -201,7 +205,7 @@ function featureLevelProblem({
  */
 async function changeVoters(
   { broker }: ControlPathDeps,
-  { address }: ControlCall,
+  { address }: ControlRequestContext,
   kind: 'add-voter' | 'remove-voter',
 ): Promise<Response> {
   const reply = await broker.member.changeVoters({ kind, nodeId: address.broker })

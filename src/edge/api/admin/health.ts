@@ -11,7 +11,7 @@ import {
 } from '../../wire/index.ts'
 import {
   jsonResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   fanOutToBrokers,
@@ -43,7 +43,7 @@ export const healthOperations: readonly ControlOperation[] = [
 /** Clock skew above which a finding is reported. The tolerance allows for request latency and normal drift. */
 const CLOCK_SKEW_MAX_MS = 5_000
 
-async function getHealth(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { nodeId, version } = path
   const { health } = path.monitor
   await health.measure()
@@ -108,7 +108,7 @@ function toLocalClock(finding: FindingView, aheadMs: number): FindingView {
   return { ...finding, since: new Date(Date.parse(since) - aheadMs).toISOString() }
 }
 
-function isVisibleToCaller({ caller }: ControlCall, { topic, group }: FindingView['subject']): boolean {
+function isVisibleToCaller({ caller }: ControlRequestContext, { topic, group }: FindingView['subject']): boolean {
   if (topic !== undefined && !caller.mayOnTopic('describe', topic)) return false
   return group === undefined || caller.mayOnGroup('describe', group)
 }

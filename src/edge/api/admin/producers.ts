@@ -1,12 +1,12 @@
 // POST /v1/producers: allocates producer ids for idempotent producers.
 
 import { z } from '@hono/zod-openapi'
-import { Problem, ProducerSchema, parseJsonWithSchema } from '../../wire/index.ts'
+import { Problem, ProducerIdResponseSchema, parseJsonWithSchema } from '../../wire/index.ts'
 import {
   jsonResponse,
   problemResponse,
   topicReplyResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -23,13 +23,13 @@ export const producerOperations: readonly ControlOperation[] = [
     tag: 'records',
     summary: 'Create a producer id for idempotent writes',
     body: { shape: EmptyBodySchema, isOptional: true },
-    responses: { 201: { about: 'The new producer id and epoch.', shape: ProducerSchema } },
+    responses: { 201: { about: 'The new producer id and epoch.', shape: ProducerIdResponseSchema } },
     problems: ['malformed', 'body-too-large', 'invalid', 'shutting-down'],
     run: createProducer,
   },
 ]
 
-async function createProducer(path: ControlPathDeps, { body, caller }: ControlCall): Promise<Response> {
+async function createProducer(path: ControlPathDeps, { body, caller }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(EmptyBodySchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const made = await path.broker.newProducer()

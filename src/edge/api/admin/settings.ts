@@ -6,7 +6,7 @@ import { Problem, BrokerSettingsSchema, type SettingsView } from '../../wire/ind
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   relayToBroker,
@@ -35,7 +35,7 @@ export const settingsOperations: readonly ControlOperation[] = [
   },
 ]
 
-function getSettings(path: ControlPathDeps, call: ControlCall): Response | Promise<Response> {
+function getSettings(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response> {
   const broker = call.query.integer('broker', path.nodeId, 1, BROKER_ID_MAX)
   if (broker instanceof Problem) return problemResponse(broker)
   if (broker !== path.nodeId) return relayToBroker(path, call, broker)

@@ -13,7 +13,7 @@ import {
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   relayToBroker,
@@ -97,7 +97,7 @@ export const statsOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function getStats(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function getStats(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { query, caller } = call
   const only = query.integer('broker', 0, 1, BROKER_ID_MAX)
   if (only instanceof Problem) return problemResponse(only)
@@ -147,7 +147,7 @@ function roundForChart(value: number): number | null {
   return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000
 }
 
-async function listEvents(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function listEvents(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { query } = call
   const only = query.integer('broker', path.nodeId, 1, BROKER_ID_MAX)
   if (only instanceof Problem) return problemResponse(only)

@@ -18,7 +18,7 @@ import {
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   fanOutToBrokers,
@@ -80,7 +80,7 @@ export const topicListOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function listTopics(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function listTopics(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { query } = call
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
   if (limit instanceof Problem) return problemResponse(limit)
@@ -109,7 +109,7 @@ async function listTopics(path: ControlPathDeps, call: ControlCall): Promise<Res
 /** Returns up to `countMax` topics that sort after `after`, match the filters and are visible to the caller. */
 async function findMatchingTopics(
   { broker }: ControlPathDeps,
-  { caller }: ControlCall,
+  { caller }: ControlRequestContext,
   listQuery: TopicListQuery,
   countMax: number,
 ): Promise<TopicImage[]> {
@@ -160,7 +160,7 @@ async function collectLocalStats(
  */
 async function mergeRemoteStats(
   path: ControlPathDeps,
-  call: ControlCall,
+  call: ControlRequestContext,
   stats: Map<string, TopicStatsView>,
   search?: URLSearchParams,
 ): Promise<number[]> {
@@ -192,7 +192,7 @@ const SORT_VALUE_GETTERS: Readonly<Record<Exclude<TopicSort, 'name'>, (stats: To
  */
 async function listSortedTopics(
   path: ControlPathDeps,
-  call: ControlCall,
+  call: ControlRequestContext,
   listQuery: TopicListQuery,
 ): Promise<Response> {
   const { prefix, q, limit, sort } = listQuery

@@ -4,21 +4,21 @@
 import type { TopicRoute } from '../../../core/replicas/index.ts'
 import { REPLICATION_FACTOR_LEVEL_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import {
-  PartitionRetire,
-  PartitionsAdd,
-  PartitionsAddSchema,
+  RetirePartitionRequestSchema,
+  AddPartitionsRequestSchema,
+  AddPartitionsOpenApiSchema,
   PartitionSchema,
   partitionView,
   Problem,
   refusalToProblem,
   parseJsonWithSchema,
-  TopicAlter,
-  TopicAlterSchema,
-  TopicCreate,
-  TopicCreateSchema,
+  AlterTopicRequestSchema,
+  AlterTopicOpenApiSchema,
+  CreateTopicRequestSchema,
+  CreateTopicOpenApiSchema,
   TopicDeletedSchema,
   TopicSchema,
-  TopicTrim,
+  TrimTopicRequestSchema,
   TrimResponseSchema,
 } from '../../wire/index.ts'
 import {
@@ -27,7 +27,7 @@ import {
   submitTopicCommand,
   topicResponse,
   omitUndefined,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -41,7 +41,7 @@ export const topicOperations: readonly ControlOperation[] = [
     needs: [['create', 'topic']],
     tag: 'topics',
     summary: 'Create a topic',
-    body: { shape: TopicCreateSchema, isOptional: true },
+    body: { shape: CreateTopicOpenApiSchema, isOptional: true },
     responses: {
       201: { about: 'The topic was created.', shape: TopicSchema },
       200: { about: 'The topic already exists, and its settings match the request.', shape: TopicSchema },
@@ -69,7 +69,7 @@ export const topicOperations: readonly ControlOperation[] = [
     needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Change the settings or the replication factor of a topic',
-    body: { shape: TopicAlterSchema, isOptional: false },
+    body: { shape: AlterTopicOpenApiSchema, isOptional: false },
     responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic'],
     run: alterTopic,
@@ -94,7 +94,7 @@ export const topicOperations: readonly ControlOperation[] = [
     needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Increase the partition count of a topic',
-    body: { shape: PartitionsAddSchema, isOptional: false },
+    body: { shape: AddPartitionsOpenApiSchema, isOptional: false },
     responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached'],
     run: addPartitions,
@@ -107,7 +107,7 @@ export const topicOperations: readonly ControlOperation[] = [
     needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Retire a partition',
-    body: { shape: PartitionRetire, isOptional: false },
+    body: { shape: RetirePartitionRequestSchema, isOptional: false },
     responses: {
       200: {
         about:
@@ -126,7 +126,7 @@ export const topicOperations: readonly ControlOperation[] = [
     needs: [['alter', 'topic']],
     tag: 'topics',
     summary: 'Delete the records of a partition below an offset',
-    body: { shape: TopicTrim, isOptional: false },
+    body: { shape: TrimTopicRequestSchema, isOptional: false },
     responses: { 200: { about: 'The new log start offset.', shape: TrimResponseSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'beyond-end'],
     run: trimTopic,
@@ -167,20 +167,20 @@ function withTopicRoute(
 }
 
 /** Describes a topic. Partitions whose leader is unavailable are listed without offsets. */
-async function getTopic(path: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+async function getTopic(path: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
   const topic = path.broker.image.topicNamed(address.topic)
   if (topic === null) return withTopicRoute(path, address.topic, () => jsonResponse(null))
   return topicResponse(path, topic)
 }
 
-async function createTopic(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
-  const given = body.length === 0 ? {} : parseJsonWithSchema(TopicCreate, body)
+async function createTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = body.length === 0 ? {} : parseJsonWithSchema(CreateTopicRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   return submitTopicCommand(path, { kind: 'create-topic', name: address.topic, ...omitUndefined(given) })
 }
 
-async function alterTopic(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
-  const given = parseJsonWithSchema(TopicAlter, body)
+async function alterTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AlterTopicRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { config = {}, replicationFactor } = given
   const factor = replicationFactor === undefined ? null : { replicationFactor }
@@ -191,25 +191,25 @@ async function alterTopic(path: ControlPathDeps, { address, body }: ControlCall)
   return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
 }
 
-async function addPartitions(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
-  const given = parseJsonWithSchema(PartitionsAdd, body)
+async function addPartitions(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AddPartitionsRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   return submitTopicCommand(path, { kind: 'add-partitions', name: address.topic, count: given.count })
 }
 
-async function retirePartition(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+async function retirePartition(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
   const partition = address.partition!
-  const given = parseJsonWithSchema(PartitionRetire, body)
+  const given = parseJsonWithSchema(RetirePartitionRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   return submitTopicCommand(path, { kind: 'retire-partition', name: address.topic, partition, afterMs: given.afterMs })
 }
 
-function deleteTopic(path: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+function deleteTopic(path: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
   return submitTopicCommand(path, { kind: 'delete-topic', name: address.topic })
 }
 
-async function trimTopic(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
-  const given = parseJsonWithSchema(TopicTrim, body)
+async function trimTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(TrimTopicRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { partition, beforeOffset } = given
   const trimmed = await path.broker.trim(address.topic, partition, beforeOffset)
@@ -217,7 +217,7 @@ async function trimTopic(path: ControlPathDeps, { address, body }: ControlCall):
   return jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset })
 }
 
-function getPartition(path: ControlPathDeps, { address }: ControlCall): Response | Promise<Response> {
+function getPartition(path: ControlPathDeps, { address }: ControlRequestContext): Response | Promise<Response> {
   const partition = address.partition!
   return withTopicRoute(path, address.topic, (route) => {
     const replica = route.replica(partition)

@@ -18,7 +18,7 @@ import {
   problemResponse,
   fanOutToBrokers,
   isForwardedRequest,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -70,7 +70,7 @@ export const archiveOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function getArchive(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function getArchive(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { archives } = path.broker
   const { records, oldestMs } = await archives.unarchived()
   const unarchived = { records, oldestSeconds: Math.round(oldestMs / 1_000) }
@@ -98,7 +98,7 @@ function brokerArchiveView(broker: number, status: ArchiveStatus | null): Archiv
   }
 }
 
-async function verifyArchive({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+async function verifyArchive({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(ArchiveVerifyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { topic, partition, from = 0 } = given
@@ -116,7 +116,7 @@ async function verifyArchive({ broker }: ControlPathDeps, { body }: ControlCall)
   }
 }
 
-async function restoreArchive({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+async function restoreArchive({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(ArchiveRestoreRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const progress = await broker.archives.restore({

@@ -9,7 +9,7 @@ import { groupRefusalToProblem } from './group-problems.ts'
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   isForwardedRequest,
@@ -51,7 +51,7 @@ export const groupListOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function listGroups(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function listGroups(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { query, caller, request } = call
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
   if (limit instanceof Problem) return problemResponse(limit)

@@ -16,19 +16,19 @@ import {
 } from './schemas.ts'
 import { groupOffsetsView } from './group-views.ts'
 import {
-  PartitionNumber,
+  PartitionNumberSchema,
   Problem,
   refusalToProblem,
   parseJsonWithSchema,
   parseStartParameter,
-  TopicName,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 import { memberRefusalToProblem } from './group-problems.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -75,8 +75,8 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     tag: 'groups',
     summary: 'Delete the committed offsets of a group for one topic',
     query: [
-      { name: 'topic', about: 'Topic whose offsets are deleted.', shape: TopicName, isRequired: true },
-      { name: 'partition', about: 'Delete only the offset of this partition.', shape: PartitionNumber },
+      { name: 'topic', about: 'Topic whose offsets are deleted.', shape: TopicNameSchema, isRequired: true },
+      { name: 'partition', about: 'Delete only the offset of this partition.', shape: PartitionNumberSchema },
     ],
     responses: { 200: { about: 'The offsets were deleted.', shape: OffsetsDeletedSchema } },
     problems: [
@@ -114,13 +114,13 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function getOffsets(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
+async function getOffsets(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
   const described = await path.broker.groups.describe(address.group)
   if (!('places' in described)) return groupErrorResponse(path, described)
   return jsonResponse(groupOffsetsView(described, (topic) => caller.mayOnTopic('describe', topic)))
 }
 
-async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(OffsetCommitRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const offsets = parseOffsetCommits(path, caller, given)
@@ -178,7 +178,10 @@ export function parseOffsetCommits(
   return commits
 }
 
-async function deleteOffsets(path: ControlPathDeps, { address, query, caller }: ControlCall): Promise<Response> {
+async function deleteOffsets(
+  path: ControlPathDeps,
+  { address, query, caller }: ControlRequestContext,
+): Promise<Response> {
   const { group } = address
   const topic = query.get('topic') ?? ''
   if (topic === '')
@@ -193,7 +196,10 @@ async function deleteOffsets(path: ControlPathDeps, { address, query, caller }: 
   return jsonResponse({ group, topic, ...(partition < 0 ? null : { partition }), count: reply.count })
 }
 
-async function resetOffsets(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function resetOffsets(
+  path: ControlPathDeps,
+  { address, caller, body }: ControlRequestContext,
+): Promise<Response> {
   const given = parseJsonWithSchema(OffsetResetRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const group = address.group

@@ -5,7 +5,7 @@
 import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../core/fetch/index.ts'
 import { type GroupsRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
-import { CURSOR_SPANS_LEVEL } from '../../../core/cluster/index.ts'
+import { CURSOR_SPANS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import { fetchSessionCursor, parseOwnedTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
 import { isMembership, formatMemberStatusJson } from './group-views.ts'
@@ -15,11 +15,11 @@ import {
   jsonTextResponse,
   problemResponse,
   parseContentLength,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   QueryParams,
   type RouteParams,
-  type ResponseReservation,
+  type ResponseMemoryReservation,
 } from '../../http/index.ts'
 import {
   parseFetchLimits,
@@ -70,7 +70,7 @@ const RECORDS_JSON_PREFIX = new TextEncoder().encode('{"records":[')
 export async function pollMember(
   path: DataPathDeps,
   { group, member }: RouteParams,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Promise<Response> {
   const read = readPollCall(call)
   if (read instanceof Problem) {
@@ -111,7 +111,7 @@ export async function pollMember(
   }
 }
 
-function readPollCall({ request, queryText, headers, caller }: RequestCall): PollCall | Problem {
+function readPollCall({ request, queryText, headers, caller }: HttpRequestContext): PollCall | Problem {
   const declared = parseContentLength(headers['content-length'])
   if (declared > 0 || (declared < 0 && request.body !== null)) {
     return new Problem(
@@ -170,7 +170,7 @@ async function awaitPollResponse(
   path: DataPathDeps,
   asked: MemberFetch,
   poll: MemberPoll,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Promise<Response> {
   const waiter = new FetchWaiter(path, poll.session, asked, call, () => poll.isChanged)
   const share = path.responseMemory.reserve(call)
@@ -199,7 +199,7 @@ async function tryBuildPollResponse(
   asked: MemberFetch,
   poll: MemberPoll,
   waiter: FetchWaiter,
-  share: ResponseReservation,
+  share: ResponseMemoryReservation,
 ): Promise<Response | null> {
   const { session } = poll
   if (!share.admits(estimateFetchResponseBytes(session, asked))) return busyResponse(poll, share)
@@ -233,7 +233,7 @@ async function tryBuildPollResponse(
   if (!share.admits(out.length)) return await busyResponse(poll, share)
   // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
   const isWhole = poll.undecided === null
-  const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_SPANS_LEVEL
+  const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_SPANS_FEATURE_LEVEL
   const cursor = fetchSessionCursor(session, includesStartOffsets ? poll.initialOffsets : null)
   const headers = asked.form === 'json' ? null : fetchPositionHeaders(session, isWhole, cursor)
   const positionJson = headers === null ? formatFetchPositionJson(session, true, isWhole, cursor) : ''
@@ -272,7 +272,7 @@ async function statusOnlyResponse(
 }
 
 /** Ends the poll without delivering records and returns an overload error that the member can retry. */
-async function busyResponse(poll: MemberPoll, share: ResponseReservation): Promise<Response> {
+async function busyResponse(poll: MemberPoll, share: ResponseMemoryReservation): Promise<Response> {
   await poll.end()
   return problemResponse(share.refusal())
 }

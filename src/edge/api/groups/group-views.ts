@@ -10,7 +10,7 @@ import type {
   Membership,
   MemberView,
   PendingOffset,
-  PlanRequest,
+  LeaderAssignmentPlanRequest,
 } from '../../../core/groups/index.ts'
 import type { ClusterImage } from '../../../core/cluster/index.ts'
 import { writeCursor } from '../../wire/index.ts'
@@ -58,7 +58,7 @@ export function membershipView(
 }
 
 function planView(
-  { epoch, members, partitions }: PlanRequest,
+  { epoch, members, partitions }: LeaderAssignmentPlanRequest,
   isTopicVisible: TopicVisibilityCheck,
 ): AssignmentPlanInputView {
   const seen = partitions.filter(({ topic }) => isTopicVisible(topic))

@@ -27,9 +27,9 @@ import {
   problemResponse,
   disableIdleTimeout,
   restoreIdleTimeout,
-  authorizeCopyTargets,
+  authorizeRecordCopyToTopics,
   omitUndefined,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -198,19 +198,19 @@ export function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupsR
   return problemResponse(groupRefusalToProblem(refusal, broker.image))
 }
 
-async function getGroup(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
+async function getGroup(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
   const described = await path.broker.groups.describe(address.group)
   if (!('places' in described)) return groupErrorResponse(path, described)
   return jsonResponse(groupView(described, path.broker.image, (topic) => caller.mayOnTopic('describe', topic)))
 }
 
-async function deleteGroup(path: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+async function deleteGroup(path: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
   const group = address.group
   const reply = await path.broker.groups.delete(group)
   return reply.kind === 'deleted' ? jsonResponse({ group }) : groupErrorResponse(path, reply)
 }
 
-async function joinGroup(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function joinGroup(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(GroupJoinRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const denied = caller.topicsRefusal('read', given.topics)
@@ -224,7 +224,7 @@ async function joinGroup(path: ControlPathDeps, { address, caller, body }: Contr
   )
 }
 
-async function heartbeat(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function heartbeat(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { address, query, body } = call
   const given = body.length === 0 ? {} : parseJsonWithSchema(GroupHeartbeatRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
@@ -274,13 +274,16 @@ function resolveOwnedPartitions(
   }))
 }
 
-async function retryRecords(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function retryRecords(
+  path: ControlPathDeps,
+  { address, caller, body }: ControlRequestContext,
+): Promise<Response> {
   const given = parseJsonWithSchema(GroupRetryRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { group, member } = address
   const { retry, dead } = retryTopicsOf(group)
   const read = caller.topicsRefusal('read', [...new Set(given.records.map(({ topic }) => topic))])
-  const denied = read ?? (await authorizeCopyTargets(path, caller, [retry, dead]))
+  const denied = read ?? (await authorizeRecordCopyToTopics(path, caller, [retry, dead]))
   if (denied !== null) return problemResponse(denied)
   const { reason = null, ...ask } = given
   const reply = await path.broker.retries.retry({ group, member, reason, ...ask, ...principalField(path, caller) })
@@ -288,7 +291,7 @@ async function retryRecords(path: ControlPathDeps, { address, caller, body }: Co
   return problemResponse(retryRefusalToProblem(reply, path.broker.image))
 }
 
-async function leaveGroup(path: ControlPathDeps, { address, caller, query }: ControlCall): Promise<Response> {
+async function leaveGroup(path: ControlPathDeps, { address, caller, query }: ControlRequestContext): Promise<Response> {
   const { group, member } = address
   const generation = query.integer('generation', -1, 0, Number.MAX_SAFE_INTEGER)
   if (generation instanceof Problem) return problemResponse(generation)
@@ -298,7 +301,7 @@ async function leaveGroup(path: ControlPathDeps, { address, caller, query }: Con
   return problemResponse(memberRefusalToProblem(reply, member, path.broker.image))
 }
 
-async function putPlan(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function putPlan(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(AssignmentPlanRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const group = address.group
@@ -332,11 +335,11 @@ function membershipResponse(
 class ParkedHeartbeat implements LongPollOptions {
   readonly deadlineMs: number
   readonly #gate: ControlPathDeps['authenticator']
-  readonly #call: ControlCall
+  readonly #call: ControlRequestContext
   #cancel: (() => void) | null = null
   #unwatch: (() => void) | null = null
 
-  constructor({ broker, authenticator: gate }: ControlPathDeps, call: ControlCall, waitMs: number) {
+  constructor({ broker, authenticator: gate }: ControlPathDeps, call: ControlRequestContext, waitMs: number) {
     this.deadlineMs = broker.monotonicMs() + waitMs
     this.#gate = gate
     this.#call = call

@@ -6,13 +6,13 @@ import { limits } from '../../../core/base/index.ts'
 import {
   ProblemSchema,
   FetchedRecordSchema,
-  ResetsSchema,
+  OffsetResetListSchema,
   ResponseCursorSchema,
   ResourceNameSchema,
   PartitionStartPositionSchema,
   StartPositionTextSchema,
-  PartitionNumber,
-  TopicName,
+  PartitionNumberSchema,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 
 const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
@@ -39,10 +39,13 @@ const MemberName = z.string().openapi({ example: 'worker-1' }).describe('Name of
 
 const TopicPartitionsInputSchema = z.strictObject({
   topic: z.string().describe('Name of the topic.'),
-  partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
+  partitions: z.array(PartitionNumberSchema).describe('Partition numbers within the topic.'),
 })
 const TopicPartitionsSchema = z
-  .object({ topic: TopicName, partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.') })
+  .object({
+    topic: TopicNameSchema,
+    partitions: z.array(PartitionNumberSchema).describe('Partition numbers within the topic.'),
+  })
   .openapi('TopicPartitions', { description: 'A set of partitions of one topic.' })
 const AssignmentSchema = z.array(TopicPartitionsSchema)
 
@@ -104,7 +107,7 @@ export const memberTimeoutFields = {
 export const GroupJoinOpenApiSchema = z
   .strictObject({
     topics: z
-      .array(TopicName)
+      .array(TopicNameSchema)
       .min(1)
       .max(limits.GROUP_TOPICS_MAX)
       .describe('Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.'),
@@ -160,8 +163,8 @@ export const GroupRetryRequestSchema = z
     records: z
       .array(
         z.strictObject({
-          topic: TopicName,
-          partition: PartitionNumber,
+          topic: TopicNameSchema,
+          partition: PartitionNumberSchema,
           offset: Offset.describe('Offset of the failed record.'),
         }),
       )
@@ -200,7 +203,7 @@ export const GroupRetryResponseSchema = z
       .array(
         z
           .object({
-            topic: TopicName.describe('Topic that the record was copied to: {group}.retry or {group}.dead.'),
+            topic: TopicNameSchema.describe('Topic that the record was copied to: {group}.retry or {group}.dead.'),
             attempts: z.int().min(1).describe('Number of times that the record has failed.'),
           })
           .nullable(),
@@ -230,7 +233,7 @@ export const AssignmentPlanRequestSchema = z
 
 const OffsetCommitSchema = z.strictObject({
   topic: z.string().describe('Name of the topic.'),
-  partition: PartitionNumber,
+  partition: PartitionNumberSchema,
   nextOffset: Offset.describe('Offset to commit, which is the offset of the next record to consume.'),
   metadata: Metadata.optional(),
 })
@@ -300,8 +303,8 @@ export const TransactionOffsetsOpenApiSchema = z
 export const OffsetsDeletedSchema = z
   .object({
     group: GroupNameSchema,
-    topic: TopicName,
-    partition: PartitionNumber.optional().describe(
+    topic: TopicNameSchema,
+    partition: PartitionNumberSchema.optional().describe(
       'Partition whose offset was deleted. Present only if the request named one.',
     ),
     count: z.int().describe('Number of partitions whose committed offset was deleted.'),
@@ -315,7 +318,7 @@ const DryRun = z.boolean().optional().describe('If true, report the result witho
 export const OffsetResetRequestSchema = z.strictObject({
   to: z.union([z.string(), Offset]),
   topic: z.string().optional(),
-  partition: PartitionNumber.optional(),
+  partition: PartitionNumberSchema.optional(),
   dryRun: DryRun,
 })
 
@@ -341,7 +344,7 @@ export const OffsetResetOpenApiSchema = z
           'New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.',
         ),
       topic: z.string().describe('Topic of the partition to reset.'),
-      partition: PartitionNumber.describe('Reset only this partition of `topic`.'),
+      partition: PartitionNumberSchema.describe('Reset only this partition of `topic`.'),
       dryRun: DryRun,
     }),
   ])
@@ -354,7 +357,10 @@ const AssignmentPlanInputSchema = z
     epoch: Epoch,
     members: z
       .array(
-        z.object({ member: MemberName, topics: z.array(TopicName).describe('Topics that the member subscribes to.') }),
+        z.object({
+          member: MemberName,
+          topics: z.array(TopicNameSchema).describe('Topics that the member subscribes to.'),
+        }),
       )
       .describe('The current members of the group.'),
     partitions: AssignmentSchema.describe('The partitions to assign, by topic.'),
@@ -401,8 +407,8 @@ export const GroupPollResponseSchema = z
     partitions: z
       .array(
         z.object({
-          topic: TopicName,
-          partition: PartitionNumber,
+          topic: TopicNameSchema,
+          partition: PartitionNumberSchema,
           nextOffset: Offset.describe('Offset of the next record to read.'),
           highWatermark: Offset.describe('Offset after the last committed record of the partition.'),
           logStartOffset: Offset.describe('Offset of the oldest retained record.'),
@@ -412,7 +418,7 @@ export const GroupPollResponseSchema = z
       .describe(
         'Position in each partition that was read. Empty if the state or assignment of the member has just changed.',
       ),
-    resets: ResetsSchema.optional(),
+    resets: OffsetResetListSchema.optional(),
     plan: AssignmentPlanInputSchema.optional(),
   })
   .openapi('GroupPolled')
@@ -462,7 +468,7 @@ const GroupMemberSchema = z
     member: MemberName,
     state: MemberState,
     generation: MemberGenerationSchema,
-    topics: z.array(TopicName).describe('Topics that the member subscribes to.'),
+    topics: z.array(TopicNameSchema).describe('Topics that the member subscribes to.'),
     assignment: AssignmentSchema.describe('Partitions assigned to the member, excluding those being revoked.'),
     revoke: AssignmentSchema.describe('Partitions that the member must release.'),
     target: AssignmentSchema.describe('Partitions that the member will have when the rebalance completes.'),
@@ -478,8 +484,8 @@ const Time = z.iso.datetime()
 
 const GroupPartitionSchema = z
   .object({
-    topic: TopicName,
-    partition: PartitionNumber,
+    topic: TopicNameSchema,
+    partition: PartitionNumberSchema,
     member: MemberName.nullable().describe(
       'Name of the member that the partition is assigned to. Null if it is unassigned.',
     ),
@@ -558,8 +564,8 @@ export const OffsetResetResponseSchema = z
     offsets: z
       .array(
         z.object({
-          topic: TopicName,
-          partition: PartitionNumber,
+          topic: TopicNameSchema,
+          partition: PartitionNumberSchema,
           before: Offset.nullable().describe('Committed offset before the reset. Null if there was none.'),
           nextOffset: Offset.describe('Committed offset after the reset.'),
         }),

@@ -1,4 +1,4 @@
-export { toDeliveryOutput, writeQueueRecords } from './queue-record-writer.ts'
+export { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
 export { queueRefusalToProblem } from './queue-problems.ts'
 export { queueOperations } from './queues.ts'

@@ -49,7 +49,11 @@ export function writeQueueRecords(
  * Prepares delivered records for serialization. If `isDone` is true, they are already acknowledged and have no receipt.
  * Otherwise each has a receipt that only `holder` can use.
  */
-export function toDeliveryOutput(part: PartitionDelivery, isDone: boolean, holder: ResourceOwner): QueueOutputBatches {
+export function toQueueOutputBatches(
+  part: PartitionDelivery,
+  isDone: boolean,
+  holder: ResourceOwner,
+): QueueOutputBatches {
   const { partition, batches, leasedUntil, attempts } = part
   const lease = isDone ? '' : formatLeaseToken(part.lease, holder)
   const besides = (offset: number): Uint8Array | null => {

@@ -4,7 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueuesRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { toDeliveryOutput, writeQueueRecords } from './queue-record-writer.ts'
+import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 import { UNACKNOWLEDGED_STATES } from './schemas.ts'
 import { Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
@@ -12,13 +12,13 @@ import {
   type RouteParams,
   problemResponse,
   parseContentLength,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   disableIdleTimeout,
   restoreIdleTimeout,
   negotiateFormat,
   QueryParams,
-  type ResponseReservation,
+  type ResponseMemoryReservation,
 } from '../../http/index.ts'
 
 const RECEIVE_PARAMETERS = ['limit', 'wait', 'lease', 'maxBytes', 'ack']
@@ -35,7 +35,7 @@ interface ReceiveCall extends Pick<QueueReceiveRequest, 'recordsMax' | 'bytesMax
 export async function receiveFromQueue(
   path: DataPathDeps,
   { topic, queue }: RouteParams,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Promise<Response> {
   const receiveCall = readReceiveCall(call)
   if (receiveCall instanceof Problem) {
@@ -78,7 +78,7 @@ export async function receiveFromQueue(
   }
 }
 
-function readReceiveCall({ request, queryText, headers }: RequestCall): ReceiveCall | Problem {
+function readReceiveCall({ request, queryText, headers }: HttpRequestContext): ReceiveCall | Problem {
   const declared = parseContentLength(headers['content-length'])
   if (declared > 0 || (declared < 0 && request.body !== null)) {
     return new Problem('malformed', 'A receive request must not have a body. Pass the options as query parameters.')
@@ -116,12 +116,12 @@ function deliveryResponse(
   topic: string,
   { parts, full, ready, waiting }: QueueDelivery,
   receiveCall: ReceiveCall,
-  share: ResponseReservation,
+  share: ResponseMemoryReservation,
   caller: Caller,
 ): Response {
   const out = share.buffer()
   if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
-  const delivered = parts.map((part) => toDeliveryOutput(part, receiveCall.isDone, caller))
+  const delivered = parts.map((part) => toQueueOutputBatches(part, receiveCall.isDone, caller))
   const count = writeQueueRecords(path.records, out, delivered, receiveCall.isLines ? 'ndjson-records' : 'records')
   path.broker.traffic.recordFetch('queue', topic, count, out.length)
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
@@ -134,7 +134,7 @@ function deliveryResponse(
 export async function peekQueue(
   path: DataPathDeps,
   { topic, queue }: RouteParams,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Promise<Response> {
   const query = QueryParams.parse(call.queryText, PEEK_PARAMETERS)
   if (query instanceof Problem) return problemResponse(query)

@@ -1,7 +1,7 @@
 // Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
-import type { AppendedRange, QueuesRefusal, QueueSettlement } from '../../../core/queues/index.ts'
+import type { AppendTimeRange, QueuesRefusal, QueueSettlement } from '../../../core/queues/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
   Problem,
@@ -24,16 +24,16 @@ import {
   QueueSchema,
   type QueueView,
   queueView,
-  SettleResponseSchema,
+  QueueSettlementResponseSchema,
 } from './schemas.ts'
 import { parseReceipts } from './receipt.ts'
 import {
   jsonResponse,
   problemResponse,
   FORWARDED_HEADER,
-  authorizeCopyTargets,
+  authorizeRecordCopyToTopics,
   omitUndefined,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -59,7 +59,7 @@ const QUEUE_WRITE_PROBLEMS: readonly ProblemCode[] = [...QUEUE_READ_PROBLEMS, 'd
  */
 const DEAD_RECORD_PROBLEMS: readonly ProblemCode[] = [...QUEUE_WRITE_PROBLEMS, 'copies-pending']
 const SETTLE_PROBLEMS: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-lost', ...QUEUE_WRITE_PROBLEMS]
-const settleResponses = { 200: { about: 'The number of records affected.', shape: SettleResponseSchema } }
+const settleResponses = { 200: { about: 'The number of records affected.', shape: QueueSettlementResponseSchema } }
 
 export const queueOperations: readonly ControlOperation[] = [
   {
@@ -231,7 +231,7 @@ function topicVisibilityFor(caller: Caller): (topic: string) => boolean {
 /** Lists the queues of a topic by merging the results of all queue coordinators. */
 async function listQueues(
   path: ControlPathDeps,
-  { address: { topic }, caller, headers, request }: ControlCall,
+  { address: { topic }, caller, headers, request }: ControlRequestContext,
 ): Promise<Response> {
   const { queues } = path.broker
   const others = headers[FORWARDED_HEADER] === undefined ? queues.otherCoordinators() : { addresses: [] }
@@ -249,14 +249,14 @@ async function listQueues(
   return jsonResponse({ queues: found.sort((a, b) => (a.queue < b.queue ? -1 : 1)) })
 }
 
-async function getQueue({ broker }: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
+async function getQueue({ broker }: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
   const { topic } = address
   const described = await broker.queues.describe(address)
   if (!('settings' in described)) return queueErrorResponse(described, topic)
   return jsonResponse(queueView(described, topic, topicVisibilityFor(caller)))
 }
 
-async function putQueue(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function putQueue(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const { broker } = path
   const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
@@ -295,7 +295,7 @@ async function validateDeadLetterTopic(path: ControlPathDeps, caller: Caller, na
       '/deadLetter',
       `"${name}" is not a valid topic name. Choose another dead-letter topic, or set null.`,
     )
-  const denied = await authorizeCopyTargets(path, caller, [name])
+  const denied = await authorizeRecordCopyToTopics(path, caller, [name])
   const topic = denied === null ? path.broker.image.topicNamed(name) : null
   if (topic === null || path.broker.metadataRouteOf(topic).config.cleanup === 'delete') return denied
   return Problem.at(
@@ -304,7 +304,7 @@ async function validateDeadLetterTopic(path: ControlPathDeps, caller: Caller, na
   )
 }
 
-async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
   const { topic, queue } = address
   const reply = await broker.queues.delete(address)
   return reply.kind === 'deleted' ? jsonResponse({ topic, queue }) : queueErrorResponse(reply, topic)
@@ -315,7 +315,7 @@ type SettleRequestSchema =
 
 async function settle<Shape extends SettleRequestSchema>(
   path: ControlPathDeps,
-  call: ControlCall,
+  call: ControlRequestContext,
   shape: Shape,
   settlementOf: (given: ReturnType<Shape['parse']>) => QueueSettlement,
 ): Promise<Response> {
@@ -327,7 +327,7 @@ async function settle<Shape extends SettleRequestSchema>(
 
 async function settleReceipts(
   { broker }: ControlPathDeps,
-  { address: { topic, queue }, caller }: ControlCall,
+  { address: { topic, queue }, caller }: ControlRequestContext,
   texts: readonly string[],
   settlement: QueueSettlement,
 ): Promise<Response> {
@@ -344,7 +344,7 @@ async function settleReceipts(
   return problemResponse(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
 }
 
-function redrive(path: ControlPathDeps, { address, body }: ControlCall): Response | Promise<Response> {
+function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(RedriveRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const [from, until] = (['from', 'until'] as const).map((name) => {
@@ -358,10 +358,10 @@ function redrive(path: ControlPathDeps, { address, body }: ControlCall): Respons
 
 async function settleDead(
   { broker }: ControlPathDeps,
-  address: ControlCall['address'],
+  address: ControlRequestContext['address'],
   kind: 'redrive' | 'discard-dead',
   limit: number,
-  range: AppendedRange = {},
+  range: AppendTimeRange = {},
 ): Promise<Response> {
   const done = await broker.queues.settleDead(address, kind, limit, range)
   return 'kind' in done ? queueErrorResponse(done, address.topic) : jsonResponse({ count: done.count })

@@ -8,8 +8,8 @@ import {
   FetchedRecordSchema,
   ResourceNameSchema,
   StartPositionTextSchema,
-  PartitionNumber,
-  TopicName,
+  PartitionNumberSchema,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 
 const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
@@ -73,7 +73,7 @@ const settings = {
         'and every consumer group has consumed it. Must be the same for all queues of the topic. Defaults to ' +
         'false.',
     ),
-  deadLetter: TopicName.nullable()
+  deadLetter: TopicNameSchema.nullable()
     .optional()
     .describe(
       'Dead-letter topic that receives a copy of each dead record. It must not be compacted. Null disables the ' +
@@ -164,7 +164,7 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
     receive: z.strictObject({
       op: z.literal('receive'),
       id,
-      topic: TopicName,
+      topic: TopicNameSchema,
       queue: QueueName,
       credit: z
         .int()
@@ -200,7 +200,7 @@ const counts = {
 
 export const QueueSchema = z
   .object({
-    topic: TopicName,
+    topic: TopicNameSchema,
     queue: QueueName,
     tags: z
       .array(z.string())
@@ -222,7 +222,7 @@ export const QueueSchema = z
     deadLetterExpired: z
       .boolean()
       .describe('True if records whose TTL expires are dead-lettered instead of being skipped.'),
-    deadLetter: TopicName.nullable()
+    deadLetter: TopicNameSchema.nullable()
       .optional()
       .describe(
         'Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.',
@@ -239,7 +239,7 @@ export const QueueSchema = z
     partitions: z
       .array(
         z.object({
-          partition: PartitionNumber,
+          partition: PartitionNumberSchema,
           nextOffset: Offset.describe('Offset of the first record that has not been delivered yet.'),
           firstHeld: Offset.nullable().describe(
             'Lowest offset that has been delivered but not acknowledged. Null if there is none.',
@@ -284,7 +284,7 @@ export const QueueReceiveResponseSchema = z
     ),
     waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
     full: z
-      .array(PartitionNumber)
+      .array(PartitionNumberSchema)
       .optional()
       .describe(
         'Partitions that deliver no new records because they have reached the limit of unacknowledged and dead ' +
@@ -316,10 +316,10 @@ export const UnacknowledgedRecordsSchema = z
   })
   .openapi('HeldRecords')
 
-export const SettleResponseSchema = z
+export const QueueSettlementResponseSchema = z
   .object({ count: Count.describe('Number of records affected.') })
   .openapi('Settled')
-export const QueueDeletedSchema = z.object({ topic: TopicName, queue: QueueName }).openapi('QueueDeleted')
+export const QueueDeletedSchema = z.object({ topic: TopicNameSchema, queue: QueueName }).openapi('QueueDeleted')
 
 /**
  * Builds the API view of a queue. The dead-letter topic is omitted unless `isTopicVisible` allows the caller to see it.

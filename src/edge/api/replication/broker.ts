@@ -7,7 +7,7 @@ import { Problem } from '../../wire/index.ts'
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   fanOutToBrokers,
@@ -31,7 +31,7 @@ export const brokerOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function getBroker(path: ControlPathDeps, call: ControlCall): Promise<Response> {
+async function getBroker(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { broker: nodeId } = call.address
   const view = await brokerView(path.broker, nodeId)
   if (view instanceof Problem) return problemResponse(view)

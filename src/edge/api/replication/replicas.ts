@@ -7,7 +7,7 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { PartitionStatus } from '../../../core/partition/index.ts'
 import type {
   DrainMode,
-  NamedPartition,
+  TopicNameAndPartition,
   OperationRefusalReason,
   OperatorCommand,
   OperatorReply,
@@ -40,7 +40,7 @@ import { Problem, type ProblemCode, refusalToProblem, parseJsonWithSchema } from
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -210,11 +210,11 @@ export const replicaOperations: readonly ControlOperation[] = [
   },
 ]
 
-function commandTarget({ topic, partition }: ControlCall['address']): { name: string; partition: number } {
+function commandTarget({ topic, partition }: ControlRequestContext['address']): { name: string; partition: number } {
   return { name: topic, partition: partition! }
 }
 
-function reassign(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> | Response {
+function reassign(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> | Response {
   const given = parseJsonWithSchema(ReassignRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   return submitPartitionCommand(
@@ -224,13 +224,13 @@ function reassign(path: ControlPathDeps, { address, body }: ControlCall): Promis
   )
 }
 
-function moveLeader(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> | Response {
+function moveLeader(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> | Response {
   const given = parseJsonWithSchema(MoveLeaderRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   return submitPartitionCommand(path, { kind: 'move-leader', ...commandTarget(address), nodeId: given.broker }, 200)
 }
 
-async function recover({ broker }: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+async function recover({ broker }: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(RecoverPartitionRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { broker: nodeId, acceptDataLoss } = given
@@ -298,7 +298,7 @@ function reassignmentProgress(
   return { bytes: Math.max(status.bytes * adding.length, bytesToGo), bytesToGo }
 }
 
-async function balance({ broker }: ControlPathDeps, { body }: ControlCall): Promise<Response> {
+async function balance({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(BalanceRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { what = 'leaders', dryRun = false } = given
@@ -310,7 +310,7 @@ async function balance({ broker }: ControlPathDeps, { body }: ControlCall): Prom
   return jsonResponse(view)
 }
 
-function drain(path: ControlPathDeps, { address, body }: ControlCall): Promise<Response> | Response {
+function drain(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> | Response {
   const given = body.length === 0 ? {} : parseJsonWithSchema(DrainBrokerRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   return setDrain(path, address.broker, given.replicas === true ? 'replicas' : 'leaders', 202)
@@ -353,7 +353,7 @@ export async function brokerView(broker: Broker, nodeId: number): Promise<Broker
   return view
 }
 
-async function forgetBroker({ broker }: ControlPathDeps, { address, query }: ControlCall): Promise<Response> {
+async function forgetBroker({ broker }: ControlPathDeps, { address, query }: ControlRequestContext): Promise<Response> {
   const isLost = query.flag('lost')
   const acceptDataLoss = query.flag('acceptDataLoss')
   if (isLost instanceof Problem) return problemResponse(isLost)
@@ -363,7 +363,7 @@ async function forgetBroker({ broker }: ControlPathDeps, { address, query }: Con
   return jsonResponse({ broker: reply.nodeId, left: reply.left } satisfies BrokerRemovalView)
 }
 
-async function replace({ broker }: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+async function replace({ broker }: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(ReplaceBrokerRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const reply = await replaceBroker(broker.member, () => broker.image, address.broker, given.acceptDataLoss === true)
@@ -462,7 +462,7 @@ function unknownBroker(nodeIds: readonly number[]): Problem {
 
 const LISTED_PARTITIONS_MAX = 5
 
-function formatPartitionList(partitions: readonly NamedPartition[]): string {
+function formatPartitionList(partitions: readonly TopicNameAndPartition[]): string {
   const named = partitions.slice(0, LISTED_PARTITIONS_MAX).map(({ topic, partition }) => `${topic}/${partition}`)
   const more = partitions.length - named.length
   return named.join(', ') + (more > 0 ? ` and ${more} more` : '')

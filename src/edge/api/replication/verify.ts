@@ -6,7 +6,7 @@ import { TopicVerificationSchema, type TopicVerificationView, VerifyTopicRequest
 import {
   jsonResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -27,7 +27,7 @@ export const verifyOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function verifyTopic({ broker }: ControlPathDeps, { address, body }: ControlCall): Promise<Response> {
+async function verifyTopic({ broker }: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(VerifyTopicRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { topic } = address

@@ -5,11 +5,11 @@ import { limits } from '../../../core/base/index.ts'
 import type { CronScheduleView } from '../../../core/schedules/index.ts'
 import {
   type RecordsJsonWriter,
-  ImmediateRecordSchema,
+  NonDelayedRecordSchema,
   FetchedRecordSchema,
   durationTextSchema,
   ResourceNameSchema,
-  TopicName,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 import { formatRecordContentJson } from './scheduled-format.ts'
 
@@ -35,7 +35,7 @@ const rule = {
     .openapi({
       example: 'Asia/Seoul',
     }),
-  topic: TopicName.describe('Topic that receives the record.'),
+  topic: TopicNameSchema.describe('Topic that receives the record.'),
   from: Milliseconds.optional().describe('The schedule does not run before this time, in Unix milliseconds.'),
   until: Milliseconds.optional().describe('The schedule does not run at or after this time, in Unix milliseconds.'),
   missed: z
@@ -50,7 +50,7 @@ const rule = {
 /** Validates the request body. `record` is parsed separately, so that its value is preserved byte for byte. */
 export const CronPutRequestSchema = z.strictObject({ ...rule, record: z.unknown() })
 
-export const CronPutOpenApiSchema = z.strictObject({ ...rule, record: ImmediateRecordSchema }).openapi('SchedulePut')
+export const CronPutOpenApiSchema = z.strictObject({ ...rule, record: NonDelayedRecordSchema }).openapi('SchedulePut')
 
 export const CronScheduleSchema = z
   .object({

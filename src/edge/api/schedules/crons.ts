@@ -3,9 +3,9 @@
 
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import type { CronsRefusal, CronScheduleView } from '../../../core/schedules/index.ts'
+import type { CronScheduleRefusal, CronScheduleView } from '../../../core/schedules/index.ts'
 import { ProduceSession } from '../../../core/produce/index.ts'
-import type { RecordSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import {
   CronDeletedSchema,
   CronListSchema,
@@ -23,7 +23,7 @@ import {
   jsonTextResponse,
   problemResponse,
   FORWARDED_HEADER,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -131,7 +131,7 @@ export const cronOperations: readonly ControlOperation[] = [
   },
 ]
 
-function scheduleErrorResponse(refusal: CronsRefusal): Response {
+function scheduleErrorResponse(refusal: CronScheduleRefusal): Response {
   return problemResponse(scheduleRefusalToProblem(refusal, ''))
 }
 
@@ -140,7 +140,10 @@ function scheduleResponse({ broker }: ControlPathDeps, cron: CronScheduleView, s
 }
 
 /** Lists the schedules by merging the results of all schedule coordinators. */
-async function listSchedules(path: ControlPathDeps, { caller, headers, request }: ControlCall): Promise<Response> {
+async function listSchedules(
+  path: ControlPathDeps,
+  { caller, headers, request }: ControlRequestContext,
+): Promise<Response> {
   const { crons } = path.broker.schedules
   const others = headers[FORWARDED_HEADER] === undefined ? crons.otherCoordinators() : { addresses: [] }
   if ('kind' in others) return scheduleErrorResponse(others)
@@ -168,7 +171,7 @@ async function findVisibleSchedule(
   { broker }: ControlPathDeps,
   caller: Caller,
   name: string,
-): Promise<{ readonly cron: CronScheduleView } | CronsRefusal> {
+): Promise<{ readonly cron: CronScheduleView } | CronScheduleRefusal> {
   const found = await broker.schedules.crons.get(name)
   const isHidden = 'cron' in found && !caller.mayOnTopic('describe', found.cron.topic)
   return isHidden ? { kind: 'unknown-cron', name } : found
@@ -177,9 +180,11 @@ async function findVisibleSchedule(
 /** Looks up a schedule, checks that the caller has the `action` permission on its topic, and calls `run`. */
 async function withAuthorizedSchedule(
   path: ControlPathDeps,
-  { address, caller }: ControlCall,
+  { address, caller }: ControlRequestContext,
   action: 'read' | 'write',
-  run: (cron: CronScheduleView) => { cron: CronScheduleView } | Promise<{ cron: CronScheduleView } | CronsRefusal>,
+  run: (
+    cron: CronScheduleView,
+  ) => { cron: CronScheduleView } | Promise<{ cron: CronScheduleView } | CronScheduleRefusal>,
 ): Promise<Response> {
   const found = await findVisibleSchedule(path, caller, address.schedule)
   if (!('cron' in found)) return scheduleErrorResponse(found)
@@ -189,7 +194,7 @@ async function withAuthorizedSchedule(
   return 'cron' in done ? scheduleResponse(path, done.cron) : scheduleErrorResponse(done)
 }
 
-async function deleteSchedule(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
+async function deleteSchedule(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
   const { crons } = path.broker.schedules
   const name = address.schedule
   const found = await findVisibleSchedule(path, caller, name)
@@ -200,7 +205,7 @@ async function deleteSchedule(path: ControlPathDeps, { address, caller }: Contro
   return done.kind === 'cron-deleted' ? jsonResponse({ name }) : scheduleErrorResponse(done)
 }
 
-async function putSchedule(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function putSchedule(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const { broker } = path
   const { crons } = broker.schedules
   const name = address.schedule
@@ -240,7 +245,7 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
   let record!: Uint8Array
   given.readRecord({
-    add(spans: RecordSpans, source, start, end) {
+    add(spans: RecordFieldSpans, source, start, end) {
       session.add(spans, source, start, end)
       record = crons.encodeTemplate(session.topic.id, spans)
     },
@@ -255,7 +260,7 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
 function validateScheduleRecord({ schedules }: Broker, given: ParsedCronSchedule): Problem | null {
   let bytes = 0
   const problem = given.readRecord({
-    add(spans: RecordSpans) {
+    add(spans: RecordFieldSpans) {
       bytes = schedules.crons.encodeTemplate(PLACEHOLDER_TOPIC_ID, spans).length
     },
   })

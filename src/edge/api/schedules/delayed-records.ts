@@ -7,7 +7,7 @@ import { DeferredTransactionHandle, runOneShotTransaction } from '../../../core/
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
 import { type SchedulesRefusal, DelayedProduceSession } from '../../../core/schedules/index.ts'
-import type { RecordSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import {
   type RecordDelayFields,
   type RecordSink,
@@ -151,15 +151,15 @@ class DelayedRecordSink implements RecordSink {
     this.#defaults = defaults
   }
 
-  add(record: RecordSpans): void {
+  add(record: RecordFieldSpans): void {
     this.#add(record, null)
   }
 
-  addDelayed(record: RecordSpans, own: RecordDelayFields): void {
+  addDelayed(record: RecordFieldSpans, own: RecordDelayFields): void {
     this.#add(record, own)
   }
 
-  #add(record: RecordSpans, own: RecordDelayFields | null): void {
+  #add(record: RecordFieldSpans, own: RecordDelayFields | null): void {
     if (this.problem !== null) return
     const { nowMs } = this.#session
     const index = this.#session.records.count

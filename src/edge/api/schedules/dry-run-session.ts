@@ -3,7 +3,7 @@
 
 import { limits, type TopicId } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
-import type { RecordSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import { type ScheduledRecordBuffer, ScheduledRecordWriter } from '../../../core/schedules/index.ts'
 import { RecordSizeCheckSink, type Problem } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
@@ -30,7 +30,7 @@ export class DryRunScheduleSession {
     return this.#writer.written
   }
 
-  add(record: RecordSpans, id: string | null, deliverAt: number): void {
+  add(record: RecordFieldSpans, id: string | null, deliverAt: number): void {
     this.#sizes.add(record)
     this.problem ??= this.#sizes.problem
     if (this.problem !== null) return

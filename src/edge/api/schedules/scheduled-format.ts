@@ -5,7 +5,7 @@
 // and can be inspected but not cancelled.
 
 import type {
-  ScheduledListCursor,
+  ScheduledRecordListCursor,
   PendingScheduledRecord,
   ScheduledRecordRef,
   ScheduledRecordChunk,
@@ -104,12 +104,12 @@ export function parseScheduledId(text: string): ScheduledRecordRef | null {
 }
 
 /** Encodes the position at the end of a page as a pagination token. */
-export function formatScheduledPageToken({ dueMs, place }: ScheduledListCursor): string {
+export function formatScheduledPageToken({ dueMs, place }: ScheduledRecordListCursor): string {
   return `${dueMs}.${place}`
 }
 
 /** Parses a pagination token. Returns null if it is malformed. */
-export function parseScheduledPageToken(text: string): ScheduledListCursor | null {
+export function parseScheduledPageToken(text: string): ScheduledRecordListCursor | null {
   const found = PAGE_TOKEN_PATTERN.exec(text)
   return found === null ? null : { dueMs: Number(found[1]), place: Number(found[2]) }
 }

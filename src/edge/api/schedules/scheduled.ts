@@ -11,12 +11,16 @@ import {
 } from './scheduled-format.ts'
 import { Problem, type ProblemCode, parseTimeParam, RecordsJsonWriter, TimeTextSchema } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
-import { ScheduledCancelledSchema, ScheduledListSchema, ScheduledRecordSchema } from './scheduled-schemas.ts'
+import {
+  CancelScheduledRecordResponseSchema,
+  ScheduledRecordListSchema,
+  ScheduledRecordSchema,
+} from './scheduled-schemas.ts'
 import {
   jsonResponse,
   jsonTextResponse,
   problemResponse,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -62,7 +66,7 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
         shape: z.int().min(1).max(limits.FETCH_RECORDS_DEFAULT),
       },
     ],
-    responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledListSchema } },
+    responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledRecordListSchema } },
     problems: ['malformed', ...COMMON_PROBLEMS],
     run: listScheduled,
   },
@@ -86,7 +90,7 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     needs: WRITE_PERMISSIONS,
     tag: 'schedules',
     summary: 'Cancel a delayed record',
-    responses: { 200: { about: 'The record is cancelled.', shape: ScheduledCancelledSchema } },
+    responses: { 200: { about: 'The record is cancelled.', shape: CancelScheduledRecordResponseSchema } },
     problems: [...SINGLE_RECORD_PROBLEMS, 'invalid'],
     run: cancelScheduled,
   },
@@ -94,7 +98,7 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
 
 async function listScheduled(
   { broker }: ControlPathDeps,
-  { address: { topic }, query }: ControlCall,
+  { address: { topic }, query }: ControlRequestContext,
 ): Promise<Response> {
   const until = query.get('until')
   const untilMs = until === undefined ? Infinity : parseTimeParam(until.replace(/^@/, ''), broker.nowMs(), 'until')
@@ -118,7 +122,7 @@ async function listScheduled(
   return jsonTextResponse(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}}`)
 }
 
-async function getScheduled({ broker }: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+async function getScheduled({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
   const { topic, scheduled } = address
   const image = broker.image.topicNamed(topic)
   if (image === null) return problemResponse(scheduleRefusalToProblem(unknownTopicRefusal(topic), topic))
@@ -128,7 +132,7 @@ async function getScheduled({ broker }: ControlPathDeps, { address }: ControlCal
   return jsonTextResponse(formatScheduledRecordJson(found, topic, new RecordsJsonWriter(broker.codec)))
 }
 
-async function cancelScheduled({ broker }: ControlPathDeps, { address }: ControlCall): Promise<Response> {
+async function cancelScheduled({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
   const { topic, scheduled } = address
   if (isDelayedRetryId(scheduled)) {
     return problemResponse(

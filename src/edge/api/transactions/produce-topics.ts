@@ -30,7 +30,7 @@ import {
   problemResponse,
   parseContentLength,
   mediaTypeOf,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   QueryParams,
   traceHeaders,
@@ -64,7 +64,7 @@ class Destinations {
   }
 }
 
-export async function produceToTopicsAtomically(path: DataPathDeps, call: RequestCall): Promise<Response> {
+export async function produceToTopicsAtomically(path: DataPathDeps, call: HttpRequestContext): Promise<Response> {
   const declared = parseContentLength(call.headers['content-length'])
   const options = parseOptions(call, path.broker)
   if (options instanceof Problem) return path.bodies.refuse(call.request, declared, options)
@@ -86,7 +86,10 @@ interface AtomicProduceOptions {
   readonly headers: Uint8Array | undefined
 }
 
-function parseOptions({ caller, headers, queryText }: RequestCall, { codec }: Broker): AtomicProduceOptions | Problem {
+function parseOptions(
+  { caller, headers, queryText }: HttpRequestContext,
+  { codec }: Broker,
+): AtomicProduceOptions | Problem {
   const contentType = headers['content-type']
   if (contentType !== undefined && mediaTypeOf(contentType) !== 'application/json') {
     return new Problem('unsupported-media-type', 'This operation requires Content-Type: application/json')

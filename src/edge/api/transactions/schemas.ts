@@ -5,10 +5,10 @@ import { limits } from '../../../core/base/index.ts'
 import { GroupNameSchema, TransactionOffsetsOpenApiSchema } from '../groups/index.ts'
 import {
   ProduceResponseSchema,
-  TopicRecordSchema,
+  ProduceRecordWithTopicSchema,
   ResourceNameSchema,
-  PartitionNumber,
-  TopicName,
+  PartitionNumberSchema,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 
 const { TRANSACTION_MS_MIN, TRANSACTION_MS_MAX, TRANSACTION_MS_DEFAULT } = limits
@@ -102,10 +102,10 @@ export const TransactionSchema = z
     partitions: z
       .array(
         z.object({
-          topic: TopicName,
-          partitions: z.array(PartitionNumber).describe('Partition numbers within the topic.'),
+          topic: TopicNameSchema,
+          partitions: z.array(PartitionNumberSchema).describe('Partition numbers within the topic.'),
           withoutLeader: z
-            .array(PartitionNumber)
+            .array(PartitionNumberSchema)
             .optional()
             .describe(
               'Partitions that have no leader. The transaction cannot complete until they have a leader again or are ' +
@@ -131,7 +131,7 @@ export type TransactionListView = z.output<typeof TransactionListSchema>
 
 export const AtomicProduceRequestSchema = z
   .strictObject({
-    records: z.array(TopicRecordSchema).describe('The records to produce. Each one names its topic.'),
+    records: z.array(ProduceRecordWithTopicSchema).describe('The records to produce. Each one names its topic.'),
     offsets: TransactionOffsetsOpenApiSchema.optional().describe(
       'Consumer group offsets to commit atomically with the records.',
     ),

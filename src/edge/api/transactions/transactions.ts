@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { PRINCIPAL_BINDING_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
+import { PRINCIPAL_BINDING_FEATURE_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
 import type { DescribedTransaction } from '../../../core/transactions/index.ts'
 import type { TransactionsRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
@@ -38,7 +38,7 @@ import {
   jsonResponse,
   problemResponse,
   FORWARDED_HEADER,
-  type ControlCall,
+  type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
 } from '../../http/index.ts'
@@ -178,7 +178,7 @@ export const transactionOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function beginTransaction(path: ControlPathDeps, { body, caller }: ControlCall): Promise<Response> {
+async function beginTransaction(path: ControlPathDeps, { body, caller }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(
     BeginTransactionRequestSchema,
     body.length === 0 ? new TextEncoder().encode('{}') : body,
@@ -208,12 +208,12 @@ async function beginTransaction(path: ControlPathDeps, { body, caller }: Control
 function ownerField({ broker }: ControlPathDeps, caller: Caller): { readonly owner?: string } {
   const { featureLevel } = broker.image
   const { by } = caller.memberOwnerAt(featureLevel)
-  return featureLevel < PRINCIPAL_BINDING_LEVEL || by === undefined ? {} : { owner: by }
+  return featureLevel < PRINCIPAL_BINDING_FEATURE_LEVEL || by === undefined ? {} : { owner: by }
 }
 
 async function endTransaction(
   { broker }: ControlPathDeps,
-  { address, caller, query }: ControlCall,
+  { address, caller, query }: ControlRequestContext,
   isCommitted: boolean,
 ): Promise<Response> {
   const waitMs = query.duration('wait', TRANSACTION_WAIT_MS, limits.FETCH_WAIT_MS_MAX)
@@ -250,7 +250,7 @@ function authorizeTransactionId(
   return caller.mayOnSomeTopic('write') ? given : caller.refusal('write', { topic: '*' })
 }
 
-async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlCall): Promise<Response> {
+async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const handle = parseOwnedTransactionId(address.transaction, caller)
   if (handle instanceof Problem) return problemResponse(handle)
   const given = parseJsonWithSchema(TransactionOffsetsRequestSchema, body)
@@ -277,7 +277,7 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
     : transactionErrorResponse(ended)
 }
 
-async function getTransaction(path: ControlPathDeps, { address, caller }: ControlCall): Promise<Response> {
+async function getTransaction(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
   const given = authorizeTransactionId('monitor', address.transaction, caller)
   if (given instanceof Problem) return problemResponse(given)
   const { coordinator, ...id } = given
@@ -299,7 +299,7 @@ async function getTransaction(path: ControlPathDeps, { address, caller }: Contro
 /** Lists transactions by merging the results of all transaction coordinators. */
 async function listTransactions(
   path: ControlPathDeps,
-  { query, caller, headers, request }: ControlCall,
+  { query, caller, headers, request }: ControlRequestContext,
 ): Promise<Response> {
   const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
   if (limit instanceof Problem) return problemResponse(limit)

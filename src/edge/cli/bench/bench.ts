@@ -16,7 +16,12 @@ import {
 import { parseDurationOption } from '../duration.ts'
 import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { padWithRandomHex } from './filler.ts'
-import { DeliveryTracker, createTopicReader, createQueueReceiver, type ReceiveValues } from './delivery-tracker.ts'
+import {
+  DeliveryTracker,
+  createTopicReader,
+  createQueueReceiver,
+  type ReceiveValuesFunction,
+} from './delivery-tracker.ts'
 import { LatencyHistogram } from './latencies.ts'
 import {
   type BenchReport,
@@ -188,7 +193,7 @@ class BenchRun {
     return report(this.#records, this.#bytes, this.#latencies)
   }
 
-  async #measureDeliveries(take: ReceiveValues, takers: number): Promise<BenchReport> {
+  async #measureDeliveries(take: ReceiveValuesFunction, takers: number): Promise<BenchReport> {
     const { batch, size, acks } = this.#options
     const journeys = new DeliveryTracker()
     const nextKey = createKeyGenerator(this.#options)

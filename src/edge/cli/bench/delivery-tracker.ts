@@ -7,7 +7,7 @@ import { padWithRandomHex } from './filler.ts'
 import { LatencyHistogram } from './latencies.ts'
 
 /** Sends one request for records and returns their values. */
-export type ReceiveValues = () => Promise<unknown[]>
+export type ReceiveValuesFunction = () => Promise<unknown[]>
 
 /** If no record arrives for this long, the acknowledged records that are still missing count as lost. */
 const IDLE_TIMEOUT_MS = 5_000
@@ -89,7 +89,7 @@ interface RecordsResponse {
 }
 
 /** Returns a function that fetches by cursor, starting at the current end of the topic. Calls must not overlap. */
-export async function createTopicReader(remote: ApiClient, topicPath: string): Promise<ReceiveValues> {
+export async function createTopicReader(remote: ApiClient, topicPath: string): Promise<ReceiveValuesFunction> {
   let { cursor } = await remote.call<RecordsResponse>('GET', `${topicPath}/records?from=latest`)
   return async () => {
     const query = new URLSearchParams({ cursor, wait: LONG_POLL_WAIT, limit: '10000', maxBytes: '8MiB' })
@@ -103,7 +103,7 @@ export async function createTopicReader(remote: ApiClient, topicPath: string): P
  * Returns a function that receives and acknowledges queue records. A record counts as arrived once it is acknowledged.
  * Calls may run concurrently.
  */
-export function createQueueReceiver(remote: ApiClient, queuePath: string): ReceiveValues {
+export function createQueueReceiver(remote: ApiClient, queuePath: string): ReceiveValuesFunction {
   return async () => {
     const { records } = await remote.call<RecordsResponse>(
       'POST',

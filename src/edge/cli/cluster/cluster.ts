@@ -2,7 +2,13 @@
 // commands work against any broker, which forwards changes to the controller.
 
 import { type Command, InvalidArgumentError } from 'commander'
-import type { BrokerListView, ClusterView, HealthReportView, UpgradeView, VotersView } from '../../wire/index.ts'
+import type {
+  BrokerListView,
+  ClusterView,
+  HealthReportView,
+  FeatureLevelUpgradeView,
+  VotersView,
+} from '../../wire/index.ts'
 import { print, printJson, printTable } from '../output.ts'
 import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { addHealthCommand } from '../operate/health.ts'
@@ -114,7 +120,7 @@ function formatHealthSummary(
 async function upgrade(options: ClusterOptions & { level?: number; dryRun?: boolean }): Promise<void> {
   const { level, dryRun } = options
   const request = { ...(level === undefined ? {} : { level }), ...(dryRun === true ? { dryRun } : {}) }
-  const upgraded = await new ApiClient(options).call<UpgradeView>('POST', '/v1/cluster/upgrade', request)
+  const upgraded = await new ApiClient(options).call<FeatureLevelUpgradeView>('POST', '/v1/cluster/upgrade', request)
   if (options.json === true) return printJson(upgraded)
   const { featureLevel, was } = upgraded
   if (featureLevel === was) return print(`feature level ${was} is already active\n`)

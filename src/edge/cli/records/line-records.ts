@@ -3,14 +3,14 @@
 
 import type { ProducerRecord } from '../../../client/index.ts'
 import { readVarint, varintEnd } from '../../../core/base/index.ts'
-import { NO_TIMESTAMP, RecordAttribute, type RecordSpans } from '../../../core/record/index.ts'
+import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
 import { hostCodec } from '../../host/index.ts'
 import {
   type BodyValidationError,
   type LineBodyParser,
   NdjsonRecordParser,
   NdjsonValueParser,
-  type PointerPath,
+  type JsonPointerPath,
   parseJsonPointer,
   RecordParameters,
   RawLineParser,
@@ -53,7 +53,7 @@ export class LineRecordParser {
   }
 
   /** Receives each record from the line parser and checks its size. */
-  add(spans: RecordSpans): void {
+  add(spans: RecordFieldSpans): void {
     if (this.#error !== null) return
     const { payloadBytes } = spans
     if (payloadBytes <= this.#recordBytesMax) return this.#onRecord(copyRecord(spans))
@@ -76,7 +76,7 @@ function createLineParser(
   })
 }
 
-function parsePointerOption(text: string | undefined, option: string): PointerPath | null {
+function parsePointerOption(text: string | undefined, option: string): JsonPointerPath | null {
   if (text === undefined) return null
   const steps = parseJsonPointer(text)
   if (steps === null) throw new UsageError(`${option} must be a JSON Pointer, such as /user/id`)
@@ -84,7 +84,7 @@ function parsePointerOption(text: string | undefined, option: string): PointerPa
 }
 
 /** Copies the spans out of the parser's memory. */
-function copyRecord(spans: RecordSpans): ProducerRecord {
+function copyRecord(spans: RecordFieldSpans): ProducerRecord {
   const { attributes, value, valueStart, valueEnd, key, keyStart, keyEnd, timestamp, tags } = spans
   const record: ProducerRecord = {}
   if (keyStart >= 0) record.key = key.slice(keyStart, keyEnd)
@@ -99,7 +99,7 @@ function copyRecord(spans: RecordSpans): ProducerRecord {
 }
 
 /** Decodes headers from the stored format: alternating names and values, each prefixed by its varint length. */
-function decodeHeaders({ headers, headersStart, headersEnd, headerCount }: RecordSpans): Record<string, string> {
+function decodeHeaders({ headers, headersStart, headersEnd, headerCount }: RecordFieldSpans): Record<string, string> {
   const texts: string[] = []
   let at = headersStart
   while (texts.length < 2 * headerCount) {

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import { limits } from '../../../core/base/index.ts'
-import type { CronScheduleResponse, ScheduledListView } from '../../api/schedules/index.ts'
+import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { CommandError, print, printJson, printTable, warn } from '../output.ts'
 import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
@@ -101,12 +101,12 @@ async function listDelayedRecords(
   options: ScheduleOptions,
   topic: string,
   limit: number,
-): Promise<{ waiting: ScheduledListView['scheduled']; isMore: boolean }> {
-  const waiting: ScheduledListView['scheduled'] = []
+): Promise<{ waiting: ScheduledRecordListView['scheduled']; isMore: boolean }> {
+  const waiting: ScheduledRecordListView['scheduled'] = []
   for (let after = ''; ;) {
     const left = Math.min(limit - waiting.length, limits.FETCH_RECORDS_DEFAULT)
     const query = new URLSearchParams({ limit: String(left), after })
-    const page = await callBroker<ScheduledListView>(
+    const page = await callBroker<ScheduledRecordListView>(
       options,
       'GET',
       `/v1/topics/${encodeURIComponent(topic)}/scheduled?${query}`,

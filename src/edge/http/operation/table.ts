@@ -24,7 +24,7 @@ export interface ControlPathDeps {
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
 }
 
-export interface ControlCall {
+export interface ControlRequestContext {
   readonly address: RouteParams
   readonly caller: Caller
   readonly query: QueryParams
@@ -58,5 +58,5 @@ export interface ControlOperation {
   /** The possible responses, by status code. */
   readonly responses: Readonly<Record<number, { about: string; shape?: z.ZodType; mediaType?: string }>>
   readonly problems: readonly ProblemCode[]
-  run(path: ControlPathDeps, call: ControlCall): Response | Promise<Response>
+  run(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response>
 }

@@ -15,7 +15,7 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
  * Checks that the broker may copy records to `topics` on the caller's behalf. Missing topics also need the create
  * permission, because the first copy creates them. Returns null if allowed.
  */
-export async function authorizeCopyTargets(
+export async function authorizeRecordCopyToTopics(
   { broker }: ControlPathDeps,
   caller: Caller,
   topics: readonly string[],

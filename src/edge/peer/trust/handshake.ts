@@ -19,7 +19,7 @@
 // is encrypted (see `FrameCipher`). Removing the keys invalidates the proofs.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
-import { isRecoveryOf } from '../../../core/base/index.ts'
+import { isClusterIdRecoveredFrom } from '../../../core/base/index.ts'
 import {
   PeerChallengeSchema,
   type PeerHello,
@@ -135,9 +135,9 @@ export class DialerHandshake implements PeerHandshake {
     const isNew = clusterId === null && this.#lane === 'introduce'
     if (!isNew && challenge.clusterId !== clusterId) {
       if (challenge.clusterId === null) return refuse(PeerCloseCode.empty, EMPTY_FOLDER)
-      if (isRecoveryOf(challenge.clusterId, clusterId))
+      if (isClusterIdRecoveredFrom(challenge.clusterId, clusterId))
         return refuse(PeerCloseCode.identity, removedBrokerReason(this.#self.nodeId))
-      const reason = isRecoveryOf(clusterId, challenge.clusterId)
+      const reason = isClusterIdRecoveredFrom(clusterId, challenge.clusterId)
         ? removedBrokerReason(challenge.nodeId)
         : clusterMismatchReason(challenge.clusterId, clusterId)
       return { kind: 'refuse', refused: { code: PeerCloseCode.identity, reason, isOtherCluster: true } }

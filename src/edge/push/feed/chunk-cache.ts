@@ -14,7 +14,7 @@ const CACHED_CHUNK_BYTES_MAX = 1024 * 1024
  * The range of offsets in one partition that a cached message of records covers. `index` is the partition's index in
  * the fetch session's list of positions.
  */
-export interface PositionAdvance {
+export interface ChunkOffsetRange {
   readonly index: number
   readonly place: PartitionReader
   readonly from: number
@@ -23,7 +23,7 @@ export interface PositionAdvance {
 
 export interface CachedChunk {
   readonly chunk: RecordChunk
-  readonly moves: readonly PositionAdvance[]
+  readonly moves: readonly ChunkOffsetRange[]
 }
 
 export class ChunkCache {

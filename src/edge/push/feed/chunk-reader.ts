@@ -5,8 +5,13 @@
 // If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
 // has been deleted, the reader ends.
 
-import type { Lent, TopicId } from '../../../core/base/index.ts'
-import type { FetchPosition, OffsetJump, PartitionReader, WakeReason } from '../../../core/contracts/index.ts'
+import type { Borrowed, TopicId } from '../../../core/base/index.ts'
+import type {
+  FetchPosition,
+  OutOfRangeOffsetReset,
+  PartitionReader,
+  WakeReason,
+} from '../../../core/contracts/index.ts'
 import type { FetchSession, FetchReadOutcome } from '../../../core/fetch/index.ts'
 import { hasTtl } from '../../../core/record/index.ts'
 import {
@@ -19,7 +24,7 @@ import {
   type OffsetResetView,
   toOffsetResetView,
 } from '../../wire/index.ts'
-import { type PositionAdvance, ChunkCache } from './chunk-cache.ts'
+import { type ChunkOffsetRange, ChunkCache } from './chunk-cache.ts'
 import { recordsFramePrefix, recordsFrameSuffix, RecordChunk } from './chunk.ts'
 
 /** Target size of one read. A read returns complete batches up to this size, or a single larger batch. */
@@ -34,7 +39,7 @@ const POOLED_BUFFERS_MAX = 16
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
-export interface OffsetResetStep extends OffsetResetView {
+export interface ChunkOffsetReset extends OffsetResetView {
   readonly kind: 'reset'
   readonly cursor: string
 }
@@ -43,12 +48,12 @@ export interface OffsetResetStep extends OffsetResetView {
  * The result that ends a subscription's reading. Either the topic was deleted, or an offset is unreadable and the
  * reader is not allowed to skip it.
  */
-export interface UnreadableStep {
+export interface ChunkReadFailure {
   readonly kind: 'gone'
   readonly problem: Problem
 }
 
-export type ChunkReaderStep = RecordChunk | OffsetResetStep | UnreadableStep
+export type ChunkReadResult = RecordChunk | ChunkOffsetReset | ChunkReadFailure
 
 /** A partly built message of JSON records for a subscriber. */
 interface ChunkDraft {
@@ -66,7 +71,7 @@ interface ChunkDraft {
 }
 
 /** The encoder, cache and output buffers that all chunk readers share. Encoding is synchronous, so sharing is safe. */
-export class ChunkDraftPool {
+export class SharedChunkEncodingResources {
   readonly records: RecordsJsonWriter
   /** Maximum size of a chunk. Only a chunk with a single oversized record exceeds it. */
   readonly chunkBytesMax: number
@@ -120,12 +125,12 @@ export class ChunkReader {
    * records get a copy of the frame with their own name.
    */
   readonly #sub: string
-  readonly #drafts: ChunkDraftPool
+  readonly #drafts: SharedChunkEncodingResources
   readonly #session: FetchSession
   readonly #tags: ReadonlySet<string> | null
   /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
   readonly #skipsUnreadable: boolean
-  readonly #unreportedJumps: OffsetJump[] = []
+  readonly #unreportedJumps: OutOfRangeOffsetReset[] = []
   /** The read offset of each partition before the latest call to `next`. */
   #previousOffsets: number[] = []
   #cursor: string | null = null
@@ -134,7 +139,7 @@ export class ChunkReader {
   #large: LargeBatch | null = null
 
   constructor(
-    drafts: ChunkDraftPool,
+    drafts: SharedChunkEncodingResources,
     session: FetchSession,
     tags: ReadonlySet<string> | null,
     { key, sub, jumps = true }: { key: string; sub: string; jumps?: boolean },
@@ -161,7 +166,7 @@ export class ChunkReader {
   /**
    * Returns the next chunk of records, offset reset or final error. Returns null if there is currently nothing to read.
    */
-  next(): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
+  next(): ChunkReadResult | null | Promise<ChunkReadResult | null> {
     this.#session.refreshPartitions()
     this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
     const step = this.#nextResetOrEnd()
@@ -226,7 +231,7 @@ export class ChunkReader {
   }
 
   /** Adds batches from successive partitions until the chunk is full or no more data is available. */
-  #gather(draft: ChunkDraft): ChunkReaderStep | null | Promise<ChunkReaderStep | null> {
+  #gather(draft: ChunkDraft): ChunkReadResult | null | Promise<ChunkReadResult | null> {
     while (!draft.isFull) {
       const large = this.#large
       if (large !== null && large.inflated === null) return this.#gatherInflated(draft, large)
@@ -243,18 +248,18 @@ export class ChunkReader {
   }
 
   /** Decompresses a large batch off the event loop, then continues building the chunk. */
-  async #gatherInflated(draft: ChunkDraft, large: LargeBatch): Promise<ChunkReaderStep | null> {
+  async #gatherInflated(draft: ChunkDraft, large: LargeBatch): Promise<ChunkReadResult | null> {
     large.inflated = await this.#drafts.records.inflate(large.batch)
     return this.#gather(draft)
   }
 
-  async #gatherAfterRead(draft: ChunkDraft, late: Promise<FetchReadOutcome>): Promise<ChunkReaderStep | null> {
+  async #gatherAfterRead(draft: ChunkDraft, late: Promise<FetchReadOutcome>): Promise<ChunkReadResult | null> {
     const taken = await late
     if (taken !== 'batches') this.#large = null
     return taken === 'nothing' ? this.#finish(draft) : this.#gather(draft)
   }
 
-  #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Lent<Uint8Array>): undefined {
+  #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Borrowed<Uint8Array>): undefined {
     const { topic, reader: place } = position
     const { records, chunkBytesMax: chunkBytesMax } = this.#drafts
     const { out, recordCount } = draft
@@ -293,7 +298,7 @@ export class ChunkReader {
   }
 
   /** Completes the frame and returns the chunk. A chunk with no matching records still advances the cursor. */
-  #finish(draft: ChunkDraft): ChunkReaderStep | null {
+  #finish(draft: ChunkDraft): ChunkReadResult | null {
     const { out, topic, recordCount, scannedBytes } = draft
     if (scannedBytes === 0) {
       this.#drafts.release(draft)
@@ -316,8 +321,8 @@ export class ChunkReader {
    * Lists the range of offsets that the new chunk of records covers in each partition. The list is cached with the
    * chunk.
    */
-  #listAdvances(): PositionAdvance[] {
-    const moves: PositionAdvance[] = []
+  #listAdvances(): ChunkOffsetRange[] {
+    const moves: ChunkOffsetRange[] = []
     for (const [index, { reader: place, offset: to }] of this.positions.entries()) {
       const from = this.#previousOffsets[index] ?? 0
       if (to > from) moves.push({ index, place, from, to })
@@ -329,7 +334,7 @@ export class ChunkReader {
    * Returns the next unreported offset reset, or a `gone` step if a partition cannot be read. Returns null if there is
    * neither.
    */
-  #nextResetOrEnd(): OffsetResetStep | UnreadableStep | null {
+  #nextResetOrEnd(): ChunkOffsetReset | ChunkReadFailure | null {
     if (this.#skipsUnreadable && this.#session.skipUnreadable()) this.#cursor = null
     this.#unreportedJumps.push(...this.#session.takeJumps())
     const jump = this.#unreportedJumps.shift()
@@ -362,7 +367,7 @@ function isSamePartition(mine: PartitionReader, theirs: PartitionReader): boolea
  * Returns true if this read position can skip over the offset range of a cached chunk that another fetch session has
  * read.
  */
-function canApplyAdvance({ place: moved, from, to }: PositionAdvance, position: FetchPosition | undefined): boolean {
+function canApplyAdvance({ place: moved, from, to }: ChunkOffsetRange, position: FetchPosition | undefined): boolean {
   if (position === undefined || position.offset !== from || position.problem !== null) return false
   const { reader: place } = position
   return isSamePartition(moved, place) && !place.isRemoved && from >= place.startOffset && to <= place.highWatermark

@@ -1,6 +1,6 @@
 // The registry of shared feeds, keyed by the partitions and the filter that each feed reads.
 
-import { SharedFeed, type FeedMember } from './feed.ts'
+import { SharedFeed, type SharedFeedSubscriber } from './feed.ts'
 import type { ChunkReader } from './chunk-reader.ts'
 
 export class SharedFeedRegistry {
@@ -21,7 +21,7 @@ export class SharedFeedRegistry {
    * and the feed takes ownership of it. If the existing feed is at another position, returns a promise instead; the
    * caller can retry when it resolves.
    */
-  join(member: FeedMember, reader: ChunkReader): SharedFeed | Promise<void> {
+  join(member: SharedFeedSubscriber, reader: ChunkReader): SharedFeed | Promise<void> {
     const { key } = reader
     const known = this.#feeds.get(key)
     if (known !== undefined) {

@@ -3,14 +3,14 @@
 // own reader at that position, and rejoins when it has caught up. The feed yields between groups of members, so that
 // ten thousand members do not block the event loop.
 
-import type { ChunkReaderStep, ChunkReader } from './chunk-reader.ts'
+import type { ChunkReadResult, ChunkReader } from './chunk-reader.ts'
 
-export interface FeedMember {
+export interface SharedFeedSubscriber {
   /**
    * Delivers the next read result, such as a chunk of records, to the subscription. Returns false if the subscription
    * cannot accept it now. The subscription then leaves the shared feed and reads independently.
    */
-  offer(step: ChunkReaderStep): boolean
+  offer(step: ChunkReadResult): boolean
   continueWithOwnReader(reader: ChunkReader): void
   fail(error: unknown): void
 }
@@ -18,7 +18,7 @@ export interface FeedMember {
 const OFFERS_PER_TICK = 256
 
 export class SharedFeed {
-  readonly #members = new Set<FeedMember>()
+  readonly #members = new Set<SharedFeedSubscriber>()
   readonly #reader: ChunkReader
   readonly #yieldToEventLoop: () => Promise<void>
   readonly #onEnd: (feed: SharedFeed) => void
@@ -55,12 +55,12 @@ export class SharedFeed {
   }
 
   /** Adds a member, which must be at the feed's position. */
-  add(member: FeedMember): void {
+  add(member: SharedFeedSubscriber): void {
     this.#members.add(member)
   }
 
   /** Removes a member, and ends the feed if it was the last one. */
-  leave(member: FeedMember): void {
+  leave(member: SharedFeedSubscriber): void {
     this.#members.delete(member)
     if (this.#members.size > 0) return
     this.#end()
@@ -102,7 +102,7 @@ export class SharedFeed {
    * Offers a read result to every subscription of this feed, and yields to the event loop after each `OFFERS_PER_TICK`
    * subscriptions.
    */
-  async #offer(step: ChunkReaderStep): Promise<void> {
+  async #offer(step: ChunkReadResult): Promise<void> {
     let offers = 0
     for (const member of this.#members) {
       if (!member.offer(step)) {

@@ -9,7 +9,7 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { QueueDelivery, DeliveryReceipt, QueueSettlement } from '../../../core/queues/index.ts'
 import { ByteWriter, Problem, type ResourceOwner, type RecordsJsonWriter } from '../../wire/index.ts'
 import {
-  toDeliveryOutput,
+  toQueueOutputBatches,
   queueRefusalToProblem,
   formatLeaseToken,
   parseReceipts,
@@ -21,7 +21,7 @@ import type { PushContext } from '../context.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 
 /** The socket operations that a queue receiver uses. */
-export interface DeliveryOutlet {
+export interface QueueDeliverySink {
   readonly isWritable: boolean
   sendDelivery(to: ActiveSubscription, records: string, full: readonly number[]): void
   sendEnd(to: ActiveSubscription, problem: Problem): void
@@ -54,7 +54,7 @@ export class PushQueueReceiver implements ActiveSubscription {
   readonly #op: ReceiveOp
   readonly #broker: Broker
   readonly #records: RecordsJsonWriter
-  readonly #outlet: DeliveryOutlet
+  readonly #outlet: QueueDeliverySink
   readonly #holder: ResourceOwner
   /** Unacknowledged records, keyed by receipt text. */
   readonly #unacknowledged = new Map<string, LeasedRecord>()
@@ -68,7 +68,7 @@ export class PushQueueReceiver implements ActiveSubscription {
   #isClosed = false
   #endWait = (): void => {}
 
-  constructor(op: ReceiveOp, { broker, drafts }: PushContext, outlet: DeliveryOutlet, holder: ResourceOwner) {
+  constructor(op: ReceiveOp, { broker, drafts }: PushContext, outlet: QueueDeliverySink, holder: ResourceOwner) {
     this.name = op.id
     this.#op = op
     this.#broker = broker
@@ -180,7 +180,7 @@ export class PushQueueReceiver implements ActiveSubscription {
     const count = writeQueueRecords(
       this.#records,
       out,
-      parts.map((part) => toDeliveryOutput(part, false, this.#holder)),
+      parts.map((part) => toQueueOutputBatches(part, false, this.#holder)),
       'records',
     )
     for (const { partition, lease, leasedUntil, attempts } of parts) {

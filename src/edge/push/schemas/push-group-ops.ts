@@ -2,7 +2,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { Problem, TopicName } from '../../wire/index.ts'
+import { Problem, TopicNameSchema } from '../../wire/index.ts'
 import { GroupNameSchema, memberTimeoutFields } from '../../api/groups/index.ts'
 
 const DurationMsSchema = z.int().min(0)
@@ -76,7 +76,7 @@ export const documentedGroupSubscribeFields = {
 export const CommitOffsetsSchema = z
   .array(
     z.strictObject({
-      topic: TopicName,
+      topic: TopicNameSchema,
       partition: z.int().min(0).describe('Partition number, starting at 0.'),
       nextOffset: z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Offset of the next record to consume.'),
     }),

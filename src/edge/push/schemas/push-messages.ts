@@ -9,7 +9,7 @@ import {
   PartitionResultSchema,
   FetchedRecordSchema,
   offsetResetFields,
-  TopicName,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 import { ReceivedRecordSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
 
@@ -26,10 +26,13 @@ const Generation = z
     'Generation number of the group member. It changes whenever the partition assignment of the member ' + 'changes.',
   )
 
-const partitionFields = { topic: TopicName, partition: z.int().min(0).describe('Partition number, starting at 0.') }
+const partitionFields = {
+  topic: TopicNameSchema,
+  partition: z.int().min(0).describe('Partition number, starting at 0.'),
+}
 
 const records = {
-  topic: TopicName,
+  topic: TopicNameSchema,
   records: z.array(FetchedRecordSchema).min(1).describe('The records, in offset order within each partition.'),
   cursor: Cursor,
   caughtUp: z.boolean().describe('True if the subscription has reached the high watermark of every partition.'),
@@ -92,7 +95,7 @@ export const ServerMessageSchema = z
     z.strictObject({
       op: z.literal('produced'),
       id: z.string().describe('The `id` of the client message that this message responds to.'),
-      topic: TopicName,
+      topic: TopicNameSchema,
       count: z.int().describe('Number of records accepted.'),
       created: z.literal(true).optional().describe('Present if this message created the topic.'),
       replayed: z

@@ -24,7 +24,7 @@ import {
   ResponseCursorSchema,
   PartitionStartPositionSchema,
   StartPositionTextSchema,
-  TopicName,
+  TopicNameSchema,
 } from '../../wire/index.ts'
 import {
   validateCommitOp,
@@ -156,13 +156,13 @@ const subscribeFields = {
   credit: SubscribeOp.shape.credit,
 }
 const readFields = { ...subscribeFields, replica: SubscribeOp.shape.replica }
-const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX).describe('Names of the topics to read.')
-const OneTopic = z.array(TopicName).min(1).max(1).describe('Name of the topic to read, as a list with one entry.')
+const Topics = z.array(TopicNameSchema).min(1).max(limits.FETCH_TOPICS_MAX).describe('Names of the topics to read.')
+const OneTopic = z.array(TopicNameSchema).min(1).max(1).describe('Name of the topic to read, as a list with one entry.')
 const Partition = z.int().min(0).describe('Read only this partition. `topics` must then have exactly one topic.')
 const documentedProduceFields = {
   op: z.literal('produce'),
   id: Id,
-  topic: TopicName,
+  topic: TopicNameSchema,
   partition: ProduceOp.shape.partition,
   records: ProduceOp.shape.records,
 }
@@ -203,7 +203,11 @@ export const clientOpSchemas = {
   }),
   join: z.strictObject({
     ...subscribeFields,
-    topics: z.array(TopicName).min(1).max(limits.GROUP_TOPICS_MAX).describe('Names of the topics to subscribe to.'),
+    topics: z
+      .array(TopicNameSchema)
+      .min(1)
+      .max(limits.GROUP_TOPICS_MAX)
+      .describe('Names of the topics to subscribe to.'),
     ...documentedGroupSubscribeFields,
   }),
   credit: CreditOp,

@@ -20,10 +20,10 @@ import {
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../wire/index.ts'
 import { openPushSession, type PushRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'
-import type { OffsetResetStep } from '../feed/chunk-reader.ts'
+import type { ChunkOffsetReset } from '../feed/chunk-reader.ts'
 import type { RecordChunk } from '../feed/chunk.ts'
 import type { AssignedPartitionOffset, MemberPartition } from '../member/assigned-partitions.ts'
-import { PushGroupMember, type MemberOutlet } from '../group-member.ts'
+import { PushGroupMember, type GroupMemberMessageSink } from '../group-member.ts'
 import {
   encodeReplyMessage,
   encodeAssignedMessage,
@@ -37,7 +37,7 @@ import {
   encodeSubscribedMessage,
 } from '../messages.ts'
 import type { PushContext } from '../context.ts'
-import { type DeliveryOutlet, PushQueueReceiver } from '../queue/queue-receiver.ts'
+import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiver.ts'
 import { SocketSendQueue, type RawClientSocket } from './outbox.ts'
 import type { SlowReader } from '../slow-readers.ts'
 import { SocketCaller } from './socket-caller.ts'
@@ -53,7 +53,7 @@ import {
 } from './socket-ops.ts'
 import { handleSocketProduce } from './socket-produce.ts'
 
-export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
+export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowReader {
   readonly transport = 'ws'
   readonly #context: PushContext
   readonly #caller: SocketCaller
@@ -218,7 +218,7 @@ export class PushSocket implements MemberOutlet, DeliveryOutlet, SlowReader {
     this.#send(this.#caller.chargeQuota(encodeDeliveryMessage(name, records, full)))
   }
 
-  sendReset({ name }: ActiveSubscription, reset: OffsetResetStep): void {
+  sendReset({ name }: ActiveSubscription, reset: ChunkOffsetReset): void {
     this.#send(encodeResetMessage(name, reset))
   }
 

@@ -9,9 +9,9 @@ import {
   FetchResponseSchema,
   type ProblemCode,
   ProduceBodySchema,
-  ProducedLineSchema,
+  StreamingProduceResponseLineSchema,
   ProduceResponseSchema,
-  SearchLineSchema,
+  SearchResponseLineSchema,
   TopicNameListSchema,
 } from '../../wire/index.ts'
 import { ServerSentEventSchema } from '../../push/index.ts'
@@ -26,7 +26,7 @@ import {
   partitionProduceHeaders,
   fetchRangeParameters,
   recordFetchParameters,
-  toPartitionParameters,
+  toPartitionRouteParameters,
   eventStreamParameters,
   eventStreamHeaders,
   groupPollParameters,
@@ -87,7 +87,7 @@ const acceptedResponse = {
 const produceResponses = {
   200: {
     about: 'The records were stored.',
-    content: { 'application/json': ProduceResponseSchema, 'application/x-ndjson': ProducedLineSchema },
+    content: { 'application/json': ProduceResponseSchema, 'application/x-ndjson': StreamingProduceResponseLineSchema },
   },
   202: {
     about: 'The records were scheduled for later delivery, or accepted with `acks=0` and may not be stored yet.',
@@ -271,7 +271,7 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/partitions/{partition}/records',
     tag: 'records',
     summary: 'Fetch records from a partition',
-    query: toPartitionParameters(recordFetchParameters),
+    query: toPartitionRouteParameters(recordFetchParameters),
     headers: [],
     answers: fetchResponses,
     problems: fetchProblems,
@@ -336,7 +336,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: {
       200: {
         about: 'Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.',
-        content: { 'application/x-ndjson': SearchLineSchema },
+        content: { 'application/x-ndjson': SearchResponseLineSchema },
       },
     },
     problems: [...fetchProblems, 'busy'],
@@ -347,7 +347,7 @@ export const dataOperations: readonly DataOperation[] = [
     path: '/v1/topics/{topic}/partitions/{partition}/batches',
     tag: 'records',
     summary: 'Fetch binary record batches from a partition',
-    query: toPartitionParameters(fetchRangeParameters),
+    query: toPartitionRouteParameters(fetchRangeParameters),
     headers: [],
     answers: {
       200: { about: 'Zero or more complete batches.', content: { 'application/vnd.naru.batch': Binary } },

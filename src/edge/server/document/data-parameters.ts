@@ -266,7 +266,7 @@ export const recordFetchParameters: readonly QueryParameter[] = [
 ]
 
 /** Adapts `query` for a single-partition route, on which `from` can also be a plain offset. */
-export function toPartitionParameters(query: readonly QueryParameter[]): readonly QueryParameter[] {
+export function toPartitionRouteParameters(query: readonly QueryParameter[]): readonly QueryParameter[] {
   return query.map((one) =>
     one.name === 'from' ? { ...one, shape: PartitionStartPositionSchema.default('earliest') } : one,
   )

@@ -5,7 +5,7 @@
 import { ADMIN_PRINCIPAL } from '../../../core/cluster/index.ts'
 import type { AuditLog, RequestAuthenticator, QuotaRegistry, AuthFailureThrottle } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { type RouteLabel, type RequestCall, FORWARDED_HEADER } from '../../http/index.ts'
+import { type RouteLabel, type HttpRequestContext, FORWARDED_HEADER } from '../../http/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
 import {
@@ -82,7 +82,7 @@ export class AdmissionController {
    */
   auditResponse(
     found: RouteMatch | null,
-    { request, headers, caller, connection }: RequestCall,
+    { request, headers, caller, connection }: HttpRequestContext,
     response: Response,
     code: string | null,
   ): void {

@@ -14,7 +14,7 @@ import {
   parseContentLength,
   Deadline,
   type DeadlineList,
-  type RequestCall,
+  type HttpRequestContext,
   disableIdleTimeout,
   restoreIdleTimeout,
   formatTraceparent,
@@ -83,7 +83,7 @@ const STREAM_IDLE_TIMEOUT_MS = 40_000
  */
 export class ForwardedRequest extends Deadline {
   readonly #context: ForwardedRequestDeps
-  readonly #call: RequestCall
+  readonly #call: HttpRequestContext
   readonly #address: string
   readonly #abort = new AbortController()
   readonly #isWrite: boolean
@@ -98,7 +98,7 @@ export class ForwardedRequest extends Deadline {
   /**
    * `isStillLeader` returns true if the local metadata still lists the broker at `address` as the responsible leader.
    */
-  constructor(context: ForwardedRequestDeps, call: RequestCall, address: string, isStillLeader: () => boolean) {
+  constructor(context: ForwardedRequestDeps, call: HttpRequestContext, address: string, isStillLeader: () => boolean) {
     super(Number.POSITIVE_INFINITY)
     this.#isStillLeader = isStillLeader
     this.#context = context

@@ -15,10 +15,10 @@ import {
   type RouteTarget,
   problemResponse,
   problemOfResponse,
-  type RequestCall,
+  type HttpRequestContext,
   type RequestHeaderMap,
   FORWARDED_HEADER,
-  FORWARDED_TOPIC_CREATED,
+  FORWARDED_HEADER_VALUE_TOPIC_CREATED,
 } from '../../http/index.ts'
 import { removeTicketParam } from '../door/authorise.ts'
 import type { Route } from '../route.ts'
@@ -54,8 +54,8 @@ export class RequestForwarder {
   forwardIfRemote(
     route: Route,
     address: RouteParams,
-    call: RequestCall,
-  ): RequestCall | Promise<Response | RequestCall> {
+    call: HttpRequestContext,
+  ): HttpRequestContext | Promise<Response | HttpRequestContext> {
     const { leader } = route
     if (leader === 'any') return call
     if (leader === 'group') return this.#routeGroup(route, address, call)
@@ -72,9 +72,9 @@ export class RequestForwarder {
   async #routeTopics(
     route: Route,
     address: RouteParams,
-    call: RequestCall,
+    call: HttpRequestContext,
     topics: readonly string[],
-  ): Promise<Response | RequestCall> {
+  ): Promise<Response | HttpRequestContext> {
     const broker = this.#broker
     const isMetadataRead = isMetadataRoute(route)
     if (isMetadataRead || !this.#hasTopics(topics)) {
@@ -90,7 +90,7 @@ export class RequestForwarder {
       if (made.kind === 'no-controller' || made.kind === 'unknown-outcome')
         return problemResponse(refusalToProblem(made))
       if (made.kind === 'created')
-        localCall = { ...call, headers: { ...call.headers, [FORWARDED_HEADER]: FORWARDED_TOPIC_CREATED } }
+        localCall = { ...call, headers: { ...call.headers, [FORWARDED_HEADER]: FORWARDED_HEADER_VALUE_TOPIC_CREATED } }
     }
     const other = broker.checkLocalLeadership(topics, address.partition)
     if (other === null) return localCall
@@ -109,7 +109,7 @@ export class RequestForwarder {
   finalizeLocalResponse(
     route: Route,
     address: RouteParams,
-    call: RequestCall,
+    call: HttpRequestContext,
     response: Response,
   ): Response | Promise<Response> {
     const topics = this.#usesRemotePartitions(route) ? topicsOf(route.leader, address, call) : null
@@ -151,7 +151,11 @@ export class RequestForwarder {
    * Routes a group request to its coordinator, the leader of the group's partition of `__groups`. The first request
    * that can create a group also creates that topic.
    */
-  async #routeGroup({ method }: Route, { group }: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
+  async #routeGroup(
+    { method }: Route,
+    { group }: RouteParams,
+    call: HttpRequestContext,
+  ): Promise<Response | HttpRequestContext> {
     const broker = this.#broker
     const { groups, image } = broker
     if (image.topicNamed(GROUPS_TOPIC) === null) {
@@ -174,7 +178,11 @@ export class RequestForwarder {
    * Routes a queue request to its coordinator, the leader of the queue's partition of `__queues`. The first request
    * that creates a queue also creates that topic.
    */
-  async #routeQueue({ method }: Route, address: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
+  async #routeQueue(
+    { method }: Route,
+    address: RouteParams,
+    call: HttpRequestContext,
+  ): Promise<Response | HttpRequestContext> {
     const broker = this.#broker
     const { queues } = broker
     const { topic, queue } = address
@@ -195,7 +203,7 @@ export class RequestForwarder {
   }
 
   /** Routes a request about a topic's delayed records to the leader of the corresponding partition of `__schedules`. */
-  async #routeDelayedRecords({ topic }: RouteParams, call: RequestCall): Promise<Response | RequestCall> {
+  async #routeDelayedRecords({ topic }: RouteParams, call: HttpRequestContext): Promise<Response | HttpRequestContext> {
     const broker = this.#broker
     const { schedules } = broker
     if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
@@ -221,8 +229,8 @@ export class RequestForwarder {
   async #routeSchedule(
     { method }: Route,
     { schedule }: RouteParams,
-    call: RequestCall,
-  ): Promise<Response | RequestCall> {
+    call: HttpRequestContext,
+  ): Promise<Response | HttpRequestContext> {
     const broker = this.#broker
     const { crons } = broker.schedules
     if (broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
@@ -260,7 +268,7 @@ export class RequestForwarder {
     for (const forwarded of this.#inFlight) forwarded.stop(drainMs)
   }
 
-  #send(call: RequestCall, address: string, isStillLeader: () => boolean): Promise<Response> {
+  #send(call: HttpRequestContext, address: string, isStillLeader: () => boolean): Promise<Response> {
     const forwarded = new ForwardedRequest(this.#context, call, address, isStillLeader)
     this.#inFlight.add(forwarded)
     return forwarded.run(() => this.#inFlight.delete(forwarded))
@@ -279,7 +287,11 @@ function leaderUrl(other: ReturnType<Broker['checkLocalLeadership']>): string | 
  * Returns the topics that a request refers to. Returns null if the `topics` parameter is missing, which the handler
  * rejects.
  */
-function topicsOf(leader: RouteTarget, { topic }: RouteParams, { queryText }: RequestCall): readonly string[] | null {
+function topicsOf(
+  leader: RouteTarget,
+  { topic }: RouteParams,
+  { queryText }: HttpRequestContext,
+): readonly string[] | null {
   switch (leader) {
     case 'metadata':
       return []

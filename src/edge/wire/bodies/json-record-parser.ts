@@ -10,7 +10,7 @@
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import {
   RecordAttribute,
-  RecordSpans,
+  RecordFieldSpans,
   validateSurrogatePairs,
   validateRecordTimestamp,
   validateRecordTtl,
@@ -37,7 +37,7 @@ const VALUES = VALUE_ONLY | (1 << RecordField.valueBase64) | (1 << RecordField.t
 const DELAY_FIELDS = (1 << RecordField.delayMs) | (1 << RecordField.deliverAt) | (1 << RecordField.scheduleId)
 
 export class JsonRecordParser {
-  readonly record = new RecordSpans()
+  readonly record = new RecordFieldSpans()
   /** The error from the last failed `read`, with a pointer relative to the record. */
   fault: BodyValidationError | null = null
   /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */

@@ -6,14 +6,14 @@ import { limits } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import {
   RecordAttribute,
-  RecordSpans,
+  RecordFieldSpans,
   skipJsonSpace,
   skipJsonValue,
   skipUnescapedJsonText,
   validateSurrogatePairs,
 } from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
-import { PointerSearch } from '../json/json-pointer.ts'
+import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
@@ -72,13 +72,13 @@ export class NdjsonRecordParser extends LineBodyParser {
   }
 }
 
-export interface KeyAndTagPointers {
+export interface KeyAndTagJsonPointers {
   /** The parsed JSON Pointers that select the key and the tag, or null if not used. */
-  key: PointerPath | null
-  tag: PointerPath | null
+  key: JsonPointerPath | null
+  tag: JsonPointerPath | null
 }
 
-export interface PointerPath {
+export interface JsonPointerPath {
   readonly text: string
   readonly steps: readonly string[]
 }
@@ -88,20 +88,20 @@ export interface PointerPath {
  * record.
  */
 export class NdjsonValueParser extends LineBodyParser {
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   readonly #sink: RecordSink
   readonly #codec: Codec
   readonly #parameters: RecordParameters
-  readonly #search: PointerSearch | null
-  readonly #keyPath: PointerPath | null
-  readonly #tagPath: PointerPath | null
+  readonly #search: JsonPointerResolver | null
+  readonly #keyPath: JsonPointerPath | null
+  readonly #tagPath: JsonPointerPath | null
   readonly #tags = new TagListCache()
   readonly #scratch = new ByteWriter()
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #mayHoldBreaks = false
 
-  constructor(sink: RecordSink, codec: Codec, parameters: RecordParameters, pointers: KeyAndTagPointers) {
+  constructor(sink: RecordSink, codec: Codec, parameters: RecordParameters, pointers: KeyAndTagJsonPointers) {
     super()
     this.#sink = sink
     this.#codec = codec
@@ -110,7 +110,7 @@ export class NdjsonValueParser extends LineBodyParser {
     this.#keyPath = pointers.key
     this.#tagPath = pointers.tag
     const paths = [pointers.key?.steps, pointers.tag?.steps].filter((steps) => steps !== undefined)
-    this.#search = paths.length === 0 ? null : new PointerSearch(paths)
+    this.#search = paths.length === 0 ? null : new JsonPointerResolver(paths)
   }
 
   protected override setBuffer(bytes: Uint8Array, words: Int32Array): void {
@@ -153,7 +153,7 @@ export class NdjsonValueParser extends LineBodyParser {
   }
 
   /** Sets the record's key and tag from the selected fields. An error reports the pointer given in the request. */
-  #extractKeyAndTag(search: PointerSearch): BodyValidationError | null {
+  #extractKeyAndTag(search: JsonPointerResolver): BodyValidationError | null {
     const keyPath = this.#keyPath
     if (keyPath !== null) {
       const fault = this.#takeKey(search.startOf(0), search.endOf(0))

@@ -2,9 +2,15 @@
 // labels every body as a form, so a form body that is a JSON object or array is treated as JSON.
 
 import type { Codec } from '../../../core/ports/index.ts'
-import { isJson, createJsonWordView, RecordAttribute, RecordSpans, skipJsonSpace } from '../../../core/record/index.ts'
+import {
+  isJson,
+  createJsonWordView,
+  RecordAttribute,
+  RecordFieldSpans,
+  skipJsonSpace,
+} from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
-import { PointerSearch } from '../json/json-pointer.ts'
+import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
@@ -25,7 +31,7 @@ export function readRawBody(
     return createBodyError('invalid', '/tombstone', 'a tombstone has no value, so the body must be empty')
   }
   const bytes = asPlainUint8Array(body)
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   parameters.fill(record)
   record.value = bytes
   record.valueEnd = bytes.length
@@ -51,7 +57,7 @@ export function readFormBody(
   if (!isJsonLike || !codec.isUtf8(bytes) || !isJson(bytes, at, bytes.length, words)) {
     return readRawBody(bytes, parameters, sink) ?? { as: 'raw' }
   }
-  const search = new PointerSearch([['records']])
+  const search = new JsonPointerResolver([['records']])
   const after = search.search(bytes, at, bytes.length, words)
   if (first === OPEN_OBJECT && search.startOf(0) >= 0 && bytes[search.startOf(0)] === OPEN_ARRAY) {
     const line = `curl --json '{"records": […]}'`
@@ -61,7 +67,7 @@ export function readFormBody(
       `a body of records requires Content-Type: application/json. Use ${line} instead of curl -d.`,
     )
   }
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   parameters.fill(record)
   record.attributes = RecordAttribute.json
   record.value = bytes
@@ -74,7 +80,7 @@ export function readFormBody(
 
 /** Parses a body in which each line is a raw record value. Empty lines are skipped. */
 export class RawLineParser extends LineBodyParser {
-  readonly #record = new RecordSpans()
+  readonly #record = new RecordFieldSpans()
   readonly #sink: RecordSink
 
   constructor(sink: RecordSink, parameters: RecordParameters) {

@@ -3,7 +3,7 @@
 
 import { limits, writeVarint } from '../../../core/base/index.ts'
 import {
-  type RecordSpans,
+  type RecordFieldSpans,
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
@@ -35,7 +35,7 @@ export function readJsonRecordHeaders(
   start: number,
   end: number,
   words: Int32Array,
-  record: RecordSpans,
+  record: RecordFieldSpans,
   into: ByteWriter,
 ): BodyValidationError | null {
   if (bytes[start] !== OPEN_OBJECT)
@@ -53,7 +53,7 @@ export function readJsonRecordHeaders(
 /** Encodes headers that are already strings, from `Naru-Header-…` request headers or from decoded JSON. */
 export function encodeHeaders(
   headers: Iterable<readonly [string, unknown]>,
-  record: RecordSpans,
+  record: RecordFieldSpans,
   into: ByteWriter,
 ): BodyValidationError | null {
   const from = into.length
@@ -77,7 +77,12 @@ export function encodeHeaders(
 }
 
 /** Checks the limits and sets the record's header span to the bytes written after `from`. */
-function setHeaders(record: RecordSpans, into: ByteWriter, from: number, count: number): BodyValidationError | null {
+function setHeaders(
+  record: RecordFieldSpans,
+  into: ByteWriter,
+  from: number,
+  count: number,
+): BodyValidationError | null {
   if (count > limits.RECORD_HEADERS_MAX) return tooManyHeadersError()
   if (into.length - from > limits.RECORD_HEADERS_BYTES_MAX) return headersTooLargeError()
   record.headers = into.bytes

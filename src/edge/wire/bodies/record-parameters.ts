@@ -2,7 +2,12 @@
 // only values. They are validated once and then copied into each record.
 
 import { limits } from '../../../core/base/index.ts'
-import { RecordAttribute, RecordSpans, validateRecordTag, validateRecordTimestamp } from '../../../core/record/index.ts'
+import {
+  RecordAttribute,
+  RecordFieldSpans,
+  validateRecordTag,
+  validateRecordTimestamp,
+} from '../../../core/record/index.ts'
 import { ByteWriter } from '../json/byte-writer.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { encodeHeaders } from './record-headers.ts'
@@ -19,14 +24,14 @@ const encoder = new TextEncoder()
 
 /** Validated request parameters, stored as a template record without a value. */
 export class RecordParameters {
-  readonly #template: RecordSpans
+  readonly #template: RecordFieldSpans
 
-  private constructor(template: RecordSpans) {
+  private constructor(template: RecordFieldSpans) {
     this.#template = template
   }
 
   static of(given: RecordParameterInput): RecordParameters | BodyValidationError {
-    const template = new RecordSpans()
+    const template = new RecordFieldSpans()
     if (given.key !== undefined) {
       template.key = encoder.encode(given.key)
       template.keyStart = 0
@@ -66,7 +71,7 @@ export class RecordParameters {
   }
 
   /** Initializes `record` from the template. The caller must then set its value. */
-  fill(record: RecordSpans): void {
+  fill(record: RecordFieldSpans): void {
     const template = this.#template
     record.attributes = template.attributes
     record.timestamp = template.timestamp

@@ -1,4 +1,4 @@
-import type { RecordSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
 
 /** Receives the records that a body parser produces. Implemented by produce sessions and by validation-only passes. */
 export interface RecordSink {
@@ -6,9 +6,9 @@ export interface RecordSink {
    * Receives one record. The `record` object is reused, and its spans are valid only during the call. `start…end` of
    * `source` is the record as sent, which is used to match idempotent retries.
    */
-  add(record: RecordSpans, source: Uint8Array, start: number, end: number): void
+  add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void
   /** Receives a delayed record. If a sink omits this method, delayed records are rejected. */
-  addDelayed?(record: RecordSpans, later: RecordDelayFields): void
+  addDelayed?(record: RecordFieldSpans, later: RecordDelayFields): void
 }
 
 /** The scheduling fields of a delayed record. Absent fields are null. */

@@ -3,7 +3,7 @@
 // depend on topic settings are checked after creation.
 
 import { limits } from '../../../core/base/index.ts'
-import type { RecordSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import type { Problem } from '../problems/problem.ts'
 import { refusalToProblem } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'
@@ -13,7 +13,7 @@ export class RecordSizeCheckSink implements RecordSink {
   problem: Problem | null = null
   #count = 0
 
-  add({ payloadBytes: bytes }: RecordSpans): void {
+  add({ payloadBytes: bytes }: RecordFieldSpans): void {
     const bytesMax = limits.RECORD_BYTES_MAX
     const record = this.#count++
     if (bytes > bytesMax) this.problem ??= refusalToProblem({ kind: 'record-too-large', bytes, bytesMax, record })

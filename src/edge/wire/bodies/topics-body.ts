@@ -4,7 +4,7 @@
 import type { Codec } from '../../../core/ports/index.ts'
 import {
   createJsonWordView,
-  type RecordSpans,
+  type RecordFieldSpans,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
@@ -26,7 +26,7 @@ const CLOSE_OBJECT = 0x7d
 export type TopicRecordCallback = (
   topic: string,
   partition: number | null,
-  record: RecordSpans,
+  record: RecordFieldSpans,
   source: Uint8Array,
 ) => void
 

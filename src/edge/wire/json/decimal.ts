@@ -50,7 +50,7 @@ function digitCount(value: number): number {
  * A decimal number inside a template that is reused for each record. If its digit count is unchanged, it is updated in
  * place without moving the text after it. Most updates only increment the last digit.
  */
-export class InPlaceDecimal {
+export class InPlaceDecimalCounter {
   #start = 0
   #end = 0
   #value = 0

@@ -69,7 +69,7 @@ function matchesAt(utf8: Uint8Array, bytes: Uint8Array, start: number): boolean 
 }
 
 /** Evaluates several JSON Pointers in one pass over a value. An instance can be reused for any number of values. */
-export class PointerSearch {
+export class JsonPointerResolver {
   readonly #root = new PointerNode('')
   readonly #targets: PointerNode[]
   #bytes: Uint8Array = new Uint8Array(0)

@@ -1,7 +1,7 @@
 // Removes line breaks from produced JSON values, because NDJSON and event streams send each value on one line. This is
 // the only change made to a value.
 
-import type { RecordSpans } from '../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import type { ByteWriter } from './byte-writer.ts'
 
 const LINE_FEED = 0x0a
@@ -11,7 +11,7 @@ const CARRIAGE_RETURN = 0x0d
  * Removes line breaks from a record's JSON value. They can occur only between tokens, so the meaning is unchanged. If
  * there are any, the value is copied into `scratch` and the record is updated to point there.
  */
-export function removeJsonLineBreaks(record: RecordSpans, scratch: ByteWriter): void {
+export function removeJsonLineBreaks(record: RecordFieldSpans, scratch: ByteWriter): void {
   const { value, valueStart, valueEnd } = record
   let at = valueStart
   while (at < valueEnd && value[at] !== LINE_FEED && value[at] !== CARRIAGE_RETURN) at++

@@ -1,10 +1,10 @@
 // Matches stored records against a search: by key, by a substring of the value, or by the value at a JSON Pointer. All
 // given conditions must hold.
 
-import { parseJsonPointer, PointerSearch } from './json-pointer.ts'
+import { parseJsonPointer, JsonPointerResolver } from './json-pointer.ts'
 import { parseJsonSpan } from './json-text.ts'
 import { Problem } from '../problems/problem.ts'
-import { RecordAttribute, type RecordSpans } from '../../../core/record/index.ts'
+import { RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
 
 /** The conditions of a record search. Undefined conditions are ignored. */
 export interface RecordSearchCriteria {
@@ -17,7 +17,7 @@ export interface RecordSearchCriteria {
 export class RecordMatcher {
   readonly #key: Buffer | null
   readonly #contains: Buffer | null
-  readonly #pointer: PointerSearch | null
+  readonly #pointer: JsonPointerResolver | null
   readonly #equals: string
   /** The buffer that contains the values of the current batch. Null before its first record. */
   #bytes: Buffer | null = null
@@ -27,7 +27,7 @@ export class RecordMatcher {
   private constructor({ key, contains, equals }: RecordSearchCriteria, steps: readonly string[] | null) {
     this.#key = key === undefined ? null : Buffer.from(key)
     this.#contains = contains === undefined ? null : Buffer.from(contains)
-    this.#pointer = steps === null ? null : new PointerSearch([steps])
+    this.#pointer = steps === null ? null : new JsonPointerResolver([steps])
     this.#equals = equals ?? ''
   }
 
@@ -53,11 +53,11 @@ export class RecordMatcher {
   }
 
   /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createJsonWordView`). */
-  matches(record: RecordSpans, words: Int32Array): boolean {
+  matches(record: RecordFieldSpans, words: Int32Array): boolean {
     return this.#hasKey(record) && this.#hasBytes(record) && this.#hasValue(record, words)
   }
 
-  #hasKey({ key, keyStart, keyEnd }: RecordSpans): boolean {
+  #hasKey({ key, keyStart, keyEnd }: RecordFieldSpans): boolean {
     const wanted = this.#key
     if (wanted === null) return true
     return keyStart >= 0 && keyEnd - keyStart === wanted.length && wanted.compare(key, keyStart, keyEnd) === 0
@@ -67,7 +67,7 @@ export class RecordMatcher {
    * Whether the value contains the substring. A batch's values are contiguous, so one search finds the next match and
    * most records need no scan.
    */
-  #hasBytes({ value, valueStart, valueEnd }: RecordSpans): boolean {
+  #hasBytes({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {
     const wanted = this.#contains
     if (wanted === null) return true
     if (this.#bytes === null) {
@@ -85,7 +85,7 @@ export class RecordMatcher {
    * Compares the value at the pointer. Strings are compared by their decoded content, and other types by their source
    * text.
    */
-  #hasValue({ value, valueStart, valueEnd, attributes }: RecordSpans, words: Int32Array): boolean {
+  #hasValue({ value, valueStart, valueEnd, attributes }: RecordFieldSpans, words: Int32Array): boolean {
     const pointer = this.#pointer
     if (pointer === null) return true
     if ((attributes & RecordAttribute.json) === 0) return false

@@ -6,7 +6,7 @@
 //
 // It starts with the comma that separates records. The first record of a response, and NDJSON lines, skip that byte.
 
-import { InPlaceDecimal } from './decimal.ts'
+import { InPlaceDecimalCounter } from './decimal.ts'
 
 const encoder = new TextEncoder()
 const TIMESTAMP = encoder.encode(',"timestamp":')
@@ -23,9 +23,9 @@ export class RecordJsonPrefix {
   #head = ''
   #headEnd = 0
   #isWritten = false
-  readonly #offset = new InPlaceDecimal()
-  readonly #timestamp = new InPlaceDecimal()
-  readonly #appendedAt = new InPlaceDecimal()
+  readonly #offset = new InPlaceDecimalCounter()
+  readonly #timestamp = new InPlaceDecimalCounter()
+  readonly #appendedAt = new InPlaceDecimalCounter()
   #hasKey = false
 
   /** Sets the topic and partition for the following records. If `topic` is null, the field is omitted. */

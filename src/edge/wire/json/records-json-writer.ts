@@ -28,7 +28,7 @@ import {
   MetaType,
   RecordAttribute,
   RecordReader,
-  type RecordSpans,
+  type RecordFieldSpans,
   recordsBytesOf,
   type TagMask,
   TagReader,
@@ -270,7 +270,7 @@ export class RecordsJsonWriter {
 
   // --- records ---
 
-  #writeRecord(record: RecordSpans, appendedAt: number, tags: Uint8Array | null): void {
+  #writeRecord(record: RecordFieldSpans, appendedAt: number, tags: Uint8Array | null): void {
     const out = this.#out
     const isLine = this.#options.form === 'ndjson-records'
     const isFirst = isLine || this.#recordCount + this.#options.recordsBefore === 0
@@ -301,7 +301,7 @@ export class RecordsJsonWriter {
    * Fast path with a single capacity check, for a JSON value with no key or a key without escapes. Returns false, with
    * nothing written, for other records.
    */
-  #writePlainRecord(record: RecordSpans, prefixStart: number): boolean {
+  #writePlainRecord(record: RecordFieldSpans, prefixStart: number): boolean {
     const out = this.#out
     const prefix = this.#prefix
     const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
@@ -321,7 +321,7 @@ export class RecordsJsonWriter {
   }
 
   /** Writes the key. The output ends with `,"key":"`, which is replaced if the key needs base64. */
-  #writeKey(record: RecordSpans, isJson: boolean): void {
+  #writeKey(record: RecordFieldSpans, isJson: boolean): void {
     const out = this.#out
     const { key, keyStart, keyEnd } = record
     if (!writeJsonStringContent(out, key, keyStart, keyEnd, this.#words, this.#codec)) {
@@ -332,7 +332,7 @@ export class RecordsJsonWriter {
     if (isJson) out.append(VALUE)
   }
 
-  #writeOtherValue(record: RecordSpans): void {
+  #writeOtherValue(record: RecordFieldSpans): void {
     const out = this.#out
     const { value, valueStart, valueEnd } = record
     if ((record.attributes & RecordAttribute.tombstone) !== 0) {
@@ -346,7 +346,7 @@ export class RecordsJsonWriter {
     this.#writeBase64(value, valueStart, valueEnd)
   }
 
-  #writePreview({ value, valueStart, valueEnd }: RecordSpans): void {
+  #writePreview({ value, valueStart, valueEnd }: RecordFieldSpans): void {
     const out = this.#out
     out.append(VALUE_BYTES)
     out.text(String(valueEnd - valueStart))
@@ -366,7 +366,7 @@ export class RecordsJsonWriter {
     this.#out.byte(QUOTE)
   }
 
-  #writeHeaders(record: RecordSpans): void {
+  #writeHeaders(record: RecordFieldSpans): void {
     const out = this.#out
     const { headers, headersEnd } = record
     const words = headers === this.#bytes ? this.#words : createJsonWordView(headers)
@@ -386,7 +386,7 @@ export class RecordsJsonWriter {
 
   // --- values ---
 
-  #writeValueLine(record: RecordSpans): void {
+  #writeValueLine(record: RecordFieldSpans): void {
     const out = this.#out
     const { value, valueStart, valueEnd } = record
     if ((record.attributes & RecordAttribute.json) !== 0) {

@@ -3,7 +3,7 @@
 import { z } from '@hono/zod-openapi'
 import type { TopicStats } from '../../../core/replicas/index.ts'
 import { partitionHealth, type TopicImage } from '../../../core/cluster/index.ts'
-import { TopicName } from '../shapes/topics.ts'
+import { TopicNameSchema } from '../shapes/topics.ts'
 
 /** Topic health values, ordered from worst to best. */
 const HEALTH = ['offline', 'damaged', 'under-min-isr', 'under-replicated', 'ok'] as const
@@ -38,7 +38,7 @@ export const TopicListSchema = z
     topics: z
       .array(
         z.object({
-          topic: TopicName,
+          topic: TopicNameSchema,
           topicId: z.string().describe('Unique id of the topic.'),
           partitions: z.int().describe('Number of partitions.'),
           replicationFactor: z.int().describe('Target number of replicas per partition.'),

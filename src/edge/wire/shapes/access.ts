@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { ACTIONS, GRANTS_MAX, GRANT_PATTERNS_MAX, QUOTA_MAX } from '../../../core/access/index.ts'
 import { limits } from '../../../core/base/index.ts'
-import { TopicName } from './topics.ts'
+import { TopicNameSchema } from './topics.ts'
 
 const Patterns = z
   .array(z.string().regex(/^(?:[A-Za-z0-9._-]{1,249}\*?|\*)$/, 'must be a name, a prefix followed by *, or * alone'))
@@ -66,11 +66,11 @@ const QuotaSchema = z
       '/v1/limits`.',
   })
 
-export const KeyCreateSchema = z
+export const CreateApiKeyRequestSchema = z
   .strictObject({ name: KeyName, grants: Grants, expiresAt: ExpiresAt.optional(), quota: QuotaSchema.optional() })
   .openapi('KeyCreate')
 
-export const KeyAlterSchema = z
+export const AlterApiKeyRequestSchema = z
   .strictObject({
     name: KeyName.optional(),
     grants: Grants.optional(),
@@ -79,7 +79,7 @@ export const KeyAlterSchema = z
   })
   .openapi('KeyAlter')
 
-export const KeyRotateSchema = z
+export const RotateApiKeyRequestSchema = z
   .strictObject({
     overlapMs: z
       .int()
@@ -103,7 +103,7 @@ export const ApiKeySchema = z
   })
   .openapi('Key')
 
-export const NewKeySchema = ApiKeySchema.extend({
+export const ApiKeyWithSecretSchema = ApiKeySchema.extend({
   key: z
     .string()
     .describe(
@@ -112,7 +112,7 @@ export const NewKeySchema = ApiKeySchema.extend({
     ),
 }).openapi('NewKey')
 
-export const KeyListSchema = z
+export const ApiKeyListSchema = z
   .object({
     keys: z.array(ApiKeySchema).describe('The keys on this page, ordered by id.'),
     after: z
@@ -122,7 +122,9 @@ export const KeyListSchema = z
   })
   .openapi('KeyList')
 
-export const KeyRemovedSchema = z.object({ id: z.string().describe('Public id of the key.') }).openapi('KeyRemoved')
+export const RemoveApiKeyResponseSchema = z
+  .object({ id: z.string().describe('Public id of the key.') })
+  .openapi('KeyRemoved')
 
 const Mode = z
   .enum(['open', 'required'])
@@ -131,14 +133,14 @@ const Mode = z
       'checked against the grants of its caller.',
   )
 
-export const AccessPutSchema = z
+export const SetAccessPolicyRequestSchema = z
   .strictObject({
     mode: Mode.optional(),
     anonymous: z.strictObject({ grants: Grants }).optional().describe('Permissions of requests without credentials.'),
   })
   .openapi('AccessPut')
 
-export const AccessSchema = z
+export const AccessPolicySchema = z
   .object({
     mode: Mode,
     anonymous: z
@@ -182,9 +184,9 @@ export const AccessCheckResponseSchema = z
   })
   .openapi('AccessTold')
 
-const Topics = z.array(TopicName).min(1).max(limits.FETCH_TOPICS_MAX)
+const Topics = z.array(TopicNameSchema).min(1).max(limits.FETCH_TOPICS_MAX)
 
-export const TicketRequestSchema = z
+export const ReadTicketRequestSchema = z
   .strictObject({
     topics: Topics.describe('Topics that the ticket allows reading.'),
     ttlMs: z
@@ -197,7 +199,7 @@ export const TicketRequestSchema = z
   })
   .openapi('TicketAsk')
 
-export const TicketSchema = z
+export const ReadTicketSchema = z
   .object({
     ticket: z
       .string()
@@ -209,6 +211,6 @@ export const TicketSchema = z
   })
   .openapi('Ticket')
 
-export type KeyView = z.infer<typeof ApiKeySchema>
-export type AccessView = z.infer<typeof AccessSchema>
+export type ApiKeyView = z.infer<typeof ApiKeySchema>
+export type AccessPolicyView = z.infer<typeof AccessPolicySchema>
 export type WhoAmIView = z.infer<typeof WhoAmISchema>

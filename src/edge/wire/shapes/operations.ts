@@ -4,8 +4,10 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 
-export const HealthSchema = z.object({ status: z.literal('ok').describe('Always `ok`.') }).openapi('Health')
-export const ReadySchema = z.object({ status: z.literal('ready').describe('Always `ready`.') }).openapi('Ready')
+export const LivenessResponseSchema = z.object({ status: z.literal('ok').describe('Always `ok`.') }).openapi('Health')
+export const ReadinessResponseSchema = z
+  .object({ status: z.literal('ready').describe('Always `ready`.') })
+  .openapi('Ready')
 
 export const LimitsSchema = z
   .record(z.string(), z.number())
@@ -42,7 +44,7 @@ export const VotersSchema = z
 
 const FeatureLevel = z.int().min(0)
 
-export const UpgradeRequestSchema = z
+export const FeatureLevelUpgradeRequestSchema = z
   .strictObject({
     level: FeatureLevel.max(Number.MAX_SAFE_INTEGER)
       .optional()
@@ -51,7 +53,7 @@ export const UpgradeRequestSchema = z
   })
   .openapi('UpgradeRequest')
 
-export const UpgradeSchema = z
+export const FeatureLevelUpgradeResponseSchema = z
   .object({
     featureLevel: FeatureLevel.describe('Feature level after the request.'),
     was: FeatureLevel.describe('Feature level before the request.'),
@@ -97,7 +99,7 @@ export const ClusterSchema = z
 
 export type BrokerListView = z.output<typeof BrokerListSchema>
 export type ClusterView = z.output<typeof ClusterSchema>
-export type UpgradeView = z.output<typeof UpgradeSchema>
+export type FeatureLevelUpgradeView = z.output<typeof FeatureLevelUpgradeResponseSchema>
 export type VotersView = z.output<typeof VotersSchema>
 export type LimitsView = Readonly<Record<string, number>>
 

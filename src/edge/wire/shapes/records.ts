@@ -6,7 +6,7 @@ import { limits } from '../../../core/base/index.ts'
 import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/record/index.ts'
 import { ProblemSchema } from './problem-schema.ts'
 import { Base64TextSchema, ResourceNameSchema } from './text-patterns.ts'
-import { PartitionNumber, TopicName } from './topics.ts'
+import { PartitionNumberSchema, TopicNameSchema } from './topics.ts'
 
 const OffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Milliseconds = z.int().describe('Time in Unix milliseconds.')
@@ -66,15 +66,15 @@ export const ProduceRecordSchema = produceRecordSchema('RecordIn', { ...commonFi
  * A record without scheduling fields, for operations that do not delay records or that set the delay for the entire
  * request.
  */
-export const ImmediateRecordSchema = produceRecordSchema('RecordNow', commonFields)
+export const NonDelayedRecordSchema = produceRecordSchema('RecordNow', commonFields)
 
 /**
  * A record of an atomic produce request. It cannot be an intersection with `RecordNow`, because that schema rejects
  * additional fields.
  */
-export const TopicRecordSchema = produceRecordSchema('TopicRecord', {
-  topic: TopicName,
-  partition: PartitionNumber.optional().describe(
+export const ProduceRecordWithTopicSchema = produceRecordSchema('TopicRecord', {
+  topic: TopicNameSchema,
+  partition: PartitionNumberSchema.optional().describe(
     'Partition to write to. If omitted, the broker chooses it from the key.',
   ),
   ...commonFields,
@@ -128,13 +128,13 @@ export const DelayedRecordSchema = z.object({
     .string()
     .describe('Id of the delayed record: the `scheduleId` from the producer, or an id that the broker generated.')
     .openapi({ example: 'reminder-17' }),
-  topic: TopicName,
+  topic: TopicNameSchema,
   deliverAt: Milliseconds.describe('Time when the record is due for delivery, in Unix milliseconds.'),
 })
 
 export const ProduceResponseSchema = z
   .object({
-    topic: TopicName,
+    topic: TopicNameSchema,
     count: z.int().describe('Number of records accepted.'),
     as: z
       .enum(['raw', 'json', 'records'])
@@ -152,7 +152,7 @@ export const ProduceResponseSchema = z
   })
   .openapi('Produced')
 
-export const ProducedLineSchema = z
+export const StreamingProduceResponseLineSchema = z
   .union([
     PartitionResultSchema.extend({
       firstRecord: z
@@ -171,7 +171,9 @@ export const ProducedLineSchema = z
 
 export const FetchedRecordSchema = z
   .object({
-    topic: TopicName.optional().describe('Topic of the record. Present when the request reads more than one topic.'),
+    topic: TopicNameSchema.optional().describe(
+      'Topic of the record. Present when the request reads more than one topic.',
+    ),
     partition: z.int().describe('Partition of the record.'),
     offset: OffsetSchema.describe('Offset of the record in its partition.'),
     timestamp: Milliseconds.describe(
@@ -209,7 +211,7 @@ const SearchProgressSchema = z.object({
   cursor: z.string().describe('Position from which to continue the search.'),
 })
 
-export const SearchLineSchema = z
+export const SearchResponseLineSchema = z
   .union([
     FetchedRecordSchema,
     z.object({ progress: SearchProgressSchema.describe('Progress of a search that is still running.') }),
@@ -229,7 +231,7 @@ export const SearchLineSchema = z
 
 /** The fields of an offset reset, which reports where reading continues if the requested records are unavailable. */
 export const offsetResetFields = {
-  topic: TopicName.describe('Topic whose position was reset.'),
+  topic: TopicNameSchema.describe('Topic whose position was reset.'),
   partition: z
     .int()
     .nullable()
@@ -245,7 +247,7 @@ export const offsetResetFields = {
     .describe('Error code that explains why the requested offset could not be read.'),
 }
 
-export const ResetsSchema = z
+export const OffsetResetListSchema = z
   .array(z.strictObject(offsetResetFields))
   .min(1)
   .describe(
@@ -267,7 +269,7 @@ export const FetchResponseSchema = z
     partitions: z
       .array(
         z.object({
-          topic: TopicName.optional(),
+          topic: TopicNameSchema.optional(),
           partition: z.int().describe('Partition number, starting at 0.'),
           nextOffset: OffsetSchema.describe('Offset of the next record to read.'),
           highWatermark: OffsetSchema.describe('Offset after the last committed record of the partition.'),
@@ -287,11 +289,11 @@ export const FetchResponseSchema = z
         }),
       )
       .describe('Position in each partition that was read.'),
-    resets: ResetsSchema.optional(),
+    resets: OffsetResetListSchema.optional(),
   })
   .openapi('Fetched')
 
-export const ProducerSchema = z
+export const ProducerIdResponseSchema = z
   .object({
     producerId: z.int().describe('Value for the `Producer-Id` header.'),
     producerEpoch: z.int().describe('Value for the `Producer-Epoch` header.'),

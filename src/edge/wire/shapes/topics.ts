@@ -18,28 +18,32 @@ import { ResourceNameSchema } from './text-patterns.ts'
 
 export { TOPIC_CONFIG_KEYS }
 
-export const TopicName = ResourceNameSchema.openapi({ example: 'orders' }).describe('Name of the topic.')
+export const TopicNameSchema = ResourceNameSchema.openapi({ example: 'orders' }).describe('Name of the topic.')
 
-export const PartitionNumber = z.int().min(0).max(Number.MAX_SAFE_INTEGER).describe('Partition number, starting at 0.')
+export const PartitionNumberSchema = z
+  .int()
+  .min(0)
+  .max(Number.MAX_SAFE_INTEGER)
+  .describe('Partition number, starting at 0.')
 const OffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const count = z.int().min(1).max(limits.PARTITIONS_PER_TOPIC_MAX)
 
 /** Accepts any values. The core validates them all together and reports the allowed range of each. */
 const UnvalidatedConfig = z.record(z.string(), z.unknown())
 
-export const TopicCreate = z.strictObject({
+export const CreateTopicRequestSchema = z.strictObject({
   partitions: z.int().optional(),
   replicationFactor: z.int().optional(),
   config: UnvalidatedConfig.optional(),
 })
 
-export const TopicAlter = z
+export const AlterTopicRequestSchema = z
   .strictObject({ config: UnvalidatedConfig.optional(), replicationFactor: z.int().optional() })
   .refine((given) => Object.keys(given).length > 0, { error: 'config or replicationFactor is required' })
-export const PartitionsAdd = z.strictObject({ count: z.int() })
-export const TopicTrim = z
+export const AddPartitionsRequestSchema = z.strictObject({ count: z.int() })
+export const TrimTopicRequestSchema = z
   .strictObject({
-    partition: PartitionNumber,
+    partition: PartitionNumberSchema,
     beforeOffset: OffsetSchema.describe('New log start offset. Records below this offset are deleted.'),
   })
   .openapi('TopicTrim', {
@@ -47,7 +51,7 @@ export const TopicTrim = z
       'Request to delete the records of a partition below an offset. Disk space is freed in entire segments.',
   })
 
-export const PartitionRetire = z
+export const RetirePartitionRequestSchema = z
   .strictObject({
     afterMs: z
       .int()
@@ -63,11 +67,11 @@ const TopicConfigSchema = z.strictObject(settingShapes((shape) => shape.optional
   description: 'Settings of the topic. Omitted settings use the defaults of the broker.',
 })
 
-export const PartitionsAddSchema = z
+export const AddPartitionsOpenApiSchema = z
   .strictObject({ count: count.describe('Total number of partitions that the topic should have.') })
   .openapi('PartitionsAdd')
 
-export const TopicCreateSchema = z
+export const CreateTopicOpenApiSchema = z
   .strictObject({
     partitions: count.optional().describe('Number of partitions. Defaults to the setting of the broker.'),
     replicationFactor: z
@@ -80,7 +84,7 @@ export const TopicCreateSchema = z
   })
   .openapi('TopicCreate')
 
-export const TopicAlterSchema = z
+export const AlterTopicOpenApiSchema = z
   .strictObject({
     config: z
       .strictObject(settingShapes((shape) => shape.nullable().optional()))
@@ -123,7 +127,7 @@ const NullableOffset = OffsetSchema.nullable()
 
 export const PartitionSchema = z
   .object({
-    topic: TopicName,
+    topic: TopicNameSchema,
     partition: z.int().describe('Partition number, starting at 0.'),
     state: z
       .enum(['active', 'retiring'])
@@ -185,7 +189,7 @@ export const PartitionSchema = z
 
 export const TopicSchema = z
   .object({
-    topic: TopicName,
+    topic: TopicNameSchema,
     topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
     createdAt: z.iso.datetime().describe('Time when the topic was created.'),
     replicationFactor: z.int().describe('Target number of replicas per partition.'),
@@ -208,13 +212,13 @@ export const TopicSchema = z
 
 export const TopicDeletedSchema = z
   .object({
-    topic: TopicName,
+    topic: TopicNameSchema,
     topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
   })
   .openapi('TopicDeleted')
 export const TrimResponseSchema = z
   .object({
-    topic: TopicName,
+    topic: TopicNameSchema,
     partition: z.int().describe('Partition number, starting at 0.'),
     logStartOffset: OffsetSchema.describe('Offset of the oldest record that remains.'),
   })

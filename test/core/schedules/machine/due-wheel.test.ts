@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { DueWheel } from '../../../../src/core/schedules/machine/due-wheel.ts'
+import { DueTimeWheel } from '../../../../src/core/schedules/machine/due-wheel.ts'
 import { fc } from '../../../fast-check.ts'
 
 interface Entry {
@@ -38,7 +38,7 @@ const step = fc.oneof(
 test('the timing wheel returns exactly the due entries, ordered by due time and then by offset', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
-      const wheel = new DueWheel(START_MS, () => true)
+      const wheel = new DueTimeWheel(START_MS, () => true)
       let waiting: Entry[] = []
       let nowMs = START_MS
       let place = 0
@@ -83,7 +83,7 @@ test('the timing wheel returns exactly the due entries, ordered by due time and 
 })
 
 /** Drains the wheel and returns the offsets in order of due time. */
-function drainWheel(wheel: DueWheel): number[] {
+function drainWheel(wheel: DueTimeWheel): number[] {
   const all: number[] = []
   for (let isMore = true; isMore;) {
     const due = wheel.take(1e15, 1_000)
@@ -106,7 +106,7 @@ test('a timing wheel restored from a snapshot returns all unfinished entries, in
     fc.property(fc.array(op, { maxLength: 200 }), (ops) => {
       const all = new Map<number, number>()
       const isWanted = (place: number): boolean => all.has(place)
-      let wheel = new DueWheel(START_MS, isWanted)
+      let wheel = new DueTimeWheel(START_MS, isWanted)
       let nowMs = START_MS
       let place = 0
       for (const one of ops) {
@@ -122,11 +122,11 @@ test('a timing wheel restored from a snapshot returns all unfinished entries, in
           // Changes made after `capture` do not affect the pieces, although they are read later.
           wheel.add(nowMs, place + 10)
           wheel.take(nowMs + DAY_MS, 5)
-          wheel = new DueWheel(nowMs, isWanted)
+          wheel = new DueTimeWheel(nowMs, isWanted)
           for (const piece of pieces) wheel.addPiece(piece)
         }
       }
-      const last = new DueWheel(nowMs, isWanted)
+      const last = new DueTimeWheel(nowMs, isWanted)
       for (const piece of wheel.capture()) last.addPiece(piece)
       const expected = [...all].sort(([a, aMs], [b, bMs]) => aMs - bMs || a - b).map(([at]) => at)
       expect(drainWheel(last).filter(isWanted)).toEqual(expected)
@@ -136,7 +136,7 @@ test('a timing wheel restored from a snapshot returns all unfinished entries, in
 
 test('sweeping the timing wheel removes obsolete entries and retains all others', () => {
   const isWanted = (place: number): boolean => place % 10 === 0
-  const wheel = new DueWheel(START_MS, isWanted)
+  const wheel = new DueTimeWheel(START_MS, isWanted)
   const dueOf = (place: number): number => START_MS + ((place * 7_919) % 3_600_000)
   for (let place = 0; place < 50_000; place++) wheel.add(dueOf(place), place)
   for (const _ of wheel.sweep());
@@ -147,7 +147,7 @@ test('sweeping the timing wheel removes obsolete entries and retains all others'
 })
 
 test('the timing wheel processes a large slot in steps and returns no entry until the slot is complete', () => {
-  const wheel = new DueWheel(START_MS, () => true)
+  const wheel = new DueTimeWheel(START_MS, () => true)
   const count = 120_000
   for (let place = 0; place < count; place++) wheel.add(START_MS + 3_600_000 - (place % 1_000), place)
   const nowMs = START_MS + 3_600_000

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
 import type { StoredRecord } from '../../../../src/core/machine/index.ts'
-import { RecordSpans } from '../../../../src/core/record/index.ts'
+import { RecordFieldSpans } from '../../../../src/core/record/index.ts'
 import {
   decodeScheduledRecord,
   type ScheduleCommand,
@@ -13,7 +13,7 @@ import {
   scheduleRecordCodec,
   type ScheduleReply,
   ScheduledRecordWriter,
-  decodeScheduledFields,
+  decodeScheduledRecordMetadata,
 } from '../../../../src/core/schedules/index.ts'
 import { hostCodec } from '../../../../src/edge/host/index.ts'
 import { fc } from '../../../fast-check.ts'
@@ -47,7 +47,7 @@ class ScheduleMachineRig {
   schedule(ids: readonly (string | null)[], deliverAt = NOW + HOUR_MS): ScheduleReply {
     const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: this.nowMs, topicId: TOPIC, partition: null })
     for (const id of ids) {
-      const record = new RecordSpans()
+      const record = new RecordFieldSpans()
       record.value = text.encode(id ?? 'none')
       record.valueEnd = record.value.length
       writer.add(record, id, deliverAt)
@@ -103,13 +103,13 @@ class ScheduleMachineRig {
 test('stores a scheduled record unchanged and adds a naru-scheduled-at header', () => {
   const fields = { topicId: TOPIC, scheduledAt: NOW, partition: 3 }
   const writer = new ScheduledRecordWriter(hostCodec, fields)
-  const record = new RecordSpans()
+  const record = new RecordFieldSpans()
   Object.assign(record, { key: text.encode('key'), keyStart: 0, keyEnd: 3, tags: ['a', 'ß'], timestamp: NOW - 5 })
   Object.assign(record, { value: text.encode('xvalue'), valueStart: 1, valueEnd: 6 })
   writer.add(record, 'a.b', NOW + 9)
   const value = writer.written.parts[0].stored(0)
-  expect(decodeScheduledFields(value)).toEqual({ ...fields, deliverAt: NOW + 9, id: 'a.b' })
-  const read = new RecordSpans()
+  expect(decodeScheduledRecordMetadata(value)).toEqual({ ...fields, deliverAt: NOW + 9, id: 'a.b' })
+  const read = new RecordFieldSpans()
   decodeScheduledRecord(value, read)
   const textOf = (bytes: Uint8Array, start: number, end: number): string =>
     new TextDecoder().decode(bytes.subarray(start, end))
@@ -196,7 +196,7 @@ test('binds each scheduled record to one batch at a time, numbers batches withou
         if (kind === 'schedule') rig.schedule([pick < 4 ? null : `id${pick}`, null])
         else if (kind === 'cancel') {
           const place = waiting[pick]
-          const id = place === undefined ? 'id7' : decodeScheduledFields(rig.log[place].value!).id
+          const id = place === undefined ? 'id7' : decodeScheduledRecordMetadata(rig.log[place].value!).id
           rig.ask({ kind, topicId: TOPIC, id, place: place ?? 0 })
         } else if (kind === 'pass') {
           rig.nowMs += pick * HOUR_MS
@@ -209,7 +209,7 @@ test('binds each scheduled record to one batch at a time, numbers batches withou
           for (const place of places) expect([machine.isWaiting(place), delivered.has(place)]).toEqual([false, false])
         } else if (kind === 'mark' && target !== undefined && target.places.length > 0) {
           const { producerEpoch, sequence, places } = target
-          const ids = places.map((place) => decodeScheduledFields(rig.log[place].value!).id)
+          const ids = places.map((place) => decodeScheduledRecordMetadata(rig.log[place].value!).id)
           const mark = { topicId: TOPIC, partition, producerEpoch, sequence, ids, baseOffset: 0 }
           // A `handed-over` command with the wrong sequence number, or a duplicate, has no effect.
           rig.ask({ kind: 'handed-over', ...mark, sequence: sequence + 1 })

@@ -22,10 +22,10 @@ import { type AssignorMember, stickyAssignment } from './sticky.ts'
  * Maximum total size of the member records that one decision changes. A decision of this size takes about 10 ms to
  * compute. A decision that changes only one member may exceed the limit.
  */
-export const GROUP_DRAFT_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
+export const GROUP_CHANGE_SET_BYTES_MAX = limits.BATCH_BYTES_MAX / 16
 
 /** Options shared by all drafts of a state machine. */
-export interface GroupDraftOptions {
+export interface GroupChangeSetOptions {
   topics: GroupTopicLookup
   /** Size limit of the records that one decision changes. Further changes are left for a later `refresh` command. */
   draftBytesMax: number
@@ -33,12 +33,12 @@ export interface GroupDraftOptions {
 }
 
 /** Collects the changes of one decision to a group and is discarded afterwards. */
-export class GroupDraft {
+export class GroupChangeSet {
   group: GroupStateRecord
   /** The record of every member, with the draft's changes applied. */
   readonly members = new Map<string, MemberStateRecord>()
   readonly #before: ConsumerGroupState
-  readonly #options: GroupDraftOptions
+  readonly #options: GroupChangeSetOptions
   /** The changed members, each with an upper bound on the size of its record. */
   readonly #changed = new Map<string, number>()
   readonly #removed = new Set<string>()
@@ -48,7 +48,7 @@ export class GroupDraft {
   #bytes = 0
   #areTargetsIncomplete = false
 
-  constructor(before: ConsumerGroupState, record: GroupStateRecord, options: GroupDraftOptions) {
+  constructor(before: ConsumerGroupState, record: GroupStateRecord, options: GroupChangeSetOptions) {
     this.#before = before
     this.group = record
     this.#options = options

@@ -1,6 +1,6 @@
 // Supports the `leader` assignor by building the request for the group leader and validating the plan that it returns.
 
-import type { AssignmentPlanError, PlannedMember, PlanRequest } from '../commands.ts'
+import type { AssignmentPlanError, PlannedMemberAssignment, LeaderAssignmentPlanRequest } from '../commands.ts'
 import type { Assignment } from '../view.ts'
 import type { GroupTopicLookup } from '../state/topics.ts'
 import { PartitionSet } from '../partition-set.ts'
@@ -10,11 +10,11 @@ export interface MemberSubscription {
   readonly topics: readonly string[]
 }
 
-export function buildPlanRequest(
+export function buildAssignmentPlanRequest(
   epoch: number,
   members: readonly MemberSubscription[],
   topics: GroupTopicLookup,
-): PlanRequest {
+): LeaderAssignmentPlanRequest {
   const names = [...new Set(members.flatMap((member) => member.topics))].sort()
   const partitions = names.flatMap((topic) => {
     const known = topics.topicNamed(topic)
@@ -32,7 +32,7 @@ export function buildPlanRequest(
  * member that subscribes to its topic.
  */
 export function validateAssignmentPlan(
-  plan: readonly PlannedMember[],
+  plan: readonly PlannedMemberAssignment[],
   members: readonly MemberSubscription[],
   topics: GroupTopicLookup,
 ): Map<string, Assignment> | AssignmentPlanError {

@@ -15,7 +15,7 @@ import type {
   OffsetCommit,
 } from '../commands.ts'
 import {
-  begunAtField,
+  groupStartTimeField,
   fencedMemberRefusal,
   validateGeneration,
   type GroupDecisionContext,
@@ -26,7 +26,12 @@ import {
   rejectGroupCommand,
   OFFSETS_REMOVED_PER_DECISION_MAX,
 } from './decision.ts'
-import { buildPendingOffsets, isPendingInTransaction, offsetsPendingRefusal, rejectIfSettled } from './pending.ts'
+import {
+  buildPendingOffsets,
+  isPendingInTransaction,
+  offsetsPendingRefusal,
+  rejectIfTransactionEnded,
+} from './pending.ts'
 
 /** How long an empty group without offsets is retained, so that its generations are not reused immediately. */
 const UNUSED_GROUP_RETENTION_MS = 60 * 60_000
@@ -158,7 +163,7 @@ function decideOffsets(
   now: number,
   context: GroupDecisionContext,
 ): GroupDecision | GroupRefusal {
-  const late = transaction === undefined ? null : rejectIfSettled(group, transaction)
+  const late = transaction === undefined ? null : rejectIfTransactionEnded(group, transaction)
   if (late !== null) return late
   const commits = validateOffsetCommit(group, member, offsets, generation, now, context, transaction)
   if (!Array.isArray(commits)) return commits
@@ -179,7 +184,7 @@ function decideOperatorCommit(
   }
   const decision = decideOffsets(group, null, command, now, context)
   if ('kind' in decision) return rejectGroupCommand(decision)
-  const made = { ...(group.record ?? newGroupRecord(group.name, now)), ...begunAtField(now, context) }
+  const made = { ...(group.record ?? newGroupRecord(group.name, now)), ...groupStartTimeField(now, context) }
   const isSame = group.record !== null && made.begunAt === group.record.begunAt
   return isSame ? decision : { ...decision, records: [made, ...decision.records] }
 }
@@ -188,7 +193,7 @@ function decideOperatorCommit(
  * Commits offsets before their records are sent, for at-most-once delivery. The command is rejected if the committed
  * offset is already past the first of those records, because another poll has then sent them.
  */
-export function decideClaim(
+export function decideClaimOffsets(
   group: ConsumerGroupState,
   command: ClaimOffsetsCommand,
   now: number,

@@ -3,8 +3,8 @@
 
 import { limits } from '../../../base/index.ts'
 import type { Decision } from '../../../machine/index.ts'
-import { type GroupDraftOptions, GroupDraft } from '../assign/draft.ts'
-import { buildPlanRequest, type MemberSubscription } from '../assign/plan.ts'
+import { type GroupChangeSetOptions, GroupChangeSet } from '../assign/draft.ts'
+import { buildAssignmentPlanRequest, type MemberSubscription } from '../assign/plan.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import { groupLeaderOf, buildMemberView } from '../state/build-views.ts'
 import type { GroupStateRecord, GroupRecord, MemberStateRecord } from '../state/records.ts'
@@ -22,7 +22,7 @@ import { DEFAULT_GROUP_SETTINGS } from './settings.ts'
 export type GroupDecision = Decision<GroupRecord, GroupReply, GroupCommand>
 
 /** The inputs to a decision other than the group itself. */
-export interface GroupDecisionContext extends GroupDraftOptions {
+export interface GroupDecisionContext extends GroupChangeSetOptions {
   /** Returns the number of groups across all state machines of this broker, which is subject to a limit. */
   groupCount: () => number
   /** How long the offsets of a group without members are retained. */
@@ -48,7 +48,10 @@ export function rejectGroupCommand(refusal: GroupRefusal): GroupDecision {
  * Returns `{ begunAt: now }`, which records the start time of a group. Returns an empty object if the feature level
  * does not support that field.
  */
-export function begunAtField(now: number, { knowsBegun }: GroupDecisionContext): Pick<GroupStateRecord, 'begunAt'> {
+export function groupStartTimeField(
+  now: number,
+  { knowsBegun }: GroupDecisionContext,
+): Pick<GroupStateRecord, 'begunAt'> {
   return knowsBegun() ? { begunAt: now } : {}
 }
 
@@ -69,8 +72,8 @@ export function newGroupRecord(group: string, now: number): GroupStateRecord {
 }
 
 /** Creates a draft in which a command can change the group. */
-export function createGroupDraft(group: ConsumerGroupState, context: GroupDecisionContext): GroupDraft {
-  return new GroupDraft(group, groupRecordOf(group), context)
+export function createGroupChangeSet(group: ConsumerGroupState, context: GroupDecisionContext): GroupChangeSet {
+  return new GroupChangeSet(group, groupRecordOf(group), context)
 }
 
 /** Returns the group's record, or an initial record if the group does not exist yet. */
@@ -105,14 +108,14 @@ export function fencedMemberRefusal(
  * member reports owning, and must contain none of the revoked ones. `generation` must be the member's current
  * generation or null.
  */
-export function hasReleasedRevoked(
+export function hasReleasedRevokedPartitions(
   { record }: GroupMemberState,
   generation: number | null,
   owned: Assignment,
 ): boolean {
   const { revoking } = record
   if (revoking.length === 0 || (generation !== null && generation !== record.generation)) return false
-  return !someOwnedPartition(owned, (topicId, partition) =>
+  return !anyOwnedPartitionMatches(owned, (topicId, partition) =>
     revoking.some((list) => list.topicId === topicId && list.partitions.includes(partition)),
   )
 }
@@ -120,7 +123,7 @@ export function hasReleasedRevoked(
 type TopicId = Assignment[number]['topicId']
 
 /** Whether any partition in `owned` satisfies the predicate. */
-export function someOwnedPartition(
+export function anyOwnedPartitionMatches(
   owned: Assignment,
   predicate: (topicId: TopicId, partition: number) => boolean,
 ): boolean {
@@ -144,7 +147,11 @@ export function buildMembership(
 }
 
 /** Builds the membership reply as it will be after the draft is applied. */
-export function buildDraftMembership(draft: GroupDraft, name: string, context: GroupDecisionContext): Membership {
+export function buildMembershipFromChangeSet(
+  draft: GroupChangeSet,
+  name: string,
+  context: GroupDecisionContext,
+): Membership {
   const record = draft.members.get(name)!
   return {
     group: draft.group.group,
@@ -163,5 +170,5 @@ function planFor(
   { topics }: GroupDecisionContext,
 ): Membership['plan'] {
   if (group.plannedEpoch === group.epoch || groupLeaderOf(group) !== member) return null
-  return buildPlanRequest(group.epoch, members(), topics)
+  return buildAssignmentPlanRequest(group.epoch, members(), topics)
 }

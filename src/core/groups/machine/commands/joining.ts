@@ -2,7 +2,7 @@
 // assignment.
 
 import { limits } from '../../../base/index.ts'
-import type { GroupDraft } from '../assign/draft.ts'
+import type { GroupChangeSet } from '../assign/draft.ts'
 import { isSameList } from '../partition-set.ts'
 import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
@@ -10,13 +10,13 @@ import type { MemberStateRecord } from '../state/records.ts'
 import type { JoinCommand } from '../commands.ts'
 import { pinEndOffsets } from './committing.ts'
 import {
-  buildDraftMembership,
-  createGroupDraft,
+  buildMembershipFromChangeSet,
+  createGroupChangeSet,
   isOwnedByOtherPrincipal,
   type GroupDecisionContext,
   type GroupDecision,
   buildMembership,
-  begunAtField,
+  groupStartTimeField,
   newGroupRecord,
   findActiveMember,
   groupRecordOf,
@@ -77,16 +77,17 @@ export function decideJoin(
   const pins = isLatest ? pinEndOffsets(group, params.topics, isLatestAlready, join.ends, now, context) : NO_PINS
   if ('kind' in pins) return rejectGroupCommand(pins)
   if (pins.isCut) {
-    const made = group.record === null ? [{ ...newGroupRecord(group.name, now), ...begunAtField(now, context) }] : []
+    const made =
+      group.record === null ? [{ ...newGroupRecord(group.name, now), ...groupStartTimeField(now, context) }] : []
     return { records: [...made, ...pins.records], reply: { kind: 'pinning' } }
   }
 
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   draft.group = {
     ...draft.group,
     settings,
     emptySince: null,
-    ...(group.record === null ? begunAtField(now, context) : null),
+    ...(group.record === null ? groupStartTimeField(now, context) : null),
   }
   const isChanged = addMember(draft, join, params, holder, now)
   if (isChanged || settings !== record.settings) {
@@ -96,14 +97,14 @@ export function decideJoin(
   draft.reconcile()
   const records = [...pins.records, ...draft.records()]
   const timers = renewSessionTimers(draft.members.get(join.member)!, 0, true)
-  return { records, reply: { kind: 'joined', ...buildDraftMembership(draft, join.member, context) }, timers }
+  return { records, reply: { kind: 'joined', ...buildMembershipFromChangeSet(draft, join.member, context) }, timers }
 }
 
 /**
  * Adds the member to the draft. Returns true if the members or their subscriptions changed, which requires a rebalance.
  */
 function addMember(
-  draft: GroupDraft,
+  draft: GroupChangeSet,
   { member, takeOver = false }: JoinCommand,
   params: MemberJoinParameters,
   holder: MemberStateRecord | null,
@@ -131,7 +132,12 @@ function addMember(
 }
 
 /** Builds the record of a new member without any partitions. */
-function newMember(draft: GroupDraft, member: string, params: MemberJoinParameters, now: number): MemberStateRecord {
+function newMember(
+  draft: GroupChangeSet,
+  member: string,
+  params: MemberJoinParameters,
+  now: number,
+): MemberStateRecord {
   const empty: MemberStateRecord = {
     kind: 'member',
     group: draft.group.group,

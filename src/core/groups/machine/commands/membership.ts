@@ -4,15 +4,15 @@ import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupCommand, HeartbeatCommand, LeaveCommand, RenewSessionCommand } from '../commands.ts'
 import {
-  buildDraftMembership,
-  createGroupDraft,
+  buildMembershipFromChangeSet,
+  createGroupChangeSet,
   fencedMemberRefusal,
   validateGeneration,
   type GroupDecisionContext,
   type GroupDecision,
-  hasReleasedRevoked,
+  hasReleasedRevokedPartitions,
   buildMembership,
-  someOwnedPartition,
+  anyOwnedPartitionMatches,
   findActiveMember,
   groupRecordOf,
   rejectGroupCommand,
@@ -35,19 +35,19 @@ export function decideHeartbeat(
   // The member reports partitions that it no longer owns, so it has missed an assignment change.
   if (
     owned !== null &&
-    someOwnedPartition(owned, (topicId, partition) => member.held.since(topicId, partition) === null)
+    anyOwnedPartitionMatches(owned, (topicId, partition) => member.held.since(topicId, partition) === null)
   ) {
     return rejectGroupCommand(fencedMemberRefusal(member.record, generation ?? member.record.generation))
   }
   const timers = renewSessionTimers(member.record, waitMs, !hasUncommittedRecords(group, member, context))
-  if (owned === null || !hasReleasedRevoked(member, generation, owned)) {
+  if (owned === null || !hasReleasedRevokedPartitions(member, generation, owned)) {
     return { records: [], reply: { kind: 'alive', ...buildMembership(group, member, context) }, timers }
   }
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   draft.completeRevocation(member.record)
   draft.reconcile()
   const records = draft.records()
-  const reply = { kind: 'alive' as const, ...buildDraftMembership(draft, name, context) }
+  const reply = { kind: 'alive' as const, ...buildMembershipFromChangeSet(draft, name, context) }
   return { records, reply, timers }
 }
 
@@ -72,7 +72,7 @@ export function decideLeave(
   if (fence !== null) return rejectGroupCommand(fence)
   const member = known.record
   if (member.isAway) return { records: [], reply: { kind: 'left' } }
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   if (member.static !== null) {
     if (member.revoking.length > 0) draft.completeRevocation(member)
     draft.put({ ...draft.members.get(member.member)!, isAway: true })
@@ -119,7 +119,7 @@ export function decideMemberExpiry(
       (command.kind === 'poll-expired' && !member.isAway) ||
       (command.kind === 'rebalance-expired' && member.revoking.length > 0))
   if (!isOver) return { records: [], reply: { kind: 'timed' } }
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   draft.remove(member.member, now)
   if (draft.members.size === 0 || groupRecordOf(group).settings.assignor === 'leader') {
     draft.computeTargets()

@@ -5,7 +5,12 @@
 import { limits } from '../../../base/index.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
-import type { GroupRefusal, GroupTransaction, SettleOffsetsCommand, UndecidedPartition } from '../commands.ts'
+import type {
+  GroupRefusal,
+  GroupTransaction,
+  ResolvePendingOffsetsCommand,
+  PartitionWithPendingOffset,
+} from '../commands.ts'
 import type { GroupDecisionContext, GroupDecision } from './decision.ts'
 
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
@@ -35,7 +40,7 @@ export function offsetsPendingRefusal({ group, topicId, partition, transaction }
  * Returns an error if the transaction, or a later one with the same producer id, is already settled in the group.
  * Otherwise returns null.
  */
-export function rejectIfSettled(
+export function rejectIfTransactionEnded(
   { name: group, settled }: ConsumerGroupState,
   { producerId, producerEpoch }: GroupTransaction,
 ): GroupRefusal | null {
@@ -85,9 +90,9 @@ function checkTransactionLimits(offsets: readonly PendingOffsetRecord[]): GroupR
  * Commits or discards a transaction's pending offsets, regardless of who now owns the partitions. The transaction is
  * recorded as settled even if it has none, because offsets still in flight would otherwise stay pending forever.
  */
-export function decideSettleOffsets(
+export function decideResolvePendingOffsets(
   group: ConsumerGroupState,
-  command: SettleOffsetsCommand,
+  command: ResolvePendingOffsetsCommand,
   now: number,
   { mistake }: GroupDecisionContext,
 ): GroupDecision {
@@ -125,10 +130,10 @@ function expireSettled({ name: group, settled }: ConsumerGroupState, but: number
 }
 
 /** Describes a partition whose position is undecided for a member that polls outside the pending transaction. */
-export function describeUndecidedPartition(
+export function describePartitionWithPendingOffset(
   pending: PendingOffsetRecord,
   { held }: GroupMemberState,
-): UndecidedPartition {
+): PartitionWithPendingOffset {
   const { topicId, partition, transaction, since } = pending
   return { topicId, partition, transaction, isOwn: since !== null && held.since(topicId, partition) === since }
 }

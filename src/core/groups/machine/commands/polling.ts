@@ -5,20 +5,20 @@ import type { TopicId } from '../../../base/index.ts'
 import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { CommittedOffsetRecord } from '../state/records.ts'
-import type { GroupReply, AssignedPosition, Membership, PollCommand, UndecidedPartition } from '../commands.ts'
+import type { GroupReply, AssignedPosition, Membership, PollCommand, PartitionWithPendingOffset } from '../commands.ts'
 import { validateOffsetCommit } from './committing.ts'
 import {
-  buildDraftMembership,
-  createGroupDraft,
+  buildMembershipFromChangeSet,
+  createGroupChangeSet,
   validateGeneration,
   type GroupDecisionContext,
   type GroupDecision,
-  hasReleasedRevoked,
+  hasReleasedRevokedPartitions,
   buildMembership,
   findActiveMember,
   rejectGroupCommand,
 } from './decision.ts'
-import { isPendingInTransaction, describeUndecidedPartition } from './pending.ts'
+import { isPendingInTransaction, describePartitionWithPendingOffset } from './pending.ts'
 
 /**
  * A poll that commits more offsets than this does not also complete a revocation, because both might not fit in one
@@ -49,14 +49,14 @@ export function decidePoll(
     return { kind: 'polled', ...resolvePositions(group, member, status, commits, command, context), ...status }
   }
   const timers = renewSessionTimers(member.record, waitMs, true)
-  if (!hasReleasedRevoked(member, generation, owned) || commits.length > COMMITS_WITH_REVOCATION_MAX) {
+  if (!hasReleasedRevokedPartitions(member, generation, owned) || commits.length > COMMITS_WITH_REVOCATION_MAX) {
     return { records: commits, reply: polled(buildMembership(group, member, context)), timers }
   }
-  const draft = createGroupDraft(group, context)
+  const draft = createGroupChangeSet(group, context)
   draft.completeRevocation(member.record)
   draft.reconcile()
   const records = [...commits, ...draft.records()]
-  return { records, reply: polled(buildDraftMembership(draft, name, context)), timers }
+  return { records, reply: polled(buildMembershipFromChangeSet(draft, name, context)), timers }
 }
 
 /** Returns the fetch position of each assigned partition, and the partitions whose position is undecided. */
@@ -74,13 +74,13 @@ function resolvePositions(
     return committed ?? group.offsets.get(topicId, partition)
   }
   const positions: AssignedPosition[] = []
-  const undecided: UndecidedPartition[] = []
+  const undecided: PartitionWithPendingOffset[] = []
   for (const { topicId, partitions } of membership.member.assignment) {
     for (const partition of partitions) {
       const pending = group.pending.get(topicId, partition)
       const isUndecided = pending !== null && !isPendingInTransaction(pending, transaction)
       if (isUndecided && !(NARU_PLANTS && mistake === 'older-position-while-pending')) {
-        undecided.push(describeUndecidedPartition(pending, member))
+        undecided.push(describePartitionWithPendingOffset(pending, member))
         continue
       }
       const at = isUndecided ? null : pending

@@ -3,7 +3,7 @@
 
 import { isValidResourceName, limits } from '../../../base/index.ts'
 import { isSameList } from '../partition-set.ts'
-import type { LimitedJoinField, GroupRefusal, JoinCommand, SettingDifference } from '../commands.ts'
+import type { JoinFieldWithLimit, GroupRefusal, JoinCommand, GroupSettingMismatch } from '../commands.ts'
 import type { GroupSettings } from '../view.ts'
 
 /** The parameters of a join that apply only to the joining member. */
@@ -24,7 +24,7 @@ export const DEFAULT_GROUP_SETTINGS: GroupSettings = {
 }
 
 /** The minimum and maximum of each limited field. */
-const BOUNDS: readonly (readonly [field: LimitedJoinField, min: number, max: number])[] = [
+const BOUNDS: readonly (readonly [field: JoinFieldWithLimit, min: number, max: number])[] = [
   ['topics', 1, limits.GROUP_TOPICS_MAX],
   ['tags', 0, limits.BATCH_TAGS_MAX],
   ['sessionMs', limits.GROUP_SESSION_MS_MIN, limits.GROUP_SESSION_MS_MAX],
@@ -73,8 +73,8 @@ export function mergeGroupSettings(existing: GroupSettings, join: JoinCommand): 
 }
 
 /** Lists the settings in which a join differs from the group's current settings. */
-export function diffGroupSettings(existing: GroupSettings, given: GroupSettings): SettingDifference[] {
-  const found: SettingDifference[] = []
+export function diffGroupSettings(existing: GroupSettings, given: GroupSettings): GroupSettingMismatch[] {
+  const found: GroupSettingMismatch[] = []
   for (const field of ['from', 'delivery', 'tags', 'assignor'] as const) {
     const isSame = field === 'tags' ? isSameList(existing.tags, given.tags) : existing[field] === given[field]
     if (!isSame) found.push({ field, given: given[field], existing: existing[field] })

@@ -9,17 +9,17 @@ import { refusalToProblem } from '../../../wire/index.ts'
 import {
   bodyResponse,
   problemResponse,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   disableIdleTimeout,
   restoreIdleTimeout,
-  type ResponseReservation,
+  type ResponseMemoryReservation,
 } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { fetchPositionHeaders, refusalIfAllPartitionsFailed } from './fetch-position.ts'
 import { authorizeFetchSession } from './fetch-waiter.ts'
-import { LineStream } from './line-stream.ts'
+import { LineResponseStream } from './line-stream.ts'
 
 const CHUNK_BYTES_MAX = 256 * 1024
 
@@ -27,7 +27,7 @@ export function streamFollowResponse(
   path: DataPathDeps,
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Response {
   // The caller may have lost its permission while the session was being opened.
   const denied = authorizeFetchSession(call, session)
@@ -42,7 +42,7 @@ export function streamFollowResponse(
     return problemResponse(refusal === null ? share.refusal() : refusalToProblem(refusal))
   }
   disableIdleTimeout(call)
-  const lines = new LineStream(path.responseMemory, () => restoreIdleTimeout(call))
+  const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.onDisconnect = () => session.cancelWait()
   const unwatch = path.authenticator.watch(call.caller, () => {
     if (authorizeFetchSession(call, session) === null) return
@@ -69,8 +69,8 @@ async function runFollowLoop(
   path: DataPathDeps,
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
-  lines: LineStream,
-  share: ResponseReservation,
+  lines: LineResponseStream,
+  share: ResponseMemoryReservation,
   allowance: PrincipalQuota | null,
 ): Promise<void> {
   lines.writeHeartbeat()
@@ -102,8 +102,8 @@ async function writeNextChunk(
   path: DataPathDeps,
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
-  lines: LineStream,
-  share: ResponseReservation,
+  lines: LineResponseStream,
+  share: ResponseMemoryReservation,
   recordsMax: number,
 ): Promise<FetchResponseBuilder> {
   const out = path.buffers.take()

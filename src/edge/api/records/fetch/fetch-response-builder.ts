@@ -1,14 +1,14 @@
 // Fills a response from a fetch session, reading batches from its partitions in rotation. Stops when the response is
 // full, no data is left or the request has reached its scan limit. With `clamp`, unreadable ranges are skipped.
 
-import { type Lent, limits } from '../../../../core/base/index.ts'
+import { type Borrowed, limits } from '../../../../core/base/index.ts'
 import type { Broker } from '../../../../core/broker/index.ts'
 import type { FetchPosition } from '../../../../core/contracts/index.ts'
 import type { FetchSession, FetchReadOutcome } from '../../../../core/fetch/index.ts'
 import type { DeliveryMode } from '../../../../core/replicas/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../../core/record/index.ts'
 import type { ByteWriter, InflatedBatch, RecordsJsonWriter, RecordsWriteOptions } from '../../../wire/index.ts'
-import type { ResponseReservation } from '../../../http/index.ts'
+import type { ResponseMemoryReservation } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
 /**
@@ -80,14 +80,14 @@ export class FetchResponseBuilder {
   readonly #fetchCall: ParsedFetchRequest
   readonly #writer: RecordsJsonWriter
   readonly #out: ByteWriter
-  readonly #share: ResponseReservation
+  readonly #share: ResponseMemoryReservation
 
   constructor(
     session: FetchSession,
     fetchCall: ParsedFetchRequest,
     writer: RecordsJsonWriter,
     out: ByteWriter,
-    share: ResponseReservation,
+    share: ResponseMemoryReservation,
   ) {
     this.#session = session
     this.#fetchCall = fetchCall
@@ -187,7 +187,7 @@ export class FetchResponseBuilder {
 
   #writeBatches(
     position: FetchPosition,
-    bytes: Lent<Uint8Array>,
+    bytes: Borrowed<Uint8Array>,
     { recordsMax, bytesMax }: FetchResponseLimits,
     filledBytes: number,
   ): undefined {

@@ -11,13 +11,13 @@ import { fetchSessionCursor, Problem, refusalToProblem, RecordMatcher } from '..
 import {
   bodyResponse,
   problemResponse,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   type RouteParams,
   disableIdleTimeout,
   restoreIdleTimeout,
   QueryParams,
-  type ResponseReservation,
+  type ResponseMemoryReservation,
 } from '../../../http/index.ts'
 import {
   type ParsedFetchRequest,
@@ -30,7 +30,7 @@ import {
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { authorizeFetchSession } from './fetch-waiter.ts'
 import { refusalIfAllPartitionsFailed } from './fetch-position.ts'
-import { LineStream } from './line-stream.ts'
+import { LineResponseStream } from './line-stream.ts'
 
 const SEARCH_PARAMETERS = [
   'key',
@@ -54,7 +54,11 @@ const PROGRESS_INTERVAL_MS = 500
 const REMOTE_READ_TIMEOUT_MS = 10_000
 const encoder = new TextEncoder()
 
-export async function searchRecords(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+export async function searchRecords(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   const fetchCall = parseSearchRequest(address, call.queryText, path.broker.nowMs())
   if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   if (!path.searches.tryTake(1)) {
@@ -126,11 +130,11 @@ function startSearch(
   path: DataPathDeps,
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
-  call: RequestCall,
+  call: HttpRequestContext,
 ): Response {
   const share = path.responseMemory.reserve(call)
   disableIdleTimeout(call)
-  const lines = new LineStream(path.responseMemory, () => restoreIdleTimeout(call))
+  const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.onDisconnect = () => session.cancelWait()
   const unwatch = path.authenticator.watch(call.caller, () => {
     if (authorizeFetchSession(call, session) === null) return
@@ -156,8 +160,8 @@ class RecordSearch {
   readonly #path: DataPathDeps
   readonly #fetchCall: ParsedFetchRequest
   readonly #session: FetchSession
-  readonly #lines: LineStream
-  readonly #share: ResponseReservation
+  readonly #lines: LineResponseStream
+  readonly #share: ResponseMemoryReservation
   readonly #startOffsets: readonly number[]
   #matches = 0
   #scannedBytes = 0
@@ -167,8 +171,8 @@ class RecordSearch {
     path: DataPathDeps,
     fetchCall: ParsedFetchRequest,
     session: FetchSession,
-    lines: LineStream,
-    share: ResponseReservation,
+    lines: LineResponseStream,
+    share: ResponseMemoryReservation,
   ) {
     this.#path = path
     this.#fetchCall = fetchCall

@@ -11,22 +11,26 @@ import {
   lastOffsetOf,
   RecordAttribute,
   RecordReader,
-  type RecordSpans,
+  type RecordFieldSpans,
 } from '../../../../core/record/index.ts'
 import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   problemResponse,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   QueryParams,
-  type ResponseReservation,
+  type ResponseMemoryReservation,
   type RouteParams,
 } from '../../../http/index.ts'
 import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-export async function fetchRecordValue(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+export async function fetchRecordValue(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   const query = QueryParams.parse(call.queryText, [])
   if (query instanceof Problem) return problemResponse(query)
   const { topic, partition, offset } = address
@@ -50,7 +54,7 @@ export async function fetchRecordValue(path: DataPathDeps, address: RouteParams,
 async function readValueFromSession(
   path: DataPathDeps,
   { topic, partition, offset }: RouteParams,
-  call: RequestCall,
+  call: HttpRequestContext,
   session: FetchSession,
 ): Promise<Response> {
   const position = session.positions[0]
@@ -77,7 +81,7 @@ async function findValueResponse(
   batches: Uint8Array,
   offset: number,
   codec: Codec,
-  share: ResponseReservation,
+  share: ResponseMemoryReservation,
 ): Promise<Response | null> {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
@@ -94,7 +98,7 @@ async function findValueResponse(
   return null
 }
 
-function recordValueResponse(record: RecordSpans, appendedAt: number, share: ResponseReservation): Response {
+function recordValueResponse(record: RecordFieldSpans, appendedAt: number, share: ResponseMemoryReservation): Response {
   const headers: Record<string, string> = {
     'naru-timestamp': String(record.timestamp),
     'naru-appended-at': String(appendedAt),
@@ -115,7 +119,7 @@ function recordValueResponse(record: RecordSpans, appendedAt: number, share: Res
  * Percent-encodes the record key, because a header cannot contain arbitrary text. A key that is not valid UTF-8 is
  * encoded as `base64:<data>`.
  */
-function encodeKeyHeader(record: RecordSpans): string {
+function encodeKeyHeader(record: RecordFieldSpans): string {
   const bytes = record.key.subarray(record.keyStart, record.keyEnd)
   try {
     return encodeURIComponent(decoder.decode(bytes))

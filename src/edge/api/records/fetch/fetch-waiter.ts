@@ -3,7 +3,12 @@
 
 import type { FetchSession } from '../../../../core/fetch/index.ts'
 import type { Problem } from '../../../wire/index.ts'
-import { type RequestCall, type DataPathDeps, disableIdleTimeout, restoreIdleTimeout } from '../../../http/index.ts'
+import {
+  type HttpRequestContext,
+  type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
+} from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
 export class FetchWaiter {
@@ -13,7 +18,7 @@ export class FetchWaiter {
   readonly #session: FetchSession
   readonly #bytesMin: number
   readonly #deadlineMs: number
-  readonly #call: RequestCall
+  readonly #call: HttpRequestContext
   readonly #hasStatusChange: () => boolean
   #onAbort: (() => void) | null = null
   #unwatch: (() => void) | null = null
@@ -26,7 +31,7 @@ export class FetchWaiter {
     path: Pick<DataPathDeps, 'broker' | 'authenticator'>,
     session: FetchSession,
     fetchCall: ParsedFetchRequest,
-    call: RequestCall,
+    call: HttpRequestContext,
     hasStatusChange: () => boolean = () => false,
   ) {
     this.#path = path
@@ -81,7 +86,7 @@ export class FetchWaiter {
 }
 
 /** Returns an error unless the caller currently has permission to read every topic in the session. */
-export function authorizeFetchSession({ caller }: RequestCall, { positions }: FetchSession): Problem | null {
+export function authorizeFetchSession({ caller }: HttpRequestContext, { positions }: FetchSession): Problem | null {
   if (caller.permissions.isFree) return null
   return caller.topicsRefusal(
     'read',

@@ -8,10 +8,10 @@ import { baseOffsetOf, batchBytesOf } from '../../../../core/record/index.ts'
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   problemResponse,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   type RouteParams,
-  type ResponseReservation,
+  type ResponseMemoryReservation,
 } from '../../../http/index.ts'
 import { type ParsedFetchRequest, parseFetchRequest } from './fetch-call.ts'
 import { streamFollowResponse } from './fetch-follow.ts'
@@ -27,7 +27,11 @@ export const REMOTE_FETCH_TIMEOUT_MS = 2_000
 const NO_BYTES = new Uint8Array(0)
 const RECORDS_JSON_PREFIX = new TextEncoder().encode('{"records":[')
 
-export async function fetchRecords(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+export async function fetchRecords(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   const fetchCall = parseFetchRequest(address, 'records', call.queryText, call.headers, path.broker.nowMs())
   if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   const session = await openSession(path, fetchCall)
@@ -85,7 +89,7 @@ async function tryBuildFetchResponse(
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
   waiter: FetchWaiter,
-  share: ResponseReservation,
+  share: ResponseMemoryReservation,
 ): Promise<Response | null> {
   const out = share.buffer()
   if (fetchCall.tags === null) out.reserve(estimateFetchResponseBytes(session, fetchCall))
@@ -113,7 +117,11 @@ async function tryBuildFetchResponse(
 }
 
 /** Returns the stored batches of one partition unchanged. Batches that start at or after `until` are omitted. */
-export async function fetchBatches(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+export async function fetchBatches(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   const fetchCall = parseFetchRequest(address, 'batches', call.queryText, call.headers, path.broker.nowMs())
   if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   const session = await openSession(path, fetchCall)
@@ -137,7 +145,7 @@ async function readBatchesResponse(
   path: DataPathDeps,
   session: FetchSession,
   fetchCall: ParsedFetchRequest,
-  share: ResponseReservation,
+  share: ResponseMemoryReservation,
   ifNoneMatch: string | undefined,
 ): Promise<Response> {
   const arrivalByMs = path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS
@@ -180,7 +188,7 @@ async function readBatchesResponse(
 function storedBatchesResponse(
   session: FetchSession,
   bytes: Uint8Array,
-  share: ResponseReservation,
+  share: ResponseMemoryReservation,
   more = {},
 ): Response {
   return share.send(bytes, 'application/vnd.naru.batch', { ...fetchPositionHeaders(session), ...more })

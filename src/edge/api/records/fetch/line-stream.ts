@@ -6,7 +6,7 @@ import type { ResponseMemoryBudget } from '../../../http/index.ts'
 
 const BUFFER_BYTES = 256 * 1024
 
-export class LineStream {
+export class LineResponseStream {
   readonly readable: ReadableStream<Uint8Array>
   isClosed = false
   onDisconnect: (() => void) | null = null

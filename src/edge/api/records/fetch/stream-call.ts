@@ -4,7 +4,7 @@
 
 import { Problem } from '../../../wire/index.ts'
 import {
-  type RequestCall,
+  type HttpRequestContext,
   type RequestHeaderMap,
   type StreamRequest,
   negotiateFormat,
@@ -27,7 +27,7 @@ export function prefersEventStream(headers: RequestHeaderMap): boolean {
 
 export function parseEventStreamRequest(
   address: RouteParams,
-  call: RequestCall,
+  call: HttpRequestContext,
   nowMs: number,
 ): StreamRequest | Problem {
   const isManyTopics = address.topic === ''

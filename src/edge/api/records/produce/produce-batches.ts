@@ -14,7 +14,7 @@ import {
   problemResponse,
   parseContentLength,
   mediaTypeOf,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   QueryParams,
   type RouteParams,
@@ -24,7 +24,11 @@ import { parseProduceOptions } from './produce-call.ts'
 
 const BATCH_TYPE = 'application/vnd.naru.batch'
 
-export async function produceBatches(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+export async function produceBatches(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   const declared = parseContentLength(call.headers['content-length'])
   const request = parseBatchRequest(address, call)
   if (request instanceof Problem) return path.bodies.refuse(call.request, declared, request)
@@ -53,7 +57,7 @@ async function appendBatches(
   return produceSuccessResponse(path.broker, outcome, 'records', request.acks === '0' ? outcome.count : null)
 }
 
-function parseBatchRequest(address: RouteParams, call: RequestCall): ProduceRequest | Problem {
+function parseBatchRequest(address: RouteParams, call: HttpRequestContext): ProduceRequest | Problem {
   const { headers, queryText } = call
   const contentType = headers['content-type']
   if (contentType === undefined || mediaTypeOf(contentType) !== BATCH_TYPE) {

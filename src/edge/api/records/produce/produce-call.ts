@@ -12,7 +12,7 @@ import {
   type RecordParameterInput,
   parseOwnedTransactionId,
   type RecordDelayFields,
-  type PointerPath,
+  type JsonPointerPath,
   parseJsonPointer,
   Problem,
   bodyErrorToProblem,
@@ -22,10 +22,10 @@ import {
 } from '../../../wire/index.ts'
 import {
   type ProduceBodyKind,
-  type RequestCall,
+  type HttpRequestContext,
   type RequestHeaderMap,
   FORWARDED_HEADER,
-  FORWARDED_TOPIC_CREATED,
+  FORWARDED_HEADER_VALUE_TOPIC_CREATED,
   QueryParams,
   type RouteParams,
   traceHeaders,
@@ -39,8 +39,8 @@ export interface ParsedProduceRequest {
   /** How the body is split into lines, or `none` if it is parsed as one unit. */
   readonly lines: LineFormat
   readonly parameters: RecordParameters
-  readonly keyPointer: PointerPath | null
-  readonly tagPointer: PointerPath | null
+  readonly keyPointer: JsonPointerPath | null
+  readonly tagPointer: JsonPointerPath | null
   /** Delayed delivery settings for all records in the request, or null for immediate delivery. */
   readonly delay: RecordDelayFields | null
 }
@@ -63,7 +63,7 @@ const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
 export function parseProduceRequest(
   address: RouteParams,
   kind: ProduceBodyKind,
-  call: RequestCall,
+  call: HttpRequestContext,
   codec: Codec,
 ): ParsedProduceRequest | Problem {
   const { queryText, headers } = call
@@ -116,7 +116,7 @@ export function parseProduceRequest(
 export function parseProduceOptions(
   address: RouteParams,
   query: QueryParams,
-  { headers, caller }: RequestCall,
+  { headers, caller }: HttpRequestContext,
 ): ProduceRequest | Problem {
   const acks = query.oneOf('acks', ['all', '1', '0'], 'all')
   if (acks instanceof Problem) return acks
@@ -145,7 +145,7 @@ export function parseProduceOptions(
     ttlMs: ttlMs === 0 ? undefined : ttlMs,
     mayCreate: () => caller.mayOnTopic('create', address.topic),
     producerRefusal: (id, epoch) => caller.producerRefusal(id, epoch),
-    isTopicNew: headers[FORWARDED_HEADER] === FORWARDED_TOPIC_CREATED,
+    isTopicNew: headers[FORWARDED_HEADER] === FORWARDED_HEADER_VALUE_TOPIC_CREATED,
   }
 }
 
@@ -275,7 +275,7 @@ function decodeHeaderValue(value: string): string {
   return isUtf8(bytes) ? bytes.toString('utf8') : value
 }
 
-function parsePointerParam(query: QueryParams, name: 'keyPointer' | 'tagPointer'): PointerPath | null | Problem {
+function parsePointerParam(query: QueryParams, name: 'keyPointer' | 'tagPointer'): JsonPointerPath | null | Problem {
   const text = query.get(name)
   if (text === undefined) return null
   const steps = parseJsonPointer(text)

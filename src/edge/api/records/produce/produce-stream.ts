@@ -4,7 +4,7 @@
 // committed batch is reported immediately as one line.
 
 import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../../core/produce/index.ts'
-import type { RecordSpans } from '../../../../core/record/index.ts'
+import type { RecordFieldSpans } from '../../../../core/record/index.ts'
 import {
   type LineBodyParser,
   partialProduceProblem,
@@ -19,12 +19,12 @@ import {
   type BodyMemoryReservation,
   type StreamedUpload,
   RecordLineMap,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   disableIdleTimeout,
   restoreIdleTimeout,
 } from '../../../http/index.ts'
-import { LineStream } from '../fetch/line-stream.ts'
+import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
@@ -40,7 +40,7 @@ interface UploadResult {
 export async function streamProduce(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
-  call: RequestCall,
+  call: HttpRequestContext,
   declared: number,
 ): Promise<Response> {
   disableIdleTimeout(call)
@@ -62,7 +62,7 @@ interface OpenUpload {
 async function openUpload(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
-  call: RequestCall,
+  call: HttpRequestContext,
   declared: number,
 ): Promise<OpenUpload | Response> {
   const { request } = call
@@ -91,10 +91,10 @@ async function respondAfterUpload(
 function respondPerBatch(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
-  call: RequestCall,
+  call: HttpRequestContext,
   { stream, body, idleMs }: OpenUpload,
 ): Response {
-  const lines = new LineStream(path.responseMemory, () => restoreIdleTimeout(call))
+  const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.writeHeartbeat()
   writeFinalLine(path, produceCall, stream.run(body, idleMs, lines), lines).catch((error: unknown) => {
     path.onFailure(error)
@@ -130,7 +130,7 @@ async function writeFinalLine(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
   run: Promise<UploadResult>,
-  lines: LineStream,
+  lines: LineResponseStream,
 ): Promise<void> {
   const { outcome, problem } = await run
   const last =
@@ -160,7 +160,7 @@ class ProduceStream {
   constructor(
     path: DataPathDeps,
     produceCall: ParsedProduceRequest,
-    call: RequestCall,
+    call: HttpRequestContext,
     session: ProduceSession,
     first: Uint8Array | null,
   ) {
@@ -173,12 +173,12 @@ class ProduceStream {
     this.#body = createLineBodyParser(path, produceCall, this)
   }
 
-  add(record: RecordSpans, source: Uint8Array, start: number, end: number): void {
+  add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
     this.#lineNumbers.note(this.#body.recordCount, this.#body.lineCount)
     this.#session.add(record, source, start, end)
   }
 
-  async run(body: StreamedUpload | null, idleMs: number, lines: LineStream | null): Promise<UploadResult> {
+  async run(body: StreamedUpload | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
     this.#session.onBatch = (batch) => this.#onBatchStored(batch, lines)
     const share = this.#path.bodyMemory.reserve()
     const unwatch = this.#watchPermissions(() => {
@@ -201,7 +201,7 @@ class ProduceStream {
   async #read(
     body: StreamedUpload,
     idleMs: number,
-    lines: LineStream | null,
+    lines: LineResponseStream | null,
     share: BodyMemoryReservation,
   ): Promise<Problem | null> {
     const session = this.#session
@@ -242,7 +242,7 @@ class ProduceStream {
     }, this.#path.lingerMs)
   }
 
-  #onBatchStored(batch: AppendedBatch, lines: LineStream | null): void {
+  #onBatchStored(batch: AppendedBatch, lines: LineResponseStream | null): void {
     this.#storedCount += batch.count
     lines?.write(encoder.encode(`${JSON.stringify(batch)}\n`))
   }

@@ -17,7 +17,7 @@ import {
 import {
   problemResponse,
   parseContentLength,
-  type RequestCall,
+  type HttpRequestContext,
   type DataPathDeps,
   type RouteParams,
 } from '../../../http/index.ts'
@@ -33,7 +33,11 @@ import { streamProduce } from './produce-stream.ts'
  */
 const BUFFERED_LINES_BYTES_MAX = limits.BATCH_BYTES_MAX
 
-export async function produceRecords(path: DataPathDeps, address: RouteParams, call: RequestCall): Promise<Response> {
+export async function produceRecords(
+  path: DataPathDeps,
+  address: RouteParams,
+  call: HttpRequestContext,
+): Promise<Response> {
   const { headers } = call
   const declared = parseContentLength(headers['content-length'])
   const produceCall = parseCall(path, address, call)
@@ -155,7 +159,7 @@ function streamedProducerHeadersProblem(): Problem {
   )
 }
 
-function parseCall(path: DataPathDeps, address: RouteParams, call: RequestCall): ParsedProduceRequest | Problem {
+function parseCall(path: DataPathDeps, address: RouteParams, call: HttpRequestContext): ParsedProduceRequest | Problem {
   const encoding = call.headers['content-encoding']
   if (encoding !== undefined && encoding !== 'identity') {
     return new Problem(
