@@ -180,13 +180,13 @@ export class ReplicaManager {
   }
 
   /** Makes a leader replica available to requests after its log has been confirmed as complete. */
-  activateLeader(localPartitions: LocalPartition): Promise<void> {
-    localPartitions.markComplete()
+  activateLeader(partition: LocalPartition): Promise<void> {
+    partition.markComplete()
     // After a cold start, all partitions of a topic are activated at about the same time. Queue them, so that one route
     // update covers them all.
-    const { topicId } = localPartitions
+    const { topicId } = partition
     const isQueued = this.#pendingActivations.has(topicId)
-    const shown = this.#pendingActivations.getOrInsertComputed(topicId, () => new Set()).add(localPartitions)
+    const shown = this.#pendingActivations.getOrInsertComputed(topicId, () => new Set()).add(partition)
     if (isQueued) return Promise.resolve()
     return this.#changes.run(async () => {
       this.#pendingActivations.delete(topicId)
@@ -426,7 +426,7 @@ export class ReplicaManager {
     const { partition, leaderEpoch } = image
     const isRenewed = this.#folders.isReplacement(topic.id, partition)
     const mustExist = this.#opened.has(topic.id, partition)
-    let localPartitions: LocalPartition | null = null
+    let opened: LocalPartition | null = null
     try {
       const live = await Partition.open({
         nodeId,
@@ -439,16 +439,16 @@ export class ReplicaManager {
         committed: this.#checkpoint.take(topic.id, partition),
         keyBudget: this.#keyBudget,
         onChange: (change) => {
-          if (localPartitions === null) return
-          if (change !== 'damaged') return localPartitions.onChange(change)
-          this.#suspects.add(localPartitions)
-          this.#options.onDamaged(localPartitions)
+          if (opened === null) return
+          if (change !== 'damaged') return opened.onChange(change)
+          this.#suspects.add(opened)
+          this.#options.onDamaged(opened)
         },
       })
       const mayLack = mustExist && (this.#options.isUnclean || live.isCutShort)
       const folderState = this.#unverified.delete(`${topic.id} ${partition}`) ? this.#options.folderState : 'current'
       const openedAs = { isRenewed, mayLack, folderState }
-      return (localPartitions = new LocalPartition(topic, partition, live, this.#options, replication, openedAs))
+      return (opened = new LocalPartition(topic, partition, live, this.#options, replication, openedAs))
     } catch (error) {
       if (error instanceof DiskError && error.code === 'no-space') return null
       throw error

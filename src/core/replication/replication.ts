@@ -36,7 +36,7 @@ export interface ReplicationContext {
   readonly catchUpBytesPerS: number
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
   /** Called when this broker leads the partition and has confirmed that no other replica has records that it lacks. */
-  onLogConfirmed(localPartitions: LocalPartition): void
+  onLogConfirmed(partition: LocalPartition): void
   /** Whether this broker has a valid lease and may act as a leader. */
   hasLease(): boolean
   image(): ClusterImage
