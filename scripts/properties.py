@@ -319,7 +319,7 @@ BEYOND_OPENAPI = [
     "preview requires format=record",
     "the encoded headers exceed the limit",
     "A search requires at least one filter",
-    "exactly one of cron and every",
+    'exactly one of the fields "cron" and "every"',
     "subscribes to the retry topic",
     "preview must be at most",
     "cannot be used in a transaction",
@@ -331,7 +331,7 @@ BEYOND_OPENAPI = [
     "must be a cron expression",
     "Delayed records require acks=all",
     "at most one year in the future",
-    "must be later than from",
+    'must be later than the time in "from"',
     "a header name must not be empty",
     # Reported for a cursor that lists a partition or a topic twice.
     "is truncated or malformed",

@@ -1977,7 +1977,7 @@ export type TransactionEnded = {
      */
     state: 'committed' | 'aborted';
     /**
-     * True if the commit or abort has been applied to every partition and consumer group in the transaction. If false, it is applied shortly. If an earlier transaction is still open in a partition, consumers cannot read the committed records there until that transaction ends.
+     * True if the commit or abort has been applied to every partition and consumer group in the transaction. If false, the broker finishes applying it shortly. If an earlier transaction is still open in a partition, consumers cannot read the committed records there until that transaction ends.
      */
     visible: boolean;
 };
@@ -2932,7 +2932,7 @@ export type VerifyTopicRequest = {
      */
     partition: number;
     /**
-     * `nextOffset` from the previous response. Defaults to the start of the log.
+     * Offset at which to start: the `nextOffset` of the previous response. Defaults to the start of the log.
      */
     from?: number;
 };
@@ -7517,7 +7517,7 @@ export type GetTransactionError = GetTransactionErrors[keyof GetTransactionError
 
 export type GetTransactionResponses = {
     /**
-     * The transaction. If a newer transaction has reused its producer id, only the outcome is returned.
+     * The transaction. If a newer transaction has reused the producer id, only the outcome (committed or aborted) is returned.
      */
     200: Transaction | TransactionEnded;
 };

@@ -209,7 +209,7 @@ export const SETTINGS = {
     default: '',
     about:
       'File that contains the secret shared by all brokers in the cluster (at least 16 characters). Other ' +
-      'brokers cannot join without it. To rotate the secret, add the new one as a second line (see ' +
+      'brokers cannot join without the secret. To rotate the secret, add the new one as a second line (see ' +
       '/docs/manual/clusters).',
   },
   advertise: {
@@ -281,8 +281,8 @@ export const SETTINGS = {
     argument: 'key=value,…',
     default: [],
     about:
-      'Comma-separated defaults for topic settings, such as retentionMs=86400000. They apply to topics that do ' +
-      'not override them. partitions=N sets the partition count of new topics.',
+      'Comma-separated defaults for topic settings, such as retentionMs=86400000. Each topic can override ' +
+      'these defaults. partitions=N sets the partition count of new topics.',
   },
 
   // Tiered storage.
@@ -317,7 +317,7 @@ export const SETTINGS = {
     about:
       'File with the S3 credentials for the archive, as the lines AWS_ACCESS_KEY_ID=… and ' +
       'AWS_SECRET_ACCESS_KEY=…. The broker rereads the file if the credentials are rejected. Without this ' +
-      'setting, it uses the environment variables of the same names.',
+      'setting, the broker uses the environment variables of the same names.',
   },
   archiveCacheBytes: {
     ...numericSetting('bytes', 16 * MIB, 1024 * 1024 * MIB),
@@ -416,15 +416,15 @@ export const SETTINGS = {
     ...numericSetting('number', 0, 1_000),
     default: 100,
     about:
-      'Number of topics, queues and consumer groups that get their own series in /metrics. The busiest or most ' +
-      'recently used are chosen, and the rest count only toward the totals. 0 disables these series.',
+      'Number of topics, queues and consumer groups that get their own series in /metrics. The broker picks the ' +
+      'busiest or most recently used. The rest count only toward the totals. 0 disables these series.',
   },
   accessLog: {
     schema: z.enum(['off', 'errors', 'slow', 'all']),
     argument: 'off|errors|slow|all',
     default: 'off',
     about:
-      'Which requests to log. errors: requests that failed. slow: requests that took longer than ' +
+      'Which requests to log. "errors" logs failed requests. "slow" logs requests that took longer than ' +
       '--slow-request-ms. Each line contains the request ID from the Naru-Request-Id response header.',
   },
   slowRequestMs: {
@@ -440,8 +440,8 @@ export const SETTINGS = {
     default: '',
     about:
       'URL of an OpenTelemetry collector that receives request traces as OTLP over HTTP, such as ' +
-      'http://localhost:4318. Tracing is off if this is not set. If a request has a traceparent header, its ' +
-      'sampled flag decides whether it is traced.',
+      'http://localhost:4318. Tracing is off if this is not set. If a request has a traceparent header, the ' +
+      'sampled flag in that header decides whether the request is traced.',
   },
   traceRatio: {
     schema: fraction,

@@ -205,7 +205,7 @@ export class RequestAuthenticator {
     if (!this.#hashesOf(access, identity, nowMs).some((hash) => isTicketSignatureValid(text, hash))) {
       return invalidPermissions(
         'token-invalid',
-        'The ticket signature is invalid, or the key that created the ticket has been rotated',
+        'The ticket signature is invalid, or the API key that created the ticket has been rotated. Create a new ticket.',
       )
     }
     const readable = topics.filter((topic) => issuer.isFree || isTopicActionAllowed(issuer.grants, 'read', topic))

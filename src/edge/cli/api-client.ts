@@ -155,7 +155,7 @@ export class ApiClient {
       const fault = await describeCertificateError(base, error)
       if (fault !== null) throw new CommandError(fault)
       const hint =
-        'check that it is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
+        'check that the broker is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
       throw new CommandError(`cannot connect to a broker at ${target}: ${hint}`, EXIT_CODES.tryAgain)
     }
     if (!response.ok) throw await parseErrorResponse(response)

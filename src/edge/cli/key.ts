@@ -50,9 +50,13 @@ export function addKeyCommand(program: Command): void {
     .option('--groups <patterns>', 'comma-separated consumer group names or prefixes ending in *', parseCommaList)
     .option(
       '--cluster',
-      'grant the actions on the cluster itself; required if --actions includes monitor, operate or access',
+      'apply --actions to the cluster as a whole; required for the actions "monitor", "operate" and "access"',
     )
-    .option('--quota <amounts>', 'per-broker quotas for the key, such as requestsPerS=100,waiting=20', parseCommaList)
+    .option(
+      '--quota <amounts>',
+      'per-broker quotas for the key, such as requestsPerS=100,waiting=20 ("waiting" limits open streams and long polls)',
+      parseCommaList,
+    )
     .addHelpText('after', '\nExample:\n  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key')
     .action(async (name: string, options: KeyOptions & GrantOptions) => {
       failIfTerminal()

@@ -154,7 +154,7 @@ function printError(error: unknown): void {
 
 /** Adds the command-line remedy to a broker error that describes only the HTTP one. */
 function hintFor({ code }: BrokerResponseError): string {
-  return code === 'token-missing' ? ' With the naru command, pass --key-file or set NARU_KEY_FILE.' : ''
+  return code === 'token-missing' ? ' To send an API key from the CLI, pass --key-file or set NARU_KEY_FILE.' : ''
 }
 
 /** Formats the error code (for scripts) and the request ID (for searching the broker's log). */

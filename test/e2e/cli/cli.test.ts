@@ -71,7 +71,7 @@ describe('CLI without a broker', () => {
       expect(err).toMatch(/^naru: .*naru help.*\n$/)
     }
     const absent = await naru(['topic', 'list', '--server', 'http://127.0.0.1:1'])
-    expect(absent).toMatchObject({ code: 5, out: '', err: expect.stringContaining('check that it is running') })
+    expect(absent).toMatchObject({ code: 5, out: '', err: expect.stringContaining('check that the broker is running') })
     const unset = await naru(['serve', '--data', join(folder, 'unused'), '--port', '70000'])
     expect(unset).toMatchObject({ code: 78, err: expect.stringContaining('--port') })
   })

@@ -10,7 +10,9 @@ export const VerifyTopicRequestSchema = z
       .min(0)
       .max(Number.MAX_SAFE_INTEGER)
       .optional()
-      .describe('`nextOffset` from the previous response. Defaults to the start of the log.'),
+      .describe(
+        'Offset at which to start: the `nextOffset` of the previous response. Defaults to the start of the log.',
+      ),
   })
   .openapi('VerifyTopicRequest', { example: { partition: 0 } })
 

@@ -34,7 +34,8 @@ export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedul
   const given = parseJsonWithSchema(CronPutRequestSchema, body)
   if (given instanceof Problem) return given
   const { cron = null, every, timeZone = 'UTC', topic, from = null, until = null, missed = 'once' } = given
-  if ((cron === null) === (every === undefined)) return Problem.at('/cron', 'exactly one of cron and every is required')
+  if ((cron === null) === (every === undefined))
+    return Problem.at('/cron', 'exactly one of the fields "cron" and "every" is required')
   const everyMs = every === undefined ? null : parseDurationMs(every)
   if (every !== undefined && (everyMs === null || everyMs < limits.CRON_EVERY_MS_MIN)) {
     return Problem.at('/every', 'must be a duration of at least 1s, such as 15m')
@@ -43,7 +44,8 @@ export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedul
     const fault = ms === null ? null : validateRecordTimestamp(ms)
     if (fault !== null) return Problem.at(`/${name}`, fault)
   }
-  if (from !== null && until !== null && until <= from) return Problem.at('/until', 'must be later than from')
+  if (from !== null && until !== null && until <= from)
+    return Problem.at('/until', 'must be later than the time in "from"')
   const at = findRecordField(body)
   if (at === null || body[at.start] !== OPEN_OBJECT)
     return Problem.at('/record', 'must be a record object, such as {"value": 1}')

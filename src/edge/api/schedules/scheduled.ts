@@ -109,7 +109,9 @@ async function listScheduled(
   const after = pageToken === '' ? null : parseScheduledPageToken(pageToken)
   if (after === null && pageToken !== '') {
     return problemResponse(
-      new Problem('malformed', 'after must be the `after` value of the previous page', { parameter: 'after' }),
+      new Problem('malformed', 'The "after" parameter must be the `after` value of the previous page', {
+        parameter: 'after',
+      }),
     )
   }
   const image = broker.image.topicNamed(topic)

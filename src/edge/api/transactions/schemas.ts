@@ -61,7 +61,7 @@ export const TransactionOutcomeSchema = z
       .boolean()
       .describe(
         'True if the commit or abort has been applied to every partition and consumer group in the ' +
-          'transaction. If false, it is applied shortly. If an earlier transaction is still open in a partition, ' +
+          'transaction. If false, the broker finishes applying it shortly. If an earlier transaction is still open in a partition, ' +
           'consumers cannot read the committed records there until that transaction ends.',
       ),
   })

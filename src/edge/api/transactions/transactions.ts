@@ -123,7 +123,8 @@ export const transactionOperations: readonly ControlOperation[] = [
     summary: 'Get a transaction',
     responses: {
       200: {
-        about: 'The transaction. If a newer transaction has reused its producer id, only the outcome is returned.',
+        about:
+          'The transaction. If a newer transaction has reused the producer id, only the outcome (committed or aborted) is returned.',
         shape: z.union([TransactionSchema, TransactionOutcomeSchema]),
       },
     },
@@ -291,7 +292,7 @@ async function getTransaction(path: ControlPathDeps, { address, caller }: Contro
   return problemResponse(
     new Problem(
       'loading',
-      'The transaction coordinator or too many of its replicas are not responding. Retry shortly.',
+      'The transaction coordinator is not responding, or cannot reach enough of its replicas. Retry shortly.',
     ),
   )
 }

@@ -56,7 +56,7 @@ export function formatBenchReport(report: BenchReport, before: BenchReport | nul
     ...(lost === undefined ? [] : [`${lost} lost, ${doubled} duplicated`]),
     ...(before === null ? [] : ['', ...formatComparison(report, before)]),
     ...(clientCpu > CLIENT_CPU_MAX
-      ? ['The benchmark client was CPU-bound. Run several in parallel to load the broker fully.']
+      ? ['The benchmark client was CPU-bound. Run several clients in parallel to load the broker fully.']
       : []),
   ]
   return `${lines.join('\n')}\n`

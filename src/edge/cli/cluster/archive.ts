@@ -39,7 +39,7 @@ export function addArchiveCommands(program: Command): void {
   options(program.command('restore').description('restore the archive of a lost cluster into an empty cluster'))
     .option(
       '--take-over',
-      'restore even if another cluster used the archive in the last 3 minutes; that cluster stops archiving',
+      'restore even if another cluster used the archive in the last 3 minutes; the other cluster then stops archiving',
     )
     .option(
       '--accept-data-loss',
@@ -136,8 +136,8 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
   if (unknownObjects > 0) {
     const count = formatCount(unknownObjects, 'object')
     lines.push(
-      `Did not restore ${count} from the archive (unknown topic, unreadable, or followed by a gap in the ` +
-        'offsets).',
+      `Did not restore ${count} from the archive (each belongs to an unknown topic, is unreadable, or precedes a gap in ` +
+        'the offsets).',
     )
   }
   lines.push(...skippedObjects.map((object) => `Skipped corrupt or unreadable object ${object}`))

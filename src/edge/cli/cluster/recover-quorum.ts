@@ -23,8 +23,8 @@ export function addRecoverQuorumCommand(cluster: Command): void {
     .addHelpText(
       'after',
       `
-Stop all remaining brokers, and recover only one folder: the one with the most
-in-sync partitions. The other brokers must rejoin with empty folders.
+Stop all remaining brokers, and recover only the data directory with the most
+in-sync partitions. The other brokers must rejoin with empty data directories.
 
 Examples:
   naru cluster recover-quorum --data ./naru-data
@@ -47,7 +47,7 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
   if (topics.some(({ outOfSync }) => outOfSync.length > 0))
     lines.push('Out of sync: partitions that may lack their newest records.')
   if (topics.some(({ lost }) => lost.length > 0))
-    lines.push('Lost: partitions without a replica in this folder. They start empty.')
+    lines.push('Lost: partitions without a replica in this data directory. They start empty.')
   lines.push('Anything that the cluster accepted after this broker stopped or was disconnected is lost.', '')
   const removed = removedBrokers.length === 0 ? 'none' : removedBrokers.toSorted((a, b) => a - b).join(', ')
   if (newClusterId === null) {
@@ -56,7 +56,7 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
     lines.push(
       `Removed brokers: ${removed}`,
       `Broker ${nodeId} is now the only member of cluster ${newClusterId}.`,
-      'Start it as usual, then start the other brokers with empty data directories.',
+      'Start this broker as usual, then start the other brokers with empty data directories.',
     )
   }
   await print(`${lines.join('\n')}\n`)

@@ -36,7 +36,7 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
       )
       .option(QUIET_OPTION[0], 'do not show progress while waiting')
 
-  subWithWait('drain', 'move partition leadership off a broker; run it again to see the progress')
+  subWithWait('drain', 'move partition leadership off a broker; repeat the command to see the progress')
     .argument('<broker>', 'broker ID', parseBrokerId)
     .option('--replicas', "also move the broker's replicas to other brokers")
     .option('--undo', 'stop draining, so that the broker can lead partitions and receive replicas again')
@@ -55,10 +55,10 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
 
   sub(
     'balance',
-    'move leadership back to the preferred (first) replica of each partition; also runs automatically if the ' +
-      'imbalance is large',
+    'move leadership back to the preferred (first) replica of each partition; the cluster also does this automatically ' +
+      'if leaders are very uneven',
   )
-    .option('--replicas', 'move replicas from the brokers with the most to those with the fewest, such as a new broker')
+    .option('--replicas', 'even out the number of replicas per broker, for example after adding a broker')
     .option('--dry-run', 'show the planned moves without performing them')
     .action(balance)
 

@@ -68,7 +68,11 @@ export function addGroupCommand(program: Command): void {
         'ago), or an offset (requires --partition)',
     )
     .option('--topic <topic>', 'reset only this topic (default: every topic that the group has consumed)')
-    .option('--partition <number>', 'limit the change to this partition of --topic', parseNonNegativeIntegerOption)
+    .option(
+      '--partition <number>',
+      'limit the change to this partition of the topic given in --topic',
+      parseNonNegativeIntegerOption,
+    )
     .option('--dry-run', 'show the new offsets without committing them')
     .option(...YES_OPTION)
     .addHelpText(
@@ -82,7 +86,11 @@ export function addGroupCommand(program: Command): void {
       '--topic <topic>',
       'delete only the offsets for this topic and keep the group; no member may be subscribed to the topic',
     )
-    .option('--partition <number>', 'limit the change to this partition of --topic', parseNonNegativeIntegerOption)
+    .option(
+      '--partition <number>',
+      'limit the change to this partition of the topic given in --topic',
+      parseNonNegativeIntegerOption,
+    )
     .option(...YES_OPTION)
     .addHelpText(
       'after',

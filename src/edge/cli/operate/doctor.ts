@@ -33,7 +33,7 @@ export function addDoctorCommand(program: Command): void {
     .option('--data <directory>', 'also check this existing or planned data directory and benchmark its disk')
     .option(
       '--config <file>',
-      'also check this naru serve config file and the files, port, host names and data directory in it',
+      'also check this broker config file, including the paths, port and host names that it specifies',
     )
     .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
     .option(...KEY_FILE_OPTION)

@@ -45,7 +45,7 @@ export function runHostChecks(): DoctorCheck[] {
       check: 'file descriptors',
       found: String(descriptors),
       want: '65536 or more',
-      fix: 'raise the limit with ulimit -n before you start the broker, or set LimitNOFILE= in its systemd unit',
+      fix: 'raise the open file limit with ulimit -n before you start the broker, or set LimitNOFILE= in its systemd unit',
     },
     {
       state: isCompiled ? 'ok' : 'fail',
@@ -201,7 +201,7 @@ function writeCheck(folder: string): DoctorCheck {
     check: `write of ${WRITTEN_MIB} MiB`,
     found: `${mibPerS} MiB/s`,
     want: '50 MiB/s or more',
-    fix: 'disk throughput limits produce and replication throughput. Use an SSD or a faster volume.',
+    fix: 'a slow disk limits how fast the broker can store and replicate records. Use an SSD or a faster volume.',
   }
 }
 

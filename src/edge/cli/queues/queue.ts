@@ -58,7 +58,10 @@ export function addQueueCommand(program: Command): void {
       .option('--json', 'print JSON')
 
   sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
-    .option('--from <position>', 'start position of a new queue: earliest, latest, -N for the last N records, or @time')
+    .option(
+      '--from <position>',
+      'where a new queue starts: earliest, latest, -N (the last N records) or @time (@-1h is an hour ago)',
+    )
     .option('--tags <a,b>', 'deliver only records that have one of these comma-separated tags')
     .option(
       '--lease-ms <number>',
@@ -83,11 +86,10 @@ export function addQueueCommand(program: Command): void {
     )
     .option(
       '--delete-done',
-      'delete records from the topic once every queue of the topic has processed them and every consumer ' +
-        'group has read them',
+      'delete a record from the topic once all queues have processed it and all consumer ' + 'groups have read it',
     )
     .option('--dead-letter <topic>', 'dead-letter topic (default: <topic>.<queue>.dead)')
-    .option('--no-dead-letter', 'do not copy dead records to a dead-letter topic')
+    .option('--no-dead-letter', 'do not copy failed records to a dead-letter topic after their last attempt')
     .option(
       '--dead-letter-expired',
       'dead-letter records whose TTL expires before they are acknowledged, instead of skipping them',
@@ -111,7 +113,7 @@ export function addQueueCommand(program: Command): void {
 
   sub(
     'receive <topic> <queue>',
-    'lease records and print them with their receipts, without acknowledging them (see also naru work)',
+    'lease and print records without acknowledging them; each has a receipt, the token for acknowledging it (see also naru work)',
   )
     .option('--limit <number>', 'maximum number of records', parseNonNegativeIntegerOption, 1)
     .option('--wait <duration>', 'how long to wait if no record is available', '0s')
@@ -140,9 +142,12 @@ export function addQueueCommand(program: Command): void {
       return printRecords(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
     })
 
-  sub('redrive <topic> <queue>', 'return dead records to the queue and reset their attempt counts')
-    .option('--from <position>', 'redrive only records appended at or after this position: -N or @time')
-    .option('--until <position>', 'redrive only records appended before this position')
+  sub('redrive <topic> <queue>', 'return dead-lettered records to the queue and reset their attempt counts')
+    .option(
+      '--from <position>',
+      'redrive only from this position on: -N (the last N records) or @time (@-1h is an hour ago)',
+    )
+    .option('--until <position>', 'redrive only records appended before this position, such as @-1h (an hour ago)')
     .option('--limit <number>', 'maximum number of records to redrive', parseNonNegativeIntegerOption)
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { from, until, limit } = options

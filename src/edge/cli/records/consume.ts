@@ -41,11 +41,14 @@ export function addConsumeCommand(program: Command): void {
     .option(
       '--from <position>',
       'where to start reading: earliest, latest, an offset (requires --partition), -N (the last N records) ' +
-        'or @time (such as @-24h for 24 hours ago). With --group, it applies only to partitions without a ' +
+        'or @time (such as @-24h for 24 hours ago). With --group, this option applies only to partitions without a ' +
         'committed offset, and must be earliest, latest or none (fail if no offset is committed)',
       'earliest',
     )
-    .option('--until <position>', 'stop position: latest or @time')
+    .option(
+      '--until <position>',
+      'where to stop reading: "latest" (the end of the topic) or @time (@-1h is an hour ago)',
+    )
     .option('--follow', 'keep printing new records, and reconnect if the broker restarts')
     .option(
       '--format <format>',
@@ -55,7 +58,8 @@ export function addConsumeCommand(program: Command): void {
     .option('--tags <tags>', 'print only records that have one of these comma-separated tags')
     .option(
       '--search <term>',
-      'print only records that match this filter: key=…, contains=… or /json/pointer=…. Repeat the option to ' +
+      'print only records that match this filter: key=KEY, contains=TEXT or a JSON Pointer and value, ' +
+        'such as /user/id=7. Repeat the option to ' +
         'combine filters. Matches are printed as with --format record',
       (term: string, before: string[] | undefined) => [...(before ?? []), term],
     )
@@ -178,7 +182,7 @@ async function consumeInGroup(
 }
 
 function validateFormatAndIsolation({ format, isolation }: ConsumeOptions): void {
-  if (format !== 'value' && format !== 'record') throw new UsageError('--format must be value or record')
+  if (format !== 'value' && format !== 'record') throw new UsageError('--format must be "value" or "record"')
   if (isolation !== 'committed' && isolation !== 'uncommitted') {
     throw new UsageError('--isolation must be committed or uncommitted')
   }

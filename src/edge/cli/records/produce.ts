@@ -48,9 +48,12 @@ export function addProduceCommand(program: Command): void {
     )
     .option(
       '--key-pointer <pointer>',
-      'JSON Pointer to the field of each value to use as the record key, such as /user/id',
+      'take the record key from this field of each value, given as a JSON Pointer such as /user/id',
     )
-    .option('--tag-pointer <pointer>', 'JSON Pointer to the field of each value to use as the record tag')
+    .option(
+      '--tag-pointer <pointer>',
+      'take the record tag (a label for filtering) from this JSON Pointer, such as /type',
+    )
     .option('--delay <duration>', 'deliver the records after this delay, such as 10m')
     .option('--at <time>', 'deliver the records at this time, such as 2026-12-24T08:00:00Z')
     .option(
@@ -60,7 +63,7 @@ export function addProduceCommand(program: Command): void {
     .option('--ttl <duration>', 'time to live; consumers skip the records after it expires', parseDurationOption)
     .option(
       '--idempotency-key <key>',
-      'make the command safe to retry: running it again with the same key and input stores no duplicates',
+      'make the command safe to retry: running it again with the same idempotency key and input stores no duplicates',
     )
     .option('--transaction', 'commit all lines in one transaction when the input ends (time limit: 15 minutes)')
     .addOption(

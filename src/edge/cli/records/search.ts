@@ -66,10 +66,10 @@ function parseSearchTerms(terms: readonly string[]): Record<string, string> {
   for (const term of terms) {
     const [, name, value] = /^(key|contains|\/[^=]*)=(.*)$/s.exec(term) ?? []
     if (name === undefined)
-      throw new UsageError('--search must be key=…, contains=… or a JSON Pointer with a value, such as /user/id=7')
+      throw new UsageError('--search must be key=KEY, contains=TEXT or a JSON Pointer with a value, such as /user/id=7')
     const more = name.startsWith('/') ? { pointer: name, equals: value } : { [name]: value }
     if (Object.keys(more).some((one) => one in match))
-      throw new UsageError('--search accepts at most one key term, one contains term and one JSON Pointer term')
+      throw new UsageError('--search accepts at most one filter of each kind: key=KEY, contains=TEXT and JSON Pointer')
     Object.assign(match, more)
   }
   return match

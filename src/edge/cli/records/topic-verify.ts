@@ -47,7 +47,7 @@ export async function verifyTopic(topic: string, options: TopicVerifyOptions): P
   if (unverified === 0) return
   const advice = results.some(({ state }) => state === 'unsupported')
     ? 'Run `naru cluster upgrade` to enable verification across brokers'
-    : 'Retry when their brokers are up and in sync'
+    : 'Retry when the brokers that host these replicas are up and in sync'
   throw new CommandError(
     `${unverified} of ${results.length} replicas were not verified. ${advice}`,
     EXIT_CODES.tryAgain,

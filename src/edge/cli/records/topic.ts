@@ -51,7 +51,7 @@ export function addTopicCommand(program: Command): void {
   sub('list', 'list topics')
     .option('--prefix <text>', 'list only topics whose name starts with this prefix')
     .addOption(
-      new Option('--sort <by>', 'sort order; every order except name is descending')
+      new Option('--sort <by>', 'field to sort by; "name" sorts ascending, the others descending')
         .choices(TOPIC_SORTS)
         .default('name'),
     )
@@ -79,7 +79,7 @@ export function addTopicCommand(program: Command): void {
       printTopic(options, await new ApiClient(options).call<TopicView>('GET', path(name))),
   )
 
-  sub('alter <topic>', 'change topic settings; key=null resets a setting to its default')
+  sub('alter <topic>', 'change topic settings; the value null, as in retentionMs=null, restores the default')
     .option('--config <key=value...>', `settings: ${TOPIC_CONFIG_KEYS.join(', ')}`, parseSetting)
     .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
     .addHelpText(

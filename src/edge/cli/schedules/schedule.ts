@@ -44,7 +44,7 @@ export function addScheduleCommand(program: Command): void {
     .option('--time-zone <zone>', 'time zone of the cron expression, such as Asia/Seoul')
     .option(
       '--missed <policy>',
-      'how to handle runs missed during downtime: skip (deliver none), once (deliver one) or all',
+      'how to handle runs missed during downtime: "skip" (deliver none), "once" (deliver only the latest) or "all"',
     )
     .addHelpText(
       'after',
