@@ -33,7 +33,7 @@ export type TopicList = {
      */
     after: string | null;
     /**
-     * Ids of the live brokers that did not respond. The statistics omit the partitions that they lead.
+     * Ids of the live brokers that did not respond. The statistics omit the partitions that these brokers lead.
      */
     silent?: Array<number>;
 };
@@ -43,7 +43,7 @@ export type TopicList = {
  */
 export type TopicStats = {
     /**
-     * Number of offsets between the start and the end of all partitions. A compacted topic can have fewer records than this.
+     * Number of offsets between the start and the end of each partition, summed over the partitions. A compacted topic can have fewer records than this.
      */
     records: number;
     /**
@@ -395,7 +395,7 @@ export type Partition = {
      */
     localStartOffset: number | null;
     /**
-     * Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed the commit point.
+     * Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed which records are committed.
      */
     highWatermark: number | null;
     /**
@@ -403,7 +403,7 @@ export type Partition = {
      */
     logEndOffset: number | null;
     /**
-     * Offset up to which consumers can read with committed isolation. It is below the high watermark while a transaction is open. Null if the high watermark is null.
+     * Last stable offset: the limit for consumers that read only committed transactions. This offset is below the high watermark while a transaction is open. Null if the high watermark is null.
      */
     lastStableOffset: number | null;
     /**
@@ -454,11 +454,11 @@ export type Partition = {
 
 export type TopicCreate = {
     /**
-     * Number of partitions. Defaults to the setting of the broker.
+     * Number of partitions. If omitted, the default configured on the broker applies.
      */
     partitions?: number;
     /**
-     * Number of replicas per partition. Defaults to the setting of the broker.
+     * Number of replicas per partition. If omitted, the default configured on the broker applies.
      */
     replicationFactor?: number;
     config?: TopicConfigPatch;
@@ -661,7 +661,7 @@ export type Trimmed = {
 };
 
 /**
- * Request to delete the records of a partition below an offset. Disk space is freed in entire segments.
+ * Request to delete the records of a partition below an offset. Disk space is freed only when an entire log segment can be deleted.
  */
 export type TopicTrim = {
     /**
@@ -1563,15 +1563,15 @@ export type Scheduled = {
      */
     valueBase64?: string;
     /**
-     * Full size of the value in bytes. Present if `preview` truncated the value.
+     * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
      */
     valueBytes?: number;
     /**
-     * Beginning of a value that `preview` truncated. For a JSON value, this is its source text.
+     * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
      */
     valuePreview?: string;
     /**
-     * Beginning of a binary value that `preview` truncated, in base64.
+     * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
      */
     valuePreviewBase64?: string;
     /**
@@ -1694,15 +1694,15 @@ export type Schedule = {
          */
         valueBase64?: string;
         /**
-         * Full size of the value in bytes. Present if `preview` truncated the value.
+         * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
          */
         valueBytes?: number;
         /**
-         * Beginning of a value that `preview` truncated. For a JSON value, this is its source text.
+         * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
          */
         valuePreview?: string;
         /**
-         * Beginning of a binary value that `preview` truncated, in base64.
+         * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
          */
         valuePreviewBase64?: string;
         /**
@@ -1781,7 +1781,7 @@ export type RecordNow = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -1812,7 +1812,7 @@ export type RecordNow = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -1825,7 +1825,7 @@ export type RecordNow = {
     ttlMs?: number;
 } | {
     /**
-     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
      */
     tombstone: true;
     /**
@@ -1843,7 +1843,7 @@ export type RecordNow = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -2066,15 +2066,15 @@ export type HealthReport = {
      */
     status: 'ok' | 'degraded' | 'failing';
     /**
-     * Like `status`, but ignores application problems such as dead records or a stuck consumer group. Older brokers omit this field.
+     * Health status of the cluster, computed like `status` but ignoring application problems such as dead queue records or a stuck consumer group. Older brokers omit this field.
      */
     clusterStatus?: 'ok' | 'degraded' | 'failing';
     /**
-     * All findings as a flat list: stopped brokers first, then critical findings, then warnings, each oldest first.
+     * All health findings as a flat list. Stopped brokers come first, then critical findings, then warnings. Within each category, the oldest finding comes first.
      */
     findings: Array<Finding>;
     /**
-     * The same findings grouped by root cause, for display. Older brokers omit this field.
+     * The entries of `findings`, grouped by root cause, for display. Older brokers omit this field.
      */
     causes?: Array<HealthCause>;
     /**
@@ -2117,7 +2117,7 @@ export type Finding = {
          */
         partitions?: Array<number>;
         /**
-         * If the finding reports corrupt records, the first readable offset after them. It refers to the first partition listed in `partitions`.
+         * First readable offset after the corrupt records, if the finding reports corruption. The offset belongs to the first partition listed in `partitions`.
          */
         offset?: number;
         /**
@@ -2161,7 +2161,7 @@ export type HealthCause = {
      */
     code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-dead';
     /**
-     * Highest severity among this cause and its related findings.
+     * Highest severity of this root cause and of the health findings grouped under it.
      */
     severity: 'critical' | 'warning';
     /**
@@ -2181,7 +2181,7 @@ export type HealthCause = {
          */
         partitions?: Array<number>;
         /**
-         * If the finding reports corrupt records, the first readable offset after them. It refers to the first partition listed in `partitions`.
+         * First readable offset after the corrupt records, if the finding reports corruption. The offset belongs to the first partition listed in `partitions`.
          */
         offset?: number;
         /**
@@ -2318,7 +2318,7 @@ export type Stats = {
          */
         broker: number;
         /**
-         * Time of the first value. It is later than requested if the broker started more recently.
+         * Time of the first value in each series. If the broker started after the requested start time, the series begin later than requested.
          */
         from: string;
         /**
@@ -2344,7 +2344,7 @@ export type EventList = {
      */
     events: Array<{
         /**
-         * Id of the event, for use as `after`.
+         * Id of the log event. Pass it as the `after` parameter to get newer events.
          */
         id: string;
         /**
@@ -2418,7 +2418,7 @@ export type BrokerSetting = {
      */
     variable: string;
     /**
-     * Effective value, in the syntax of the flag. Secrets appear as the path of their file, and credentials in URLs as `***`.
+     * Effective value of the setting, written as on the command line. For a secret, the path of its file is shown instead. Credentials in URLs are replaced with `***`.
      */
     value: string;
     /**
@@ -2495,7 +2495,7 @@ export type Cluster = {
      */
     version: string;
     /**
-     * Active feature level. Brokers do not use storage or protocol formats of a higher level.
+     * Active feature level of the cluster, which determines the storage and protocol formats in use. Brokers do not use formats introduced at a higher level.
      */
     featureLevel: number;
     /**
@@ -2962,7 +2962,7 @@ export type WhoAmI = {
  */
 export type Grant = {
     /**
-     * The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups: `describe`, `consume`, `alter`, `delete`. Queues: `consume`. Cluster: `monitor`, `operate`, `access`.
+     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter` and `delete`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is `consume`. Cluster actions are `monitor`, `operate` and `access`.
      */
     actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access'>;
     /**
@@ -3083,7 +3083,7 @@ export type AccessPut = {
      */
     anonymous?: {
         /**
-         * The grants. An action is allowed if any grant allows it.
+         * List of permission grants. An action is allowed if at least one grant allows it.
          */
         grants: Array<Grant>;
     };
@@ -3141,7 +3141,7 @@ export type KeyCreate = {
      */
     name: string;
     /**
-     * The grants. An action is allowed if any grant allows it.
+     * List of permission grants. An action is allowed if at least one grant allows it.
      */
     grants: Array<Grant>;
     /**
@@ -3157,7 +3157,7 @@ export type KeyAlter = {
      */
     name?: string;
     /**
-     * The grants. An action is allowed if any grant allows it.
+     * List of permission grants. An action is allowed if at least one grant allows it.
      */
     grants?: Array<Grant>;
     /**
@@ -3191,7 +3191,7 @@ export type Produced = {
      */
     count: number;
     /**
-     * How the broker interpreted the body: as raw bytes, as JSON values or as complete records.
+     * How the broker interpreted the body: as raw bytes, as JSON record values, or as record objects with fields such as `key` and `value`.
      */
     as: 'raw' | 'json' | 'records';
     /**
@@ -3249,11 +3249,11 @@ export type PartitionResult = {
 };
 
 /**
- * One line of the NDJSON response to a streaming upload. The last line has `done` or `problem`.
+ * One line of the NDJSON response to a streaming upload. The last line has a `done` field on success or a `problem` field on failure.
  */
 export type ProducedLine = (PartitionResult & {
     /**
-     * Position of the first record that this result covers, counted from 0 at the start of the upload.
+     * Zero-based index, within the streaming upload, of the first record that this result line reports on.
      */
     firstRecord: number;
 }) | {
@@ -3270,7 +3270,7 @@ export type ProducedLine = (PartitionResult & {
      */
     count: number;
     /**
-     * How the broker interpreted the body: as raw bytes, as JSON values or as complete records.
+     * How the broker interpreted the body: as raw bytes, as JSON record values, or as record objects with fields such as `key` and `value`.
      */
     as: 'raw' | 'json' | 'records';
     /**
@@ -3331,7 +3331,7 @@ export type ProduceBody = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3351,7 +3351,7 @@ export type ProduceBody = {
      */
     deliverAt?: number;
     /**
-     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
+     * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
 } | {
@@ -3374,7 +3374,7 @@ export type ProduceBody = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3394,12 +3394,12 @@ export type ProduceBody = {
      */
     deliverAt?: number;
     /**
-     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
+     * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
 } | {
     /**
-     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
      */
     tombstone: true;
     /**
@@ -3417,7 +3417,7 @@ export type ProduceBody = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3437,7 +3437,7 @@ export type ProduceBody = {
      */
     deliverAt?: number;
     /**
-     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
+     * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
 };
@@ -3465,7 +3465,7 @@ export type RecordIn = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3485,7 +3485,7 @@ export type RecordIn = {
      */
     deliverAt?: number;
     /**
-     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
+     * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
 } | {
@@ -3508,7 +3508,7 @@ export type RecordIn = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3528,12 +3528,12 @@ export type RecordIn = {
      */
     deliverAt?: number;
     /**
-     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
+     * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
 } | {
     /**
-     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
      */
     tombstone: true;
     /**
@@ -3551,7 +3551,7 @@ export type RecordIn = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3571,7 +3571,7 @@ export type RecordIn = {
      */
     deliverAt?: number;
     /**
-     * Id for a delayed record, with which it can be replaced or cancelled before delivery.
+     * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
 };
@@ -3664,7 +3664,7 @@ export type TopicRecord = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3703,7 +3703,7 @@ export type TopicRecord = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3716,7 +3716,7 @@ export type TopicRecord = {
     ttlMs?: number;
 } | {
     /**
-     * Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.
+     * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
      */
     tombstone: true;
     /**
@@ -3742,7 +3742,7 @@ export type TopicRecord = {
         [key: string]: string;
     };
     /**
-     * Tags of the record. Consumers can filter by tag without the broker reading the value.
+     * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
     tags?: Array<string>;
     /**
@@ -3765,7 +3765,7 @@ export type Fetched = {
      */
     cursor: string;
     /**
-     * True if the response reaches the end of the readable records, or the end position given in the `until` parameter. It can be true while an open transaction blocks later records; the `heldBy` field of the partition is then set.
+     * True if the response reaches the end of the readable records, or the end position given in the `until` parameter. Records blocked by an open transaction do not count as readable. If a partition has such records, its `heldBy` field is set.
      */
     caughtUp: boolean;
     /**
@@ -3803,7 +3803,7 @@ export type Fetched = {
         problem?: Problem;
     }>;
     /**
-     * Positions that the broker moved to the nearest readable record because the requested offset was unavailable. Each reset is reported once.
+     * Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. Each reset is reported once.
      */
     resets?: Array<{
         /**
@@ -3867,15 +3867,15 @@ export type Record = {
      */
     valueBase64?: string;
     /**
-     * Full size of the value in bytes. Present if `preview` truncated the value.
+     * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
      */
     valueBytes?: number;
     /**
-     * Beginning of a value that `preview` truncated. For a JSON value, this is its source text.
+     * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
      */
     valuePreview?: string;
     /**
-     * Beginning of a binary value that `preview` truncated, in base64.
+     * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
      */
     valuePreviewBase64?: string;
     /**
@@ -3978,7 +3978,7 @@ export type Event = {
 };
 
 /**
- * One line of a search response: a matching record or a progress report. The last line has `done` or `problem`.
+ * One line of a search response: a matching record or a progress report. The last line has a `done` field on success or a `problem` field on failure.
  */
 export type SearchLine = Record | {
     /**
@@ -4032,7 +4032,7 @@ export type SearchLine = Record | {
          */
         cursor: string;
         /**
-         * True if the search reached the end. If false, repeat the request with `cursor`.
+         * True if the search reached the end. If false, continue the search by repeating the request with the returned `cursor`.
          */
         isComplete: boolean;
     };
@@ -4088,7 +4088,7 @@ export type GroupPolled = {
         problem?: Problem;
     }>;
     /**
-     * Positions that the broker moved to the nearest readable record because the requested offset was unavailable. Each reset is reported once.
+     * Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. Each reset is reported once.
      */
     resets?: Array<{
         /**

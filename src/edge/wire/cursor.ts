@@ -82,7 +82,8 @@ function parsePosition(part: string, topicId: TopicId | null): CursorEntry | nul
 function invalidCursorProblem(parameter: string, what: string): Problem {
   return new Problem(
     'malformed',
-    `${parameter} ${what}. Use the cursor from a response, or partition.offset pairs such as 0.42_1.17.`,
+    `${parameter} ${what}. Use the cursor from a response, or partition.offset pairs such as 0.42_1.17 (partition` +
+      ' 0 at offset 42, partition 1 at offset 17).',
     { parameter },
   )
 }

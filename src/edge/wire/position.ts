@@ -44,7 +44,7 @@ export function parseStartParameter(
     return new Problem(
       'invalid',
       'A plain offset applies to a single partition. Use …/partitions/{partition}/records?from=42, or give an ' +
-        'offset per partition with cursor=0.42_1.17.',
+        'offset per partition with cursor=0.42_1.17 (partition 0 at offset 42, partition 1 at offset 17).',
       { parameter },
     )
   }
@@ -105,7 +105,8 @@ function invalid(parameter: string, message: string): Problem {
 function malformed(parameter: 'from' | 'to' | 'until'): Problem {
   const forms =
     parameter !== 'until'
-      ? 'earliest, latest, an offset, -N or @<time>'
-      : `latest, @<time> or a cursor of at most ${limits.CURSOR_BYTES_MAX} bytes`
+      ? 'earliest, latest, an offset, -N (such as -10 for the last 10 records of each partition) or @<time> (such as ' +
+        '@2026-01-31T09:00:00Z)'
+      : `latest, @<time> (such as @2026-01-31T09:00:00Z) or a cursor of at most ${limits.CURSOR_BYTES_MAX} bytes`
   return new Problem('malformed', `${parameter} must be ${forms}`, { parameter })
 }

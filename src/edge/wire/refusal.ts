@@ -173,8 +173,8 @@ const rows: Rows = {
   'key-conflict': ({ first }) =>
     new Problem(
       'key-conflict',
-      'This Idempotency-Key was already used with a different body. Use a new key. The `first` field has the ' +
-        'result of the earlier request.',
+      'This Idempotency-Key was already used with a different body. Use a new key. The `first` field of this error ' +
+        'has the result of the earlier request.',
       {
         first: { partitions: first },
       },
@@ -282,7 +282,7 @@ const rows: Rows = {
   'trim-unconfirmed': ({ topic, partition, logStartOffset }) => {
     const detail =
       `The leader of partition ${partition} of topic "${topic}" deleted the records below offset ` +
-      `${logStartOffset}, but not all in-sync replicas have confirmed it. Retry the request.`
+      `${logStartOffset}, but not all in-sync replicas have confirmed the deletion. Retry the request.`
     return new Problem('outcome-unknown', detail, { topic, partition, logStartOffset })
   },
   busy: ({ topic }) =>

@@ -217,7 +217,7 @@ describe('JSON body validation', () => {
     ['42', 'invalid : the body must be {"records": […]}, an array of records, or one record such as {"value": 1}'],
     ['"hi"', 'invalid : the body must be {"records": […]}, an array of records, or one record such as {"value": 1}'],
     ['{"records":{}}', 'invalid /records: must be an array'],
-    ['{"records":[],"x":1}', 'invalid /x: unknown field: only records is allowed at the top level'],
+    ['{"records":[],"x":1}', 'invalid /x: unknown field: only "records" is allowed at the top level'],
     ['{"records":[],"records":[]}', 'invalid /records: the records field appears twice'],
     ['[1]', 'invalid /0: a record must be an object, such as {"value": 1}'],
     ['{"records":[{"value":1},"a"]}', 'invalid /records/1: a record must be an object, such as {"value": 1}'],
@@ -257,16 +257,31 @@ describe('JSON body validation', () => {
     ],
     ['{"value":1,"ttlMs":0}', 'invalid /ttlMs: the ttl must be a positive integer number of milliseconds'],
     // Invalid values.
-    ['{}', 'invalid /value: a record requires value (which may be null), valueBase64 or tombstone'],
-    ['[{"key":"a"}]', 'invalid /0/value: a record requires value (which may be null), valueBase64 or tombstone'],
-    ['{"value":1,"valueBase64":""}', 'invalid /valueBase64: only one of value, valueBase64 and tombstone is allowed'],
+    [
+      '{}',
+      'invalid /value: a record requires one of the fields "value" (which may be null), "valueBase64" or "tombstone"',
+    ],
+    [
+      '[{"key":"a"}]',
+      'invalid /0/value: a record requires one of the fields "value" (which may be null), "valueBase64" or "tombstone"',
+    ],
+    [
+      '{"value":1,"valueBase64":""}',
+      'invalid /valueBase64: only one of the fields "value", "valueBase64" and "tombstone" is allowed',
+    ],
     [
       '{"key":"a","tombstone":true,"value":1}',
-      'invalid /tombstone: only one of value, valueBase64 and tombstone is allowed',
+      'invalid /tombstone: only one of the fields "value", "valueBase64" and "tombstone" is allowed',
     ],
     ['{"tombstone":true}', 'invalid /tombstone: a tombstone requires a key'],
-    ['{"key":"a","tombstone":false}', 'invalid /tombstone: must be true; omit it if the record has a value'],
-    ['{"key":"a","tombstone":"true"}', 'invalid /tombstone: must be true; omit it if the record has a value'],
+    [
+      '{"key":"a","tombstone":false}',
+      'invalid /tombstone: must be true; omit the "tombstone" field if the record has a value',
+    ],
+    [
+      '{"key":"a","tombstone":"true"}',
+      'invalid /tombstone: must be true; omit the "tombstone" field if the record has a value',
+    ],
     ['{"valueBase64":"a"}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],
     ['{"valueBase64":"aGk==="}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],
     ['{"valueBase64":"aG k="}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],

@@ -268,8 +268,8 @@ export class ForwardedRequest extends Deadline {
 
   #unknownOutcomeProblem(): Problem {
     const detail =
-      `The request was forwarded to the leader at ${this.#address}, which did not send a complete response. It may ` +
-      'or may not have taken effect.'
+      `The request was forwarded to the leader at ${this.#address}, which did not send a complete response. ` +
+      'The request may or may not have taken effect.'
     return new Problem('outcome-unknown', detail, {}, 'unknown', { 'naru-leader': this.#address })
   }
 

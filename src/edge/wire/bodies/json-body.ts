@@ -124,7 +124,9 @@ class JsonBodyParser {
     if (nameEnd < 0) return jsonSyntaxError(bytes, 0, end, -1 - nameEnd, count)
     const name = parseJsonStringSpan(bytes, at, nameEnd)
     const message =
-      name === 'records' ? 'the records field appears twice' : 'unknown field: only records is allowed at the top level'
+      name === 'records'
+        ? 'the records field appears twice'
+        : 'unknown field: only "records" is allowed at the top level'
     return createBodyError('invalid', `/${name}`, message, count)
   }
 

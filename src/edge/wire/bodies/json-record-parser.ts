@@ -145,11 +145,14 @@ export class JsonRecordParser {
     if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'key and keyBase64 cannot be used together')
     const values = seen & VALUES
     if (values === 0) {
-      return this.#refuse('value', 'a record requires value (which may be null), valueBase64 or tombstone')
+      return this.#refuse(
+        'value',
+        'a record requires one of the fields "value" (which may be null), "valueBase64" or "tombstone"',
+      )
     }
     if ((values & (values - 1)) !== 0) {
       const last = RECORD_FIELD_NAMES[31 - Math.clz32(values)]
-      return this.#refuse(last, 'only one of value, valueBase64 and tombstone is allowed')
+      return this.#refuse(last, 'only one of the fields "value", "valueBase64" and "tombstone" is allowed')
     }
     if (this.#fields.has(RecordField.key) && !this.#takeKey()) return false
     if (this.#fields.has(RecordField.keyBase64) && !this.#takeKeyBase64()) return false
@@ -224,7 +227,7 @@ export class JsonRecordParser {
 
   #takeTombstone(): boolean {
     if (this.#sourceOf(RecordField.tombstone) !== 'true') {
-      return this.#refuse('tombstone', 'must be true; omit it if the record has a value')
+      return this.#refuse('tombstone', 'must be true; omit the "tombstone" field if the record has a value')
     }
     if (this.record.keyStart < 0) return this.#refuse('tombstone', 'a tombstone requires a key')
     this.record.attributes = RecordAttribute.tombstone

@@ -73,7 +73,7 @@ export function scanMultiTopicBody(body: Uint8Array, codec: Codec): MultiTopicBo
       return createBodyError(
         'invalid',
         `/${name}`,
-        'unknown field: only records and offsets are allowed at the top level',
+        'unknown field: only "records" and "offsets" are allowed at the top level',
       )
     at = skipJsonSpace(bytes, at, end)
   } while (at < end && bytes[at] === COMMA)
@@ -104,7 +104,9 @@ export function readMultiTopicRecords(
     if (envelope.isDelayed) return refuse(createBodyError('later', '', 'records in a transaction cannot be delayed'))
     const { topic, partition } = envelope
     if (topic === null)
-      return refuse(createBodyError('invalid', '/topic', 'is required for every record in this request'))
+      return refuse(
+        createBodyError('invalid', '/topic', 'the "topic" field is required for every record in this request'),
+      )
     if (partition !== null && partition < 0)
       return refuse(createBodyError('invalid', '/partition', 'must be a non-negative integer'))
     take(topic, partition, envelope.record, bytes.subarray(at, after))

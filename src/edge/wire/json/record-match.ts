@@ -41,9 +41,12 @@ export class RecordMatcher {
     }
     const steps = pointer === undefined ? null : parseJsonPointer(pointer)
     if (pointer !== undefined && steps === null) {
-      return new Problem('malformed', 'pointer must be a JSON Pointer, such as /user/id', { parameter: 'pointer' })
+      return new Problem('malformed', 'The "pointer" parameter must be a JSON Pointer, such as /user/id', {
+        parameter: 'pointer',
+      })
     }
-    if (contains === '') return new Problem('malformed', 'contains must not be empty', { parameter: 'contains' })
+    if (contains === '')
+      return new Problem('malformed', 'The "contains" parameter must not be empty', { parameter: 'contains' })
     return key === undefined && contains === undefined && steps === null ? null : new RecordMatcher(criteria, steps)
   }
 

@@ -24,8 +24,8 @@ const findingFields = {
         .int()
         .optional()
         .describe(
-          'If the finding reports corrupt records, the first readable offset after them. It refers to the first ' +
-            'partition listed in `partitions`.',
+          'First readable offset after the corrupt records, if the finding reports corruption. The offset belongs to ' +
+            'the first partition listed in `partitions`.',
         ),
       group: z.string().optional().describe('Name of the affected consumer group.'),
       queue: z.string().optional().describe('Name of the affected queue on the topic.'),
@@ -62,7 +62,9 @@ const FindingSchema = z
 const CauseSchema = z
   .object({
     ...findingFields,
-    severity: findingFields.severity.describe('Highest severity among this cause and its related findings.'),
+    severity: findingFields.severity.describe(
+      'Highest severity of this root cause and of the health findings grouped under it.',
+    ),
     scope: z
       .enum(['cluster', 'topic', 'group', 'queue', 'transaction'])
       .describe(
@@ -86,18 +88,20 @@ export const HealthReportSchema = z
       .enum(statuses)
       .optional()
       .describe(
-        'Like `status`, but ignores application problems such as dead records or a stuck consumer group. Older ' +
+        'Health status of the cluster, computed like `status` but ignoring application problems such as dead queue ' +
+          'records or a stuck consumer group. Older ' +
           'brokers omit this field.',
       ),
     findings: z
       .array(FindingSchema)
       .describe(
-        'All findings as a flat list: stopped brokers first, then critical findings, then warnings, each oldest first.',
+        'All health findings as a flat list. Stopped brokers come first, then critical findings, then warnings. ' +
+          'Within each category, the oldest finding comes first.',
       ),
     causes: z
       .array(CauseSchema)
       .optional()
-      .describe('The same findings grouped by root cause, for display. Older brokers omit this field.'),
+      .describe('The entries of `findings`, grouped by root cause, for display. Older brokers omit this field.'),
     broker: z.int().describe('ID of the broker that produced this report.'),
     version: z.string().describe('Naru version of the broker that produced this report.'),
     now: z.iso.datetime().describe('Current time on the broker that produced this report.'),

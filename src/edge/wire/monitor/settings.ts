@@ -10,8 +10,8 @@ const SettingSchema = z
     value: z
       .string()
       .describe(
-        'Effective value, in the syntax of the flag. Secrets appear as the path of their file, and credentials ' +
-          'in URLs as `***`.',
+        'Effective value of the setting, written as on the command line. For a secret, the path of its file is shown ' +
+          'instead. Credentials in URLs are replaced with `***`.',
       ),
     defaultValue: z.string().describe('Value that applies if the setting is not configured.'),
     source: z.enum(['flag', 'variable', 'file', 'default']).describe('Source of the effective value.'),

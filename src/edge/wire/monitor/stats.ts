@@ -11,7 +11,10 @@ export const StatsSchema = z
           broker: z.int().describe('Node id of the broker.'),
           from: z.iso
             .datetime()
-            .describe('Time of the first value. It is later than requested if the broker started more recently.'),
+            .describe(
+              'Time of the first value in each series. If the broker started after the requested start time, the series ' +
+                'begin later than requested.',
+            ),
           series: z
             .record(z.string(), z.array(z.number().nullable()))
             .describe(
@@ -33,7 +36,7 @@ export const EventListSchema = z
     events: z
       .array(
         z.object({
-          id: z.string().describe('Id of the event, for use as `after`.'),
+          id: z.string().describe('Id of the log event. Pass it as the `after` parameter to get newer events.'),
           time: z.iso.datetime().describe('Time when the event was logged.'),
           level: z.enum(EVENT_LEVELS).describe('Severity of the event.'),
           event: z.string().describe('Name of the event. See /docs/manual/log-events.'),

@@ -16,7 +16,8 @@ const TopicStatsSchema = z
     records: z
       .int()
       .describe(
-        'Number of offsets between the start and the end of all partitions. A compacted topic can have fewer records ' +
+        'Number of offsets between the start and the end of each partition, summed over the partitions. A compacted ' +
+          'topic can have fewer records ' +
           'than this.',
       ),
     bytes: z.int().describe('Size on disk in bytes, counting only the leader replicas.'),
@@ -53,7 +54,9 @@ export const TopicListSchema = z
     silent: z
       .array(z.int())
       .optional()
-      .describe('Ids of the live brokers that did not respond. The statistics omit the partitions that they lead.'),
+      .describe(
+        'Ids of the live brokers that did not respond. The statistics omit the partitions that these brokers lead.',
+      ),
   })
   .openapi('TopicList')
 

@@ -18,7 +18,7 @@ const PROBLEM_BY_REASON: Readonly<Record<AccessRefusalReason, readonly [ProblemC
   'would-lock-out': [
     'access-would-lock-out',
     'This change would leave no key with the `access` permission. At least one such key must remain, so that ' +
-      'access can still be managed. Make the change with such a key.',
+      'access can still be managed. Authenticate with a key that has the `access` permission, and keep that key.',
   ],
   'level-too-low': [
     'operation-conflict',

@@ -187,7 +187,7 @@ export const problemCodes = {
     title: 'Cannot raise the feature level',
     retryable: true,
     explanation: 'At least one broker runs a version that does not support the requested feature level.',
-    remedy: 'Upgrade the brokers listed in `detail`, then retry.',
+    remedy: 'Upgrade the brokers listed in the `detail` field of the error, then retry.',
   },
   'archive-conflict': {
     status: 409,
@@ -225,7 +225,9 @@ export const problemCodes = {
     explanation:
       'A topic with this name already exists, with settings that differ from those in the request. The ' +
       '`differences` field of the error lists the settings that differ.',
-    remedy: 'Send the existing settings, or change them with `PATCH /v1/topics/{topic}`.',
+    remedy:
+      'Repeat the request with the current settings of the topic, or change those settings with `PATCH ' +
+      '/v1/topics/{topic}`.',
   },
   'partition-retiring': {
     status: 409,
@@ -250,7 +252,8 @@ export const problemCodes = {
       'was removed from its group.',
     remedy:
       'If the error has `replaced: true`, another process has taken over this group member, and this process ' +
-      'should stop. Any other fenced group member should join its group again. A producer that has been replaced ' +
+      'should stop. If a group member gets this error without `replaced: true`, the member should join its group ' +
+      'again. A producer that has been replaced ' +
       'by a newer instance should stop.',
   },
   'not-held': {
@@ -259,7 +262,7 @@ export const problemCodes = {
     retryable: false,
     explanation:
       'The request refers to a partition that is not assigned to this group member, usually after a rebalance.',
-    remedy: 'Get the current assignment with a heartbeat or a poll, and stop processing the partition.',
+    remedy: 'Stop processing the partition. Send a heartbeat or a poll request to get the current assignment.',
   },
   'no-position': {
     status: 409,
@@ -283,8 +286,8 @@ export const problemCodes = {
     title: 'Queue settings conflict',
     retryable: false,
     explanation:
-      'The request tries to change a queue setting that cannot be changed after the queue is created, or a ' +
-      'setting that must have the same value for all queues of the topic.',
+      'The request tries to change a restricted queue setting. Some settings are fixed when the queue is created, ' +
+      'and others must have the same value for all queues of the topic.',
     remedy: 'Send the current value of the setting, or delete the queue and create it again.',
   },
   'group-differs': {
@@ -294,7 +297,7 @@ export const problemCodes = {
     explanation:
       'The request to join a consumer group has settings that differ from those of the current members. The ' +
       '`differences` field of the error lists those settings.',
-    remedy: 'Join with the same settings, or stop all members before you change them.',
+    remedy: 'Join with the same settings as the current members. To change the settings, stop all members first.',
   },
   'group-not-empty': {
     status: 409,
@@ -397,7 +400,8 @@ export const problemCodes = {
       'replaced.',
     remedy:
       'Resume from the position in the `cursor` field of the error. The `nearestOffset` field gives the first ' +
-      'affected offset: discard any results that you computed from records at or after it.',
+      'offset that was lost or replaced. Discard any results that you computed from records at or after that ' +
+      'offset.',
   },
   'offset-mismatch': {
     status: 412,
@@ -407,7 +411,7 @@ export const problemCodes = {
       'A conditional produce request specified the offset at which to append, but the next offset of the ' +
       'partition is different. No records were appended.',
     remedy:
-      'Read the records that were appended in the meantime. Then retry, expecting the offset given in the ' +
+      'Read the records that were appended in the meantime. Then retry with the expected offset set to the ' +
       '`nextOffset` field of the error.',
   },
   'body-too-large': {
@@ -431,15 +435,16 @@ export const problemCodes = {
     title: 'Unsupported media type',
     retryable: false,
     explanation:
-      'The operation does not accept this `Content-Type` or `Content-Encoding`, or the body does not match it.',
-    remedy: 'Use one of the types listed in `detail`.',
+      'The operation does not accept this `Content-Type` or `Content-Encoding`, or the body does not have the ' +
+      'declared type or encoding.',
+    remedy: 'Use one of the types listed in the `detail` field of the error.',
   },
   'beyond-end': {
     status: 416,
     title: 'Offset is beyond the end of the partition',
     retryable: false,
     explanation: 'The offset is greater than the high watermark of the partition.',
-    remedy: 'Use an offset no greater than `highWatermark`.',
+    remedy: 'Use an offset no greater than the `highWatermark` field of the error.',
   },
   invalid: {
     status: 422,
@@ -455,9 +460,10 @@ export const problemCodes = {
     title: 'Feature not supported',
     retryable: false,
     explanation:
-      'The request uses a feature that is not available for this topic, this operation or the feature level of the ' +
-      'cluster.',
-    remedy: 'Follow the advice in `detail`. If the feature level is too low, run `naru cluster upgrade`.',
+      'The request uses a feature that this topic or operation does not support, or that requires a higher cluster ' +
+      'feature level.',
+    remedy:
+      'Follow the advice in the `detail` field of the error. If the feature level is too low, run `naru cluster upgrade`.',
   },
   'foreign-topic': {
     status: 422,
@@ -506,7 +512,7 @@ export const problemCodes = {
     title: 'Limit exceeded',
     retryable: false,
     explanation: 'The request would exceed a limit, such as the number of topics, partitions, groups or queues.',
-    remedy: 'Send a smaller request or delete unused resources. `detail` names the limit.',
+    remedy: 'Send a smaller request or delete unused resources. The `detail` field of the error names the limit.',
   },
   quota: {
     status: 429,
@@ -561,7 +567,8 @@ export const problemCodes = {
     title: 'Not enough in-sync replicas',
     retryable: true,
     explanation: 'The partition has fewer in-sync replicas than the topic requires for `acks=all`.',
-    remedy: 'Restart the stopped brokers and retry. `acks=1` accepts the write with weaker durability.',
+    remedy:
+      'Restart the stopped brokers and retry. Alternatively, produce with `acks=1`, which gives weaker durability.',
   },
   'not-leader': {
     status: 503,
@@ -608,8 +615,8 @@ export const problemCodes = {
       'An open transaction contains an offset commit for this consumer group, so the position of the group is ' +
       'unknown until that transaction ends.',
     remedy:
-      'Retry after the transaction ends. If a consumer left the transaction open before it restarted, it can ' +
-      'abort the transaction by joining the group with `takeOver: true`.',
+      'Retry after the transaction ends. A restarted consumer can abort a transaction left open by its previous ' +
+      'process. To do so, join the group with `takeOver: true`.',
   },
   'transaction-pending': {
     status: 503,
@@ -623,9 +630,11 @@ export const problemCodes = {
     title: 'Dead-letter copies are pending',
     retryable: true,
     explanation:
-      'The request must wait until the dead records of the queue have been copied to its dead-letter topic, and ' +
-      'some copies have not been written yet.',
-    remedy: 'Retry shortly. To proceed without the copies, set the `deadLetter` setting of the queue to null.',
+      'Some dead records of the queue have not been copied to the dead-letter topic yet. The request cannot proceed' +
+      ' until they have been copied.',
+    remedy:
+      'Retry shortly. To proceed without copying the dead records to the dead-letter topic, set the `deadLetter` ' +
+      'setting of the queue to null.',
   },
   'not-in-time': {
     status: 503,

@@ -18,8 +18,9 @@ const GrantSchema = z
       .min(1)
       .max(ACTIONS.length)
       .describe(
-        'The allowed actions. Topics: `describe`, `read`, `write`, `create`, `alter`, `delete`. Groups: ' +
-          '`describe`, `consume`, `alter`, `delete`. Queues: `consume`. Cluster: `monitor`, `operate`, `access`.',
+        'Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter` and ' +
+          '`delete`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is `consume`. ' +
+          'Cluster actions are `monitor`, `operate` and `access`.',
       ),
     topics: Patterns.optional(),
     groups: Patterns.optional().describe(
@@ -37,7 +38,10 @@ const GrantSchema = z
     example: { actions: ['read', 'write'], topics: ['orders', 'logs.*'] },
   })
 
-const Grants = z.array(GrantSchema).max(GRANTS_MAX).describe('The grants. An action is allowed if any grant allows it.')
+const Grants = z
+  .array(GrantSchema)
+  .max(GRANTS_MAX)
+  .describe('List of permission grants. An action is allowed if at least one grant allows it.')
 const KeyName = z
   .string()
   .min(1)

@@ -91,7 +91,8 @@ export const ClusterSchema = z
       ),
     version: z.string().describe('Naru version of the responding broker.'),
     featureLevel: FeatureLevel.describe(
-      'Active feature level. Brokers do not use storage or protocol formats of a higher level.',
+      'Active feature level of the cluster, which determines the storage and protocol formats in use. Brokers do ' +
+        'not use formats introduced at a higher level.',
     ),
     featureLevelNewest: FeatureLevel.describe('Highest feature level that the responding broker supports.'),
   })

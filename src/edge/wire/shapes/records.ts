@@ -34,7 +34,7 @@ const commonFields = {
   keyBase64: Base64TextSchema.optional().describe('Binary key of the record in base64. Use it instead of `key`.'),
   headers: Headers.optional(),
   tags: Tags.optional().describe(
-    'Tags of the record. Consumers can filter by tag without the broker reading the value.',
+    'Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.',
   ),
   timestamp: TimestampSchema.optional().describe(
     'Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.',
@@ -57,7 +57,7 @@ const delayFields = {
     .optional()
     .describe('Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.'),
   scheduleId: ResourceNameSchema.optional().describe(
-    'Id for a delayed record, with which it can be replaced or cancelled before delivery.',
+    'Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.',
   ),
 }
 
@@ -94,7 +94,9 @@ function produceRecordSchema(name: string, members: z.ZodRawShape) {
       z.strictObject({
         tombstone: z
           .literal(true)
-          .describe('Marks the record as a tombstone, which deletes its key from a compacted topic. It has no value.'),
+          .describe(
+            'Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.',
+          ),
         ...members,
       }),
     ])
@@ -138,7 +140,10 @@ export const ProduceResponseSchema = z
     count: z.int().describe('Number of records accepted.'),
     as: z
       .enum(['raw', 'json', 'records'])
-      .describe('How the broker interpreted the body: as raw bytes, as JSON values or as complete records.'),
+      .describe(
+        'How the broker interpreted the body: as raw bytes, as JSON record values, or as record objects with fields ' +
+          'such as `key` and `value`.',
+      ),
     created: z.literal(true).optional().describe('Present if this request created the topic.'),
     partitions: z
       .array(PartitionResultSchema)
@@ -157,7 +162,9 @@ export const StreamingProduceResponseLineSchema = z
     PartitionResultSchema.extend({
       firstRecord: z
         .int()
-        .describe('Position of the first record that this result covers, counted from 0 at the start of the upload.'),
+        .describe(
+          'Zero-based index, within the streaming upload, of the first record that this result line reports on.',
+        ),
     }),
     z.object({
       done: z.literal(true).describe('Marks the last line of a successful upload.'),
@@ -166,7 +173,9 @@ export const StreamingProduceResponseLineSchema = z
     z.object({ problem: ProblemSchema }),
   ])
   .openapi('ProducedLine', {
-    description: 'One line of the NDJSON response to a streaming upload. The last line has `done` or `problem`.',
+    description:
+      'One line of the NDJSON response to a streaming upload. The last line has a `done` field on success or a ' +
+      '`problem` field on failure.',
   })
 
 export const FetchedRecordSchema = z
@@ -188,13 +197,18 @@ export const FetchedRecordSchema = z
     valueBytes: z
       .int()
       .optional()
-      .describe('Full size of the value in bytes. Present if `preview` truncated the value.'),
+      .describe(
+        'Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.',
+      ),
     valuePreview: z
       .string()
       .optional()
-      .describe('Beginning of a value that `preview` truncated. For a JSON value, this is its source text.'),
+      .describe(
+        'First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field ' +
+          'holds the start of the JSON text.',
+      ),
     valuePreviewBase64: Base64TextSchema.optional().describe(
-      'Beginning of a binary value that `preview` truncated, in base64.',
+      'Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.',
     ),
     tombstone: z.literal(true).optional().describe('Present if the record is a tombstone, which has no value.'),
     headers: Headers.optional(),
@@ -219,14 +233,18 @@ export const SearchResponseLineSchema = z
       done: SearchProgressSchema.extend({
         isComplete: z
           .boolean()
-          .describe('True if the search reached the end. If false, repeat the request with `cursor`.'),
+          .describe(
+            'True if the search reached the end. If false, continue the search by repeating the request with the returned' +
+              ' `cursor`.',
+          ),
       }).describe('Final totals of the search request.'),
     }),
     z.object({ problem: ProblemSchema }),
   ])
   .openapi('SearchLine', {
     description:
-      'One line of a search response: a matching record or a progress report. The last line has `done` or `problem`.',
+      'One line of a search response: a matching record or a progress report. The last line has a `done` field on ' +
+      'success or a `problem` field on failure.',
   })
 
 /** The fields of an offset reset, which reports where reading continues if the requested records are unavailable. */
@@ -251,7 +269,7 @@ export const OffsetResetListSchema = z
   .array(z.strictObject(offsetResetFields))
   .min(1)
   .describe(
-    'Positions that the broker moved to the nearest readable record because the requested offset was unavailable. ' +
+    'Offset resets. If a requested offset is unavailable, the broker moves the read position to the nearest readable record. ' +
       'Each reset is reported once.',
   )
 
@@ -263,8 +281,8 @@ export const FetchResponseSchema = z
       .boolean()
       .describe(
         'True if the response reaches the end of the readable records, or the end position given in the `until` ' +
-          'parameter. It can be true while an open transaction blocks later records; the `heldBy` field of the ' +
-          'partition is then set.',
+          'parameter. Records blocked by an open transaction do not count as readable. If a partition has such records,' +
+          ' its `heldBy` field is set.',
       ),
     partitions: z
       .array(

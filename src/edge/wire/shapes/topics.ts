@@ -39,7 +39,9 @@ export const CreateTopicRequestSchema = z.strictObject({
 
 export const AlterTopicRequestSchema = z
   .strictObject({ config: UnvalidatedConfig.optional(), replicationFactor: z.int().optional() })
-  .refine((given) => Object.keys(given).length > 0, { error: 'config or replicationFactor is required' })
+  .refine((given) => Object.keys(given).length > 0, {
+    error: 'at least one of the fields "config" and "replicationFactor" is required',
+  })
 export const AddPartitionsRequestSchema = z.strictObject({ count: z.int() })
 export const TrimTopicRequestSchema = z
   .strictObject({
@@ -48,7 +50,8 @@ export const TrimTopicRequestSchema = z
   })
   .openapi('TopicTrim', {
     description:
-      'Request to delete the records of a partition below an offset. Disk space is freed in entire segments.',
+      'Request to delete the records of a partition below an offset. Disk space is freed only when an entire log ' +
+      'segment can be deleted.',
   })
 
 export const RetirePartitionRequestSchema = z
@@ -73,13 +76,15 @@ export const AddPartitionsOpenApiSchema = z
 
 export const CreateTopicOpenApiSchema = z
   .strictObject({
-    partitions: count.optional().describe('Number of partitions. Defaults to the setting of the broker.'),
+    partitions: count
+      .optional()
+      .describe('Number of partitions. If omitted, the default configured on the broker applies.'),
     replicationFactor: z
       .int()
       .min(1)
       .max(7)
       .optional()
-      .describe('Number of replicas per partition. Defaults to the setting of the broker.'),
+      .describe('Number of replicas per partition. If omitted, the default configured on the broker applies.'),
     config: TopicConfigSchema.optional(),
   })
   .openapi('TopicCreate')
@@ -138,14 +143,15 @@ export const PartitionSchema = z
         'Null if the leader is unavailable.',
     ),
     highWatermark: NullableOffset.describe(
-      'Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed the commit point.',
+      'Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed which ' +
+        'records are committed.',
     ),
     logEndOffset: NullableOffset.describe(
       'Offset that the next appended record will get. Null if the leader is unavailable.',
     ),
     lastStableOffset: NullableOffset.describe(
-      'Offset up to which consumers can read with committed isolation. It is below the high watermark while a ' +
-        'transaction is open. Null if the high watermark is null.',
+      'Last stable offset: the limit for consumers that read only committed transactions. This offset is below the ' +
+        'high watermark while a transaction is open. Null if the high watermark is null.',
     ),
     leader: z.int().nullable().describe('Id of the broker that leads the partition. Null if there is no leader.'),
     leaderUrl: z

@@ -15,7 +15,8 @@ export function clientMessageDocs(): MessageDocsByName {
     hello: {
       summary: 'Renew the credential of the connection',
       description:
-        'Optional. Send it with a new `token` before the current credential expires. The broker responds with ' +
+        'The `hello` message is optional. To keep the connection authenticated, send `hello` with a new `token` ' +
+        'before the current credential expires. The broker responds with ' +
         '`welcome`.',
       example: { op: 'hello', id: '1', token: 'naru_wc5e2oaxa2m5_secret' },
     },
@@ -28,7 +29,9 @@ export function clientMessageDocs(): MessageDocsByName {
     },
     subscribePartition: {
       summary: 'Subscribe to one partition',
-      description: 'Opens a subscription to a single partition. In this form, `from` can also be an offset.',
+      description:
+        'Opens a subscription to a single partition. When `partition` is given, the start position `from` can also be' +
+        ' an offset.',
       example: { op: 'subscribe', id: 'orders', topics: ['orders'], partition: 0, from: '1' },
     },
     resume: {
@@ -39,7 +42,8 @@ export function clientMessageDocs(): MessageDocsByName {
     resumePartition: {
       summary: 'Resume one topic from given offsets',
       description:
-        'Opens a subscription to a single topic or partition. The cursor can be written as partition.offset pairs.',
+        'Opens a subscription to a single topic or partition. The cursor can be written as `<partition>.<offset>` ' +
+        'pairs. For example, `0.42_1.17` starts partition 0 at offset 42 and partition 1 at offset 17.',
       example: { op: 'subscribe', id: 'orders', topics: ['orders'], partition: 0, cursor: '0.1' },
     },
     join: {
@@ -51,7 +55,9 @@ export function clientMessageDocs(): MessageDocsByName {
     },
     credit: {
       summary: 'Grant more flow control credit',
-      description: 'Allows the broker to send more records for a subscription that was opened with `credit`.',
+      description:
+        'Increases the number of records and bytes that the broker may send on a subscription. Applies to ' +
+        'subscriptions that enabled flow control with the `credit` field.',
       example: { op: 'credit', sub: 'orders', records: 100, bytes: 1048576 },
     },
     produce: {
@@ -67,7 +73,9 @@ export function clientMessageDocs(): MessageDocsByName {
     },
     produceInTransaction: {
       summary: 'Produce records in a transaction',
-      description: 'Adds records to a transaction that was begun over HTTP. They become visible when it commits.',
+      description:
+        'Adds records to a transaction that was begun over HTTP. The records become visible to consumers when the ' +
+        'transaction commits.',
       example: {
         op: 'produce',
         id: '3',
@@ -91,13 +99,16 @@ export function clientMessageDocs(): MessageDocsByName {
     },
     commit: {
       summary: 'Commit a cursor for the group',
-      description: 'Commits all records up to the cursor of a `records` message. The broker responds with `ok`.',
+      description:
+        'Commits the position in the cursor of a `records` message as the offsets of the consumer group. The broker ' +
+        'responds with `ok`.',
       example: { op: 'commit', id: '5', sub: 'billing', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
     },
     commitOffsets: {
       summary: 'Commit offsets for the group',
       description:
-        'Commits an offset for each listed partition. Offsets below the committed ones are ignored. The broker ' +
+        'Commits an offset for each listed partition. An offset is ignored if the group has already committed a ' +
+        'higher offset for that partition. The broker ' +
         'responds with `ok`.',
       example: { op: 'commit', id: '6', sub: 'billing', offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }] },
     },
@@ -118,8 +129,9 @@ export function clientMessageDocs(): MessageDocsByName {
     receive: {
       summary: 'Receive records from a queue',
       description:
-        'Opens a queue subscription. The broker responds with `ok` and sends `delivery` messages while fewer ' +
-        'than `credit` records are unacknowledged. If the connection closes, each unacknowledged record counts ' +
+        'Opens a queue subscription. The broker responds with `ok` and then sends `delivery` messages. The `credit` ' +
+        'field limits how many delivered records can be unacknowledged at once. If the connection closes, each ' +
+        'unacknowledged record counts ' +
         'as a failed delivery attempt.',
       example: { op: 'receive', id: 'jobs', topic: 'emails', queue: 'send', credit: 10 },
     },
@@ -133,7 +145,8 @@ export function clientMessageDocs(): MessageDocsByName {
     nack: {
       summary: 'Report that queue records failed',
       description:
-        'Counts a failed attempt for each record, which is then redelivered after a delay or becomes dead. The ' +
+        'Counts a failed delivery attempt for each record. The record is redelivered after a delay, or is marked as ' +
+        'dead if it has no attempts left. The ' +
         'broker responds with `ok`.',
       example: {
         op: 'nack',
@@ -157,7 +170,7 @@ export function clientMessageDocs(): MessageDocsByName {
     ping: {
       summary: 'Check that the connection is alive',
       description:
-        'The broker responds with `pong`. It is intended for browsers, which cannot send WebSocket ping frames.',
+        'The broker responds with `pong`. The `ping` message is intended for browsers, which cannot send WebSocket ping frames.',
       example: { op: 'ping', id: '12' },
     },
   }
@@ -178,7 +191,9 @@ export function brokerMessageDocs(): MessageDocsByName {
     },
     records: {
       summary: 'Deliver records to a subscription',
-      description: 'Records from one topic, with the cursor after them. Store the cursor to resume after a disconnect.',
+      description:
+        'Contains records from one topic and a cursor that marks the position after the last of these records. Store ' +
+        'the cursor to resume after a disconnect.',
       example: {
         op: 'records',
         sub: 'orders',
@@ -206,7 +221,7 @@ export function brokerMessageDocs(): MessageDocsByName {
     },
     assigned: {
       summary: 'Assign partitions to a group member',
-      description: 'The listed partitions are added to those that the member already has.',
+      description: 'The listed partitions are added to the current assignment of the group member.',
       example: {
         op: 'assigned',
         sub: 'billing',
@@ -217,8 +232,8 @@ export function brokerMessageDocs(): MessageDocsByName {
     revoked: {
       summary: 'Revoke partitions from a group member',
       description:
-        'No more records are sent for these partitions. Commit the processed records and send `release`, because ' +
-        'other members are waiting for them.',
+        'No more records are sent for these partitions. Commit the offsets of the processed records and send ' +
+        '`release`, so that other group members can take over the partitions.',
       example: { op: 'revoked', sub: 'billing', partitions: [{ topic: 'orders', partition: 0 }], generation: 2 },
     },
     produced: {
@@ -263,8 +278,9 @@ export function brokerMessageDocs(): MessageDocsByName {
     error: {
       summary: 'Report an error',
       description:
-        'If the error has an `id` field, the client message with that id failed. If it has only a `sub` field, ' +
-        'that subscription has ended or is paused. The problem has the same format as an HTTP error.',
+        'If the error has an `id` field, the client message with that id failed. If the error has a `sub` field but ' +
+        'no `id`, the subscription named in `sub` has ended or is paused. The `problem` field has the same format as ' +
+        'an HTTP error.',
       example: {
         op: 'error',
         id: 'orders',
@@ -283,8 +299,8 @@ export function brokerMessageDocs(): MessageDocsByName {
     reset: {
       summary: 'Report that a subscription skipped records',
       description:
-        'The next offset was unavailable, for example because retention deleted it. The subscription continues at ' +
-        '`to`.',
+        'The next record to read was unavailable, for example because retention deleted it. The subscription ' +
+        'continues at the offset in the `to` field.',
       example: {
         op: 'reset',
         sub: 'orders',
@@ -316,14 +332,16 @@ export function streamEventDocs(): MessageDocsByName {
   return {
     position: {
       summary: 'Report the position of the stream',
-      description: 'Sent when the stream opens and periodically as a keep-alive. The event id is the cursor.',
+      description:
+        'Sent when the stream opens and periodically as a keep-alive. The event id is a cursor that marks the current' +
+        ' read position.',
       example: { type: 'position', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
     },
     records: {
       summary: 'Deliver records',
       description:
-        'Records from one topic. The event id is the cursor after them, which EventSource sends back when it ' +
-        'reconnects.',
+        'Records from one topic. The event id is a cursor that marks the position after these records. EventSource ' +
+        'sends this id when it reconnects, so the stream resumes at that position.',
       example: {
         type: 'records',
         topic: 'orders',
@@ -344,7 +362,8 @@ export function streamEventDocs(): MessageDocsByName {
     reset: {
       summary: 'Report that the stream skipped records',
       description:
-        'The next offset was unavailable, for example because retention deleted it. The stream continues at `to`.',
+        'The next record to read was unavailable, for example because retention deleted it. The stream continues at ' +
+        'the offset in the `to` field.',
       example: {
         type: 'reset',
         topic: 'orders',
@@ -357,7 +376,8 @@ export function streamEventDocs(): MessageDocsByName {
     },
     problem: {
       summary: 'Report an error',
-      description: 'The broker closes the stream after this event. The problem has the same format as an HTTP error.',
+      description:
+        'The broker closes the stream after this event. The error in the event has the same format as an HTTP error.',
       example: {
         type: 'problem',
         problem: {

@@ -32,14 +32,15 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
     ETag: 'The log end offset in quotes. Send it as `If-Match` in a conditional produce request.',
   }
   const position = {
-    'Naru-Cursor': 'Position after the returned records, in NDJSON and binary responses.',
+    'Naru-Cursor': 'Cursor that marks the position after the returned records. Sent with NDJSON and binary responses.',
     'Naru-Caught-Up': '`true` if an NDJSON or binary response reaches the end of the readable records.',
   }
   const fetched = {
     ...position,
     'Naru-Held-By': 'Has the value `transaction` if reading stopped at the first record of an open transaction.',
-    'Naru-Served-By': 'Ids of the brokers whose replicas were read, with `replica=nearest`.',
-    'Naru-Resets': 'JSON list of the positions that the broker moved because the requested offset was unavailable.',
+    'Naru-Served-By': 'Ids of the brokers whose replicas were read. Sent if the request has `replica=nearest`.',
+    'Naru-Resets':
+      'JSON list of offset resets. The broker resets a read position if the requested offset is unavailable.',
   }
   const fetchedPartition = { ...fetched, ...bounds, 'Naru-Next-Offset': 'Offset of the next record to read.' }
   const produced = {
@@ -56,17 +57,19 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
     fetchPartition: fetchedPartition,
     fetchBatches: fetchedPartition,
     getRecordValue: {
-      'Naru-Key': 'Key of the record, percent-encoded. A binary key is `base64:` followed by its encoding.',
+      'Naru-Key': 'Key of the record, percent-encoded. A binary key is sent in base64, with the prefix `base64:`.',
       'Naru-Timestamp': 'Timestamp of the record in Unix milliseconds.',
       'Naru-Appended-At': 'Time when the broker appended the record, in Unix milliseconds.',
     },
     poll: {
       ...position,
-      'Naru-Generation': 'Generation of the member, in NDJSON responses.',
-      'Naru-Member-State': 'State of the member, in NDJSON responses.',
+      'Naru-Generation': 'Generation number of the consumer group member. Sent with NDJSON responses.',
+      'Naru-Member-State': 'State of the consumer group member. Sent with NDJSON responses.',
     },
     receive: {
-      'Naru-Full': 'Partitions that have reached the limit of unacknowledged and dead records, in NDJSON responses.',
+      'Naru-Full':
+        'Partitions in which the queue has reached its limit on unacknowledged and dead records. Sent with NDJSON ' +
+        'responses.',
     },
   }
 }
