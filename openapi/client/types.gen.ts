@@ -469,11 +469,11 @@ export type TopicCreate = {
  */
 export type TopicConfigPatch = {
     /**
-     * How long records are retained. A segment is deleted once its newest record is older than this, measured from the append time. -1 retains records forever.
+     * How long records are retained. A segment is deleted once its newest record is older than this limit, measured from the append time. A value of -1 retains records forever.
      */
     retentionMs?: -1 | number;
     /**
-     * Size to retain per partition. The oldest segment is deleted if the partition would still exceed this size without it. -1 means no size limit.
+     * Size to retain per partition. The oldest segment is deleted when the remaining segments alone exceed this size. -1 means no size limit.
      */
     retentionBytes?: number;
     /**
@@ -493,7 +493,7 @@ export type TopicConfigPatch = {
      */
     deleteRetentionMs?: number;
     /**
-     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. An explicit value is never lowered.
+     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. A value that you set explicitly applies even if the topic has fewer replicas.
      */
     minInSyncReplicas?: number;
     /**
@@ -501,7 +501,7 @@ export type TopicConfigPatch = {
      */
     recordBytesMax?: number;
     /**
-     * A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync replicas. -1 disables this check.
+     * Maximum lag of a follower, in records. A follower that stays above this limit for the time set in "replicaLagMsMax" is removed from the in-sync replicas. -1 disables this check.
      */
     replicaLagMessagesMax?: -1 | number;
     /**
@@ -509,11 +509,11 @@ export type TopicConfigPatch = {
      */
     replicaLagMsMax?: number;
     /**
-     * When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits only for the write to the operating system, so a power failure can lose acknowledged records.
+     * Controls when a replica acknowledges a write. With "group", the replica waits for an fsync, which concurrent writes share. With "os", it waits only until the operating system has the data, so a power failure can lose acknowledged records.
      */
     flush?: 'group' | 'os';
     /**
-     * Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not compress them. Binary batches from clients are always stored as sent.
+     * Compression of the batches that the broker builds from JSON or raw records. With the value "producer" or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored as sent.
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd';
     /**
@@ -521,7 +521,7 @@ export type TopicConfigPatch = {
      */
     idempotencyMs?: number;
     /**
-     * Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local retention deletes them. A segment is not deleted locally until it is archived. Not available for compacted topics.
+     * Tiered storage. With "copy", the broker uploads closed segments to the archive. After retention deletes a local segment, the broker reads its records from the archive. A segment is not deleted locally until it is archived. Not available for compacted topics.
      */
     archive?: 'off' | 'copy';
     /**
@@ -551,11 +551,11 @@ export type TopicAlter = {
  */
 export type TopicConfigChange = {
     /**
-     * How long records are retained. A segment is deleted once its newest record is older than this, measured from the append time. -1 retains records forever.
+     * How long records are retained. A segment is deleted once its newest record is older than this limit, measured from the append time. A value of -1 retains records forever.
      */
     retentionMs?: -1 | number | null;
     /**
-     * Size to retain per partition. The oldest segment is deleted if the partition would still exceed this size without it. -1 means no size limit.
+     * Size to retain per partition. The oldest segment is deleted when the remaining segments alone exceed this size. -1 means no size limit.
      */
     retentionBytes?: number | null;
     /**
@@ -575,7 +575,7 @@ export type TopicConfigChange = {
      */
     deleteRetentionMs?: number | null;
     /**
-     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. An explicit value is never lowered.
+     * Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the number of replicas if that is lower. A value that you set explicitly applies even if the topic has fewer replicas.
      */
     minInSyncReplicas?: number | null;
     /**
@@ -583,7 +583,7 @@ export type TopicConfigChange = {
      */
     recordBytesMax?: number | null;
     /**
-     * A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync replicas. -1 disables this check.
+     * Maximum lag of a follower, in records. A follower that stays above this limit for the time set in "replicaLagMsMax" is removed from the in-sync replicas. -1 disables this check.
      */
     replicaLagMessagesMax?: -1 | number | null;
     /**
@@ -591,11 +591,11 @@ export type TopicConfigChange = {
      */
     replicaLagMsMax?: number | null;
     /**
-     * When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits only for the write to the operating system, so a power failure can lose acknowledged records.
+     * Controls when a replica acknowledges a write. With "group", the replica waits for an fsync, which concurrent writes share. With "os", it waits only until the operating system has the data, so a power failure can lose acknowledged records.
      */
     flush?: 'group' | 'os' | null;
     /**
-     * Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not compress them. Binary batches from clients are always stored as sent.
+     * Compression of the batches that the broker builds from JSON or raw records. With the value "producer" or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored as sent.
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd' | null;
     /**
@@ -603,7 +603,7 @@ export type TopicConfigChange = {
      */
     idempotencyMs?: number | null;
     /**
-     * Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local retention deletes them. A segment is not deleted locally until it is archived. Not available for compacted topics.
+     * Tiered storage. With "copy", the broker uploads closed segments to the archive. After retention deletes a local segment, the broker reads its records from the archive. A segment is not deleted locally until it is archived. Not available for compacted topics.
      */
     archive?: 'off' | 'copy' | null;
     /**
@@ -928,7 +928,7 @@ export type GroupMembership = {
      */
     assignment: Array<TopicPartitions>;
     /**
-     * Partitions that the member must release. It can still commit offsets for them until it does.
+     * Partitions that the member must release. The member can still commit offsets for these partitions until it releases them.
      */
     revoke?: Array<TopicPartitions>;
     /**
@@ -978,7 +978,7 @@ export type GroupJoin = {
      */
     topics: Array<string>;
     /**
-     * Start position for partitions without a committed offset. `none` returns the error `no-position` instead. Must be the same for all members.
+     * Start position for partitions without a committed offset. With `none`, reading such a partition fails with the error `no-position`. Must be the same for all members.
      */
     from?: 'earliest' | 'latest' | 'none';
     /**
@@ -1010,7 +1010,7 @@ export type GroupJoin = {
      */
     static?: string;
     /**
-     * Set to true when a process starts. Any other process that still uses this member name is fenced with `replaced: true`. If false, an identical join is treated as a retry by the same process.
+     * Set to true in the first join request after a consumer process starts. Any older process that still uses this member name then receives the error `fenced` with `replaced: true`. If false, the broker treats an identical join request as a retry by the same process.
      */
     takeOver?: boolean;
 };
@@ -1265,7 +1265,7 @@ export type GroupResetDone = {
 
 export type GroupReset = {
     /**
-     * New position: `earliest`, `latest`, `-N` for the last N records of each partition, or `@` followed by a time.
+     * New position: `earliest`, `latest`, a negative count such as `-10` (the last 10 records of each partition), or a time such as `@-1h` (one hour ago) or `@2026-12-24T08:00:00Z`.
      */
     to: string;
     /**
@@ -1278,7 +1278,7 @@ export type GroupReset = {
     dryRun?: boolean;
 } | {
     /**
-     * New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.
+     * New position: an offset, `earliest`, `latest`, a negative count such as `-10` (the last 10 records), or a time such as `@-1h` (one hour ago) or `@2026-12-24T08:00:00Z`.
      */
     to: string | number;
     /**
@@ -1352,7 +1352,7 @@ export type Queue = {
      */
     oldestAt: string | null;
     /**
-     * Number of records that have not been delivered yet, calculated from offsets. Null if a partition leader is unavailable.
+     * Number of records that have not been delivered yet, estimated from the distance to the end of each partition. Null if a partition leader is unavailable.
      */
     backlog: number | null;
     /**
@@ -1392,7 +1392,7 @@ export type Queue = {
          */
         isFull: boolean;
         /**
-         * Number of records that have not been delivered yet, calculated from offsets. Null if a partition leader is unavailable.
+         * Number of records that have not been delivered yet, estimated from the distance to the end of each partition. Null if a partition leader is unavailable.
          */
         backlog: number | null;
         /**
@@ -1419,7 +1419,7 @@ export type Queue = {
  */
 export type QueuePut = {
     /**
-     * Start position of a new queue: `earliest` (default), `latest`, `-N` or `@` followed by a time. Ignored if the queue exists.
+     * Start position of a new queue: `earliest` (default), `latest`, a negative count such as `-10` (the last 10 records of each partition), or a time such as `@-1h` (one hour ago). Ignored if the queue exists.
      */
     from?: string;
     /**
@@ -1451,7 +1451,7 @@ export type QueuePut = {
      */
     deadLetter?: string | null;
     /**
-     * If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the default), it is skipped.
+     * If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the default), the queue skips the expired record.
      */
     deadLetterExpired?: boolean;
 };
@@ -1513,11 +1513,11 @@ export type QueueExtend = {
 
 export type QueueRedrive = {
     /**
-     * Requeue only records at or after this position, such as `@` followed by a time.
+     * Requeue only records at or after this position in the topic, for example `@-1h` (one hour ago).
      */
     from?: string;
     /**
-     * Requeue only records before this position, such as `@` followed by a time.
+     * Requeue only records before this position in the topic, for example `@-1h` (one hour ago).
      */
     until?: string;
     /**
@@ -1988,7 +1988,7 @@ export type TransactionOffsets = {
      */
     group: string;
     /**
-     * Cursor from the poll that returned the consumed records. The request fails if another consumer has committed past the start of that poll.
+     * Cursor from the poll that returned the consumed records. The request fails if another consumer has committed an offset beyond the position at which that poll started reading.
      */
     cursor: string;
     /**
@@ -2025,7 +2025,7 @@ export type TransactionOffsets = {
          */
         metadata?: string;
         /**
-         * First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has committed a higher offset than this one. Committing the transaction also marks all earlier records as consumed.
+         * First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has committed a higher offset than this one. When the transaction commits, all records before this offset also count as consumed.
          */
         from?: number;
     }>;
@@ -2679,7 +2679,7 @@ export type Balance = {
         to: number;
     }>;
     /**
-     * Number of moves that remain because one request starts only a limited number. Repeat the request until no moves remain.
+     * Number of moves that have not been started yet. Each request starts only a limited number of moves. Repeat the request until no moves remain.
      */
     left: number;
     /**
@@ -2712,7 +2712,7 @@ export type Forgotten = {
      */
     broker: number;
     /**
-     * Number of partitions from whose metadata the broker has not been removed yet. Repeat the request until this number is 0.
+     * Number of partitions whose metadata still lists the broker. Repeat the request until this number is 0.
      */
     left: number;
 };
@@ -2774,7 +2774,7 @@ export type Archive = {
             oldestSeconds: number;
         };
         /**
-         * Committed records that are not archived yet and so could not be restored. Covers the partitions that the broker leads, including their active segments. Absent if the broker runs an older version.
+         * Committed records that are not archived yet. A restore from the archive would not include these records. Covers the partitions that the broker leads, including their active segments. Absent if the broker runs an older version.
          */
         unarchived?: {
             /**
@@ -2818,14 +2818,14 @@ export type VerifyRequest = {
      */
     partition: number;
     /**
-     * `nextOffset` from the previous response.
+     * Offset at which to continue verifying. Pass `nextOffset` from the previous response.
      */
     from?: number;
 };
 
 export type Restored = {
     /**
-     * While `running`, repeat the request to poll the progress.
+     * State of the restore. While it is `running`, repeat the request to poll the progress.
      */
     state: 'running' | 'done';
     /**
@@ -4121,7 +4121,7 @@ export type Received = {
      */
     records: Array<Record & {
         /**
-         * Receipt to use when you acknowledge, reject, release or extend the record. Omitted with `ack=now`.
+         * Receipt to use when you acknowledge, reject, release or extend the record. Omitted if the request used `ack=now`, which acknowledges records on delivery.
          */
         receipt?: string;
         /**
@@ -4134,7 +4134,7 @@ export type Received = {
         leasedUntil?: number;
     }>;
     /**
-     * Estimated number of records available to receive now. The number of records that have never been delivered is calculated from offsets, so it can be too high.
+     * Estimated number of records available to receive now. The estimate can be too high, because undelivered records are counted as the difference between two offsets.
      */
     ready: number;
     /**
@@ -4188,7 +4188,7 @@ export type ListTopicsData = {
          */
         stats?: boolean;
         /**
-         * Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing bytes per second) sort in descending order. These four imply `stats=true` and are limited to 20000 matching topics.
+         * Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing bytes per second) sort in descending order. Sorting by a statistic implies `stats=true`, and fails if more than 20000 topics match.
          */
         sort?: 'name' | 'records' | 'bytes' | 'in' | 'out';
         /**
@@ -4674,7 +4674,7 @@ export type RetirePartitionError = RetirePartitionErrors[keyof RetirePartitionEr
 
 export type RetirePartitionResponses = {
     /**
-     * The updated topic. The retired partition accepts no new records, and stays readable until it is deleted after `afterMs`.
+     * The updated topic. The retired partition accepts no new records, and stays readable until it is deleted. The request field `afterMs` sets the delay before deletion, in milliseconds.
      */
     200: Topic;
 };
@@ -8151,7 +8151,7 @@ export type GetStatsData = {
          */
         broker?: number;
         /**
-         * Return the series of this topic. Each broker reports its own share, so add them up for the total.
+         * Return the time series of this topic. Each broker reports only its own share, so add up the values of all brokers to get the total.
          */
         topic?: string;
         /**
@@ -8221,7 +8221,7 @@ export type ListEventsData = {
          */
         broker?: number;
         /**
-         * Return only events after this one. Pass the `after` value of the previous response.
+         * Pagination token that selects only newer events. Pass the `after` value of the previous response.
          */
         after?: string;
         /**
@@ -9132,7 +9132,7 @@ export type UndrainBrokerError = UndrainBrokerErrors[keyof UndrainBrokerErrors];
 
 export type UndrainBrokerResponses = {
     /**
-     * The broker, which is no longer drained.
+     * The state of the broker after its drain was cancelled.
      */
     200: Broker;
 };
@@ -9288,7 +9288,7 @@ export type ReplaceBrokerError = ReplaceBrokerErrors[keyof ReplaceBrokerErrors];
 
 export type ReplaceBrokerResponses = {
     /**
-     * An empty data directory can now join under this broker ID.
+     * A broker with an empty data directory can now join the cluster under this broker ID.
      */
     200: Replaced;
 };

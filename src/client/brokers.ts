@@ -55,10 +55,10 @@ export class BrokerSelector {
     this.#key = key
     this.#urls = (typeof urls === 'string' ? [urls] : urls).map((url) => url.replace(/\/+$/, ''))
     if (this.#urls.length === 0)
-      throw new TypeError('brokers must contain at least one URL, such as http://localhost:7070')
+      throw new TypeError('The "brokers" option must contain at least one URL, such as http://localhost:7070')
     for (const url of this.#urls)
       if (!/^https?:\/\//.test(url))
-        throw new TypeError(`brokers must contain only http:// or https:// URLs, got "${url}"`)
+        throw new TypeError(`The "brokers" option must contain only http:// or https:// URLs, got "${url}"`)
   }
 
   /** The URL for the next request: the hinted leader, or else the current entry of the configured list. */

@@ -126,14 +126,15 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     const { topics, partition = null, from = 'earliest', cursor = null, tags, parse, prefetchRecords = 1_000 } = options
     this.#options = options
     this.#cursor = cursor
-    if (options.from !== undefined && cursor !== null) throw new TypeError('from and cursor cannot be used together')
+    if (options.from !== undefined && cursor !== null)
+      throw new TypeError('The "from" and "cursor" options cannot be used together')
     this.#transports = usableTransports(options)
     checkPrefetch(options)
     this.#inbox = new PrefetchBuffer({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
     const { group } = options
     this.#membership = group === undefined ? null : new Membership(group, options, this.#inbox)
     if (this.#membership !== null && (cursor !== null || partition !== null)) {
-      throw new TypeError('group cannot be used with cursor or partition')
+      throw new TypeError('The "group" option cannot be used with "cursor" or "partition"')
     }
     this.#context = {
       brokers: new BrokerSelector(options.brokers, options.key),
@@ -152,9 +153,9 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
     // Most callers iterate and never use this promise, so its rejection must not count as unhandled.
     this.opened.catch(() => {})
-    if (this.#context.topics.length === 0) throw new TypeError('topics must contain at least one topic')
+    if (this.#context.topics.length === 0) throw new TypeError('The "topics" option must contain at least one topic')
     if (partition !== null && this.#context.topics.length > 1)
-      throw new TypeError('partition requires exactly one topic')
+      throw new TypeError('The "partition" option requires exactly one topic')
   }
 
   /**
@@ -406,7 +407,9 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     }
     try {
       await pollOnce(this.#context, signal)
-      return new Error('reconnecting after an HTTP fetch of a record that was too large for a WebSocket frame')
+      return new Error(
+        'a record was too large for a WebSocket frame, so the consumer fetched it over HTTP and is reconnecting',
+      )
     } catch (error) {
       return error
     }

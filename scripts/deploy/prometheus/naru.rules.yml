@@ -9,7 +9,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A broker has stopped or is unreachable. Leadership of its partitions moves to other brokers that have an in-sync replica."
-          action: "Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. If its disk is lost, run `naru cluster replace BROKER` and start it with an empty data directory. To remove it permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If it has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          action: "Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. If its disk is lost, run `naru cluster replace BROKER` and start the broker with an empty data directory. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If the broker has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
           runbook: /docs/runbooks/broker-down
       - alert: NaruNoController
         expr: "max(naru_raft_has_controller) == 0"
@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no controller, because a majority of the voters (the brokers in the metadata quorum) cannot elect one. Partitions that have a leader keep serving reads and writes, but topics cannot be created or changed, and a failed partition leader is not replaced."
-          action: "Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses. If most voters are permanently lost, see naru cluster recover-quorum --help."
+          action: "Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses. If most voters are permanently lost, see `naru cluster recover-quorum --help`."
           runbook: /docs/runbooks/no-controller
       - alert: NaruTwoControllers
         expr: "sum(naru_raft_is_controller) > 1"
@@ -72,8 +72,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The metadata quorum has the wrong number of voters, so the cluster may tolerate fewer broker failures than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters for larger clusters. A larger cluster uses 3 voters if 3 would survive the loss of a rack and 5 would not."
-          action: "The controller corrects this within seconds after brokers join or are removed. If the finding persists, run `naru cluster status`, then start the brokers that are down or remove them with `naru cluster forget`. Undo any manual change to the voters."
+          summary: "The metadata quorum has the wrong number of voters, so the cluster may tolerate fewer broker failures than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters for larger clusters. As an exception, a larger cluster uses 3 voters if a quorum of 3 would survive the loss of a rack but a quorum of 5 would not."
+          action: "The controller adjusts the number of voters within seconds after brokers join or are removed. If the finding persists, run `naru cluster status`, then start the brokers that are down or remove them with `naru cluster forget`. Undo any manual change to the voters."
           runbook: /docs/runbooks/voter-count-mismatch
       - alert: NaruRackLossStopsWrites
         expr: "naru_rack_loss_risks > 0"
@@ -81,7 +81,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The failure of a single rack would stop writes, because that rack hosts too many of the metadata quorum's voters or too many replicas of a partition. The cluster works normally while the rack is up."
-          action: "If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, move one replica of each listed partition to another rack with naru cluster reassign. `naru cluster status` shows the rack of each broker."
+          action: "If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, move one replica of each listed partition to another rack with `naru cluster reassign`. `naru cluster status` shows the rack of each broker."
           runbook: /docs/runbooks/rack-loss-stops-writes
       - alert: NaruPeerDown
         expr: "naru_peer_up == 0"
@@ -240,7 +240,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no new records from that partition until some are acknowledged."
+          summary: "A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no new records from that partition until workers acknowledge some of the outstanding records."
           action: "Run `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state leased` to list the in-flight records and their lease expiry. Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged records are redelivered when their leases expire."
           runbook: /docs/runbooks/queue-full
       - alert: NaruQueueDead

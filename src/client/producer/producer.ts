@@ -458,7 +458,7 @@ function resolveSettings(options: ProducerOptions): SendQueueSettings {
     throw new TypeError(`inFlightMax must be between 1 and ${limits.PRODUCER_BATCHES_KEPT}, got ${inFlightMax}`)
   }
   if (options.acks === '0' && options.idempotence === true) {
-    throw new TypeError("idempotence cannot be enabled with acks: '0', which never retries")
+    throw new TypeError("idempotence cannot be enabled with acks: '0', because the producer never retries in that mode")
   }
   if (compression === 'gzip' && !canCompress()) {
     throw new TypeError("compression: 'gzip' requires CompressionStream, which this runtime does not provide")

@@ -113,7 +113,7 @@ export class RecordEncoder {
         throw invalidRecordError('a tombstone must have a key and no value')
       spans.attributes = RecordAttribute.tombstone
     } else if (json !== undefined) {
-      if (value !== undefined) throw invalidRecordError('value and json cannot be used together')
+      if (value !== undefined) throw invalidRecordError('the "value" and "json" fields cannot be used together')
       this.#serializedJson(json)
     } else {
       const bytes = bytesOf(value)
@@ -145,7 +145,8 @@ export class RecordEncoder {
   #json(value: unknown): void {
     const { spans } = this
     const text = JSON.stringify(value) as string | undefined
-    if (text === undefined) throw invalidRecordError('the record must have value, json or tombstone: true')
+    if (text === undefined)
+      throw invalidRecordError('the record has no content. Set the "value" or "json" field, or set "tombstone" to true')
     if (text.includes(EMPTY_OBJECT)) checkSerializable(value)
     const at = this.#text(text)
     spans.value = this.#memory
@@ -165,15 +166,17 @@ export class RecordEncoder {
       spans.valueEnd = this.#used
     } else {
       const given = bytesOf(json)
-      if (given === null) throw invalidRecordError('json must be a string or bytes; use value for other types')
+      if (given === null)
+        throw invalidRecordError('the "json" field must be a string or bytes; use the "value" field for other types')
       spans.value = given
       spans.valueEnd = given.length
     }
     spans.attributes = RecordAttribute.json
     const bytes = spans.value.subarray(spans.valueStart, spans.valueEnd)
     if (bytes.includes(LINE_FEED) || bytes.includes(CARRIAGE_RETURN))
-      throw invalidRecordError('json must not contain line breaks')
-    if (!isUtf8(bytes) || !isJson(bytes, 0, bytes.length)) throw invalidRecordError('json does not contain valid JSON')
+      throw invalidRecordError('the "json" field must not contain line breaks')
+    if (!isUtf8(bytes) || !isJson(bytes, 0, bytes.length))
+      throw invalidRecordError('the "json" field does not contain valid JSON')
   }
 
   #headers(headers: Readonly<Record<string, string>>): void {

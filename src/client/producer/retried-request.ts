@@ -68,8 +68,8 @@ function deliveryTimeoutError(
     ? `The producer was closed before the ${operation} completed`
     : `The ${operation} timed out after ${settings.deliveryTimeoutMs} ms`
   const advice = isUncertain
-    ? 'It may have been applied, so check before you retry'
-    : 'It was not applied, so it is safe to retry'
+    ? 'The request may have been applied, so check whether it took effect before you retry'
+    : 'The request was not applied, so it is safe to retry'
   return new NaruError(
     stopping.aborted ? 'closed' : 'delivery-timeout',
     `${why}. ${advice}. Last error: ${errorMessageOf(reason)}`,

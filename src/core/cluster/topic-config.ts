@@ -69,8 +69,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: YEARS_MS,
     orNone: true,
     about:
-      'How long records are retained. A segment is deleted once its newest record is older than this, ' +
-      'measured from the append time. -1 retains records forever.',
+      'How long records are retained. A segment is deleted once its newest record is older than this limit, ' +
+      'measured from the append time. A value of -1 retains records forever.',
   },
   retentionBytes: {
     kind: 'integer',
@@ -80,8 +80,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 2 ** 50,
     orNone: true,
     about:
-      'Size to retain per partition. The oldest segment is deleted if the partition would still exceed this ' +
-      'size without it. -1 means no size limit.',
+      'Size to retain per partition. The oldest segment is deleted when the remaining segments alone exceed ' +
+      'this size. -1 means no size limit.',
   },
   segmentBytes: {
     kind: 'integer',
@@ -130,7 +130,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     orNone: false,
     about:
       'Minimum number of in-sync replicas required to accept a write with acks=all. The default is 2, or the ' +
-      'number of replicas if that is lower. An explicit value is never lowered.',
+      'number of replicas if that is lower. A value that you set explicitly applies even if the topic has ' +
+      'fewer replicas.',
   },
   recordBytesMax: {
     kind: 'integer',
@@ -149,8 +150,8 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: Number.MAX_SAFE_INTEGER,
     orNone: true,
     about:
-      'A follower that lags by more than this many records for replicaLagMsMax is removed from the in-sync ' +
-      'replicas. -1 disables this check.',
+      'Maximum lag of a follower, in records. A follower that stays above this limit for the time set in ' +
+      '"replicaLagMsMax" is removed from the in-sync replicas. -1 disables this check.',
   },
   replicaLagMsMax: {
     kind: 'integer',
@@ -166,16 +167,18 @@ export const TOPIC_SETTINGS: TopicSettings = {
     default: 'group',
     choices: ['group', 'os'],
     about:
-      'When a replica acknowledges a write. "group" waits for fsync, which concurrent writes share. "os" waits ' +
-      'only for the write to the operating system, so a power failure can lose acknowledged records.',
+      'Controls when a replica acknowledges a write. With "group", the replica waits for an fsync, which ' +
+      'concurrent writes share. With "os", it waits only until the operating system has the data, so a power ' +
+      'failure can lose acknowledged records.',
   },
   compression: {
     kind: 'choice',
     default: 'producer',
     choices: ['producer', 'none', 'gzip', 'zstd'],
     about:
-      'Compression of the batches that the broker builds from JSON or raw records. "producer" and "none" do not ' +
-      'compress them. Binary batches from clients are always stored as sent.',
+      'Compression of the batches that the broker builds from JSON or raw records. With the value "producer" ' +
+      'or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored ' +
+      'as sent.',
   },
   idempotencyMs: {
     kind: 'integer',
@@ -193,9 +196,9 @@ export const TOPIC_SETTINGS: TopicSettings = {
     default: 'off',
     choices: ['off', 'copy'],
     about:
-      'Tiered storage. "copy" uploads closed segments to the archive and serves them from there after local ' +
-      'retention deletes them. A segment is not deleted locally until it is archived. Not available for ' +
-      'compacted topics.',
+      'Tiered storage. With "copy", the broker uploads closed segments to the archive. After retention deletes ' +
+      'a local segment, the broker reads its records from the archive. A segment is not deleted locally until ' +
+      'it is archived. Not available for compacted topics.',
   },
   archiveRetentionMs: {
     kind: 'integer',

@@ -116,7 +116,7 @@ async function archiveFindings(broker: Broker): Promise<Finding[]> {
   const { problem, ownership, pending, address } = status
   if (ownership !== null) {
     const why =
-      ownership === 'foreign' ? 'it belongs to another cluster' : 'previously archived data is missing from it'
+      ownership === 'foreign' ? 'the archive belongs to another cluster' : 'previously archived data is missing from it'
     return [
       {
         code,

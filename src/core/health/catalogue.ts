@@ -28,8 +28,9 @@ export const FINDING_CATALOGUE = {
       'changed, and a failed partition leader is not replaced.',
     doNext:
       'Start the voters that are down, and check the network between those that are running. A controller is ' +
-      'elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and ' +
-      'their addresses. If most voters are permanently lost, see naru cluster recover-quorum --help.',
+      'elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the ' +
+      'voters and their addresses. If most voters are permanently lost, see `naru cluster recover-quorum ' +
+      '--help`.',
     prevent: 'Run three or five brokers on hosts that do not fail together.',
   },
   'partitions-offline': {
@@ -72,10 +73,11 @@ export const FINDING_CATALOGUE = {
       'A broker has stopped or is unreachable. Leadership of its partitions moves to other brokers that have an ' +
       'in-sync replica.',
     doNext:
-      'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it ' +
-      'first. If its disk is lost, run `naru cluster replace BROKER` and start it with an empty data directory. To ' +
-      'remove it permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If ' +
-      'it has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`.',
+      'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, ' +
+      'kill it first. If its disk is lost, run `naru cluster replace BROKER` and start the broker with an ' +
+      'empty data directory. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then ' +
+      '`naru cluster forget BROKER --lost`. If the broker has the last copy of a partition, `replace` and ' +
+      '`forget` also require `--accept-data-loss`.',
     prevent:
       'Run brokers under a supervisor such as systemd that restarts them. Drain a broker before you decommission ' +
       'its host.',
@@ -84,13 +86,13 @@ export const FINDING_CATALOGUE = {
     severity: 'warning',
     means:
       'The metadata quorum has the wrong number of voters, so the cluster may tolerate fewer broker failures ' +
-      'than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters ' +
-      'for larger clusters. A larger cluster uses 3 voters if 3 would survive the loss of a rack and 5 would ' +
-      'not.',
+      'than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters for ' +
+      'larger clusters. As an exception, a larger cluster uses 3 voters if a quorum of 3 would survive the ' +
+      'loss of a rack but a quorum of 5 would not.',
     doNext:
-      'The controller corrects this within seconds after brokers join or are removed. If the finding ' +
-      'persists, run `naru cluster status`, then start the brokers that are down or remove them with `naru ' +
-      'cluster forget`. Undo any manual change to the voters.',
+      'The controller adjusts the number of voters within seconds after brokers join or are removed. If the ' +
+      'finding persists, run `naru cluster status`, then start the brokers that are down or remove them with ' +
+      '`naru cluster forget`. Undo any manual change to the voters.',
     prevent: 'After adding or removing a broker, wait until health is ok before you stop another one.',
   },
   'rack-loss-stops-writes': {
@@ -99,9 +101,9 @@ export const FINDING_CATALOGUE = {
       'The failure of a single rack would stop writes, because that rack hosts too many of the metadata ' +
       "quorum's voters or too many replicas of a partition. The cluster works normally while the rack is up.",
     doNext:
-      'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the ' +
-      'racks. If the finding names a topic, move one replica of each listed partition to another rack with naru ' +
-      'cluster reassign. `naru cluster status` shows the rack of each broker.',
+      'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over ' +
+      'the racks. If the finding names a topic, move one replica of each listed partition to another rack with ' +
+      '`naru cluster reassign`. `naru cluster status` shows the rack of each broker.',
     prevent: 'Use at least three racks, and start the brokers of all racks before you create topics.',
   },
   'peer-down': {
@@ -271,9 +273,9 @@ export const FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'queue',
     means:
-      'A queue has reached its limit of unacknowledged records in a partition. Records count toward the ' +
-      'limit if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no ' +
-      'new records from that partition until some are acknowledged.',
+      'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit ' +
+      'if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no new ' +
+      'records from that partition until workers acknowledge some of the outstanding records.',
     doNext:
       'Run `naru queue records TOPIC QUEUE --state leased` to list the in-flight records and their lease expiry. ' +
       'Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged ' +

@@ -254,8 +254,8 @@ function authorizeAction(caller: Caller, action: Action, topic?: string, group?:
     return caller.clusterRefusal(action)
   return Problem.at(
     '/action',
-    'does not apply to this resource. Set topic for a topic action, group for a group action, and neither for a ' +
-      'cluster action.',
+    'does not apply to this resource. Set "topic" for an action on a topic, or "group" for an action on a ' +
+      'consumer group. For an action on the cluster, omit both.',
   )
 }
 
@@ -377,8 +377,8 @@ async function awaitPropagation(path: ControlPathDeps, caller: Caller): Promise<
   const brokers = [...late]
   const detail =
     `The change was committed, but these brokers have not confirmed it: ${brokers.join(', ')}. If a broker ` +
-    `is disconnected, it stops accepting API keys within ${LEASE_S} s. It accepts them again once it has ` +
-    'caught up with the cluster metadata.'
+    `is disconnected, it stops accepting all API keys within ${LEASE_S} s, so that it does not apply ` +
+    'outdated permissions. That broker accepts keys again once it has caught up with the cluster metadata.'
   return problemResponse(new Problem('outcome-unknown', detail, { brokers }, 'partial'))
 }
 

@@ -41,7 +41,9 @@ export const statsOperations: readonly ControlOperation[] = [
       { name: 'broker', about: 'Return only the series of this broker.', shape: z.int().min(1).max(BROKER_ID_MAX) },
       {
         name: 'topic',
-        about: 'Return the series of this topic. Each broker reports its own share, so add them up for the total.',
+        about:
+          'Return the time series of this topic. Each broker reports only its own share, so add up the values of ' +
+          'all brokers to get the total.',
         shape: z.string(),
       },
       {
@@ -77,7 +79,7 @@ export const statsOperations: readonly ControlOperation[] = [
       },
       {
         name: 'after',
-        about: 'Return only events after this one. Pass the `after` value of the previous response.',
+        about: 'Pagination token that selects only newer events. Pass the `after` value of the previous response.',
         shape: z.string(),
       },
       {
@@ -105,7 +107,9 @@ async function getStats(path: ControlPathDeps, call: ControlRequestContext): Pro
   if (sinceMs instanceof Problem) return problemResponse(sinceMs)
   const [topic, group] = [query.get('topic'), query.get('group')]
   if (topic !== undefined && group !== undefined) {
-    return problemResponse(new Problem('malformed', 'topic and group cannot be used together', { parameter: 'group' }))
+    return problemResponse(
+      new Problem('malformed', 'The "topic" and "group" parameters cannot be used together', { parameter: 'group' }),
+    )
   }
   const denied =
     (topic === undefined ? null : caller.topicsRefusal('describe', [topic])) ??

@@ -62,9 +62,9 @@ export const topicListOperations: readonly ControlOperation[] = [
       {
         name: 'sort',
         about:
-          'Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and ' +
-          'outgoing bytes per second) sort in descending order. These four imply `stats=true` and are limited to ' +
-          `${SORTED_TOPICS_MAX} matching topics.`,
+          'Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing ' +
+          'bytes per second) sort in descending order. Sorting by a statistic implies `stats=true`, and fails if ' +
+          `more than ${SORTED_TOPICS_MAX} topics match.`,
         shape: z.enum(TOPIC_SORTS).default('name'),
       },
       { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
@@ -198,7 +198,9 @@ async function listSortedTopics(
   const { prefix, q, limit, sort } = listQuery
   const topics = await findMatchingTopics(path, call, { ...listQuery, after: '' }, SORTED_TOPICS_MAX + 1)
   if (topics.length > SORTED_TOPICS_MAX) {
-    const detail = `At most ${SORTED_TOPICS_MAX} topics can be sorted by statistics. Narrow the list with q or prefix, or sort by name.`
+    const detail =
+      `At most ${SORTED_TOPICS_MAX} topics can be sorted by statistics. Narrow the list with the "q" or ` +
+      '"prefix" parameter, or sort by name.'
     return problemResponse(new Problem('limit-reached', detail, { topicsMax: SORTED_TOPICS_MAX }))
   }
   const stats = await collectLocalStats(path, topics)

@@ -111,7 +111,8 @@ export const topicOperations: readonly ControlOperation[] = [
     responses: {
       200: {
         about:
-          'The updated topic. The retired partition accepts no new records, and stays readable until it is deleted after `afterMs`.',
+          'The updated topic. The retired partition accepts no new records, and stays readable until it is ' +
+          'deleted. The request field `afterMs` sets the delay before deletion, in milliseconds.',
         shape: TopicSchema,
       },
     },

@@ -38,8 +38,9 @@ export const ArchiveStatusSchema = z
             })
             .optional()
             .describe(
-              'Committed records that are not archived yet and so could not be restored. Covers the partitions that ' +
-                'the broker leads, including their active segments. Absent if the broker runs an older version.',
+              'Committed records that are not archived yet. A restore from the archive would not include these ' +
+                'records. Covers the partitions that the broker leads, including their active segments. Absent if the ' +
+                'broker runs an older version.',
             ),
         }),
       )
@@ -53,7 +54,12 @@ export const ArchiveVerifyRequestSchema = z
   .strictObject({
     topic: z.string().describe('Name of the topic to verify.'),
     partition: z.int().min(0).max(65_535).describe('Number of the partition to verify.'),
-    from: z.int().min(0).max(Number.MAX_SAFE_INTEGER).optional().describe('`nextOffset` from the previous response.'),
+    from: z
+      .int()
+      .min(0)
+      .max(Number.MAX_SAFE_INTEGER)
+      .optional()
+      .describe('Offset at which to continue verifying. Pass `nextOffset` from the previous response.'),
   })
   .openapi('VerifyRequest')
 
@@ -89,7 +95,9 @@ export const ArchiveRestoreRequestSchema = z
 
 export const ArchiveRestoreProgressSchema = z
   .object({
-    state: z.enum(['running', 'done']).describe('While `running`, repeat the request to poll the progress.'),
+    state: z
+      .enum(['running', 'done'])
+      .describe('State of the restore. While it is `running`, repeat the request to poll the progress.'),
     objects: z.int().describe('Number of objects read so far.'),
     bytes: z.int().describe('Size of the restored records so far.'),
     topics: z.int().describe('Number of topics that were restored with their ids, offsets and records.'),

@@ -150,7 +150,7 @@ export function parseOffsetCommits(
   { cursor, offsets }: Pick<ReturnType<typeof TransactionOffsetsRequestSchema.parse>, 'cursor' | 'offsets'>,
 ): OffsetCommit[] | Problem {
   if ((cursor === undefined) === (offsets === undefined)) {
-    return Problem.at('', 'exactly one of cursor and offsets is required')
+    return Problem.at('', 'exactly one of the fields "cursor" and "offsets" is required')
   }
   if (cursor !== undefined) {
     const read = parseCursorCommits(cursor, 'cursor')
@@ -208,7 +208,7 @@ async function resetOffsets(
   const to = parseStartParameter(String(given.to), path.broker.nowMs(), true, 'to')
   if (to instanceof Problem) return problemResponse(to)
   if (to.kind === 'offset' && given.partition === undefined) {
-    return problemResponse(Problem.at('/to', 'resetting to an offset requires topic and partition'))
+    return problemResponse(Problem.at('/to', 'resetting to an offset requires the "topic" and "partition" fields'))
   }
   const { dryRun = false } = given
   const isMeant = (topic: string): boolean => caller.mayOnTopic('describe', topic)
@@ -230,7 +230,7 @@ function resolvePartitionFilter(
   { topic, partition }: Pick<GroupResetBody, 'topic' | 'partition'>,
 ): OffsetResetRequest['only'] | Problem {
   if (topic === undefined) {
-    return partition === undefined ? null : Problem.at('/partition', 'can only be used together with topic')
+    return partition === undefined ? null : Problem.at('/partition', 'can only be used together with the "topic" field')
   }
   const denied = caller.topicsRefusal('describe', [topic])
   if (denied !== null) return denied

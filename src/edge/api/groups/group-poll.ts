@@ -139,8 +139,8 @@ function readPollCall({ request, queryText, headers, caller }: HttpRequestContex
     const how = 'POST /v1/transactions/{transaction}/offsets'
     return new Problem(
       'malformed',
-      'commit cannot be used with transaction, because it takes effect even if the transaction aborts. Use ' +
-        `${how} instead.`,
+      'The "commit" and "transaction" parameters cannot be used together, because the offsets would stay ' +
+        `committed even if the transaction aborted. Use ${how} instead.`,
     )
   }
   return {

@@ -169,8 +169,8 @@ const groupProblemMappers: GroupProblemMappers = {
     const transaction = formatShortTransactionId(pending)
     const detail =
       `Transaction ${transaction} has a pending offset commit for group "${group}" on partition ${partition} ` +
-      `of topic "${topic}". Retry after the transaction ends. A restarted consumer can join with takeOver to ` +
-      'abort its previous transaction.'
+      `of topic "${topic}". Retry after the transaction ends. A restarted consumer can join with "takeOver": ` +
+      'true to abort its previous transaction.'
     return new Problem('offsets-pending', detail, { group, topic, partition, transaction, producerId, producerEpoch })
   },
   'nothing-to-reset': ({ group }) =>

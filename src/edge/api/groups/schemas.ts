@@ -112,8 +112,8 @@ export const GroupJoinOpenApiSchema = z
       .max(limits.GROUP_TOPICS_MAX)
       .describe('Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.'),
     from: StartPositionSchema.default('earliest').describe(
-      'Start position for partitions without a committed offset. `none` returns the error `no-position` instead. ' +
-        'Must be the same for all members.',
+      'Start position for partitions without a committed offset. With `none`, reading such a partition fails ' +
+        'with the error `no-position`. Must be the same for all members.',
     ),
     delivery: Delivery.default('at-least-once').describe(
       'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
@@ -137,8 +137,9 @@ export const GroupJoinOpenApiSchema = z
       .boolean()
       .default(false)
       .describe(
-        'Set to true when a process starts. Any other process that still uses this member name is fenced with ' +
-          '`replaced: true`. If false, an identical join is treated as a retry by the same process.',
+        'Set to true in the first join request after a consumer process starts. Any older process that still ' +
+          'uses this member name then receives the error `fenced` with `replaced: true`. If false, the broker ' +
+          'treats an identical join request as a retry by the same process.',
       ),
   })
   .openapi('GroupJoin', {
@@ -268,9 +269,9 @@ export const OffsetCommitOpenApiSchema = z
 /** An offset that is committed as part of a transaction. */
 const TransactionalOffsetSchema = OffsetCommitSchema.extend({
   from: Offset.optional().describe(
-    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another ' +
-      'consumer has committed a higher offset than this one. Committing the transaction also marks all ' +
-      'earlier records as consumed.',
+    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer ' +
+      'has committed a higher offset than this one. When the transaction commits, all records before this ' +
+      'offset also count as consumed.',
   ),
 })
 
@@ -285,7 +286,7 @@ export const TransactionOffsetsOpenApiSchema = z
       group: GroupNameSchema,
       cursor: ResponseCursorSchema.describe(
         'Cursor from the poll that returned the consumed records. The request fails if another consumer has ' +
-          'committed past the start of that poll.',
+          'committed an offset beyond the position at which that poll started reading.',
       ),
       ...committerFields,
     }),
@@ -326,8 +327,8 @@ export const OffsetResetOpenApiSchema = z
   .union([
     z.strictObject({
       to: StartPositionTextSchema.describe(
-        'New position: `earliest`, `latest`, `-N` for the last N records of each partition, or `@` followed by a ' +
-          'time.',
+        'New position: `earliest`, `latest`, a negative count such as `-10` (the last 10 records of each ' +
+          'partition), or a time such as `@-1h` (one hour ago) or `@2026-12-24T08:00:00Z`.',
       ),
       topic: z
         .string()
@@ -341,7 +342,8 @@ export const OffsetResetOpenApiSchema = z
       to: z
         .union([PartitionStartPositionSchema, Offset])
         .describe(
-          'New position: an offset, `earliest`, `latest`, `-N` for the last N records, or `@` followed by a time.',
+          'New position: an offset, `earliest`, `latest`, a negative count such as `-10` (the last 10 records), or ' +
+            'a time such as `@-1h` (one hour ago) or `@2026-12-24T08:00:00Z`.',
         ),
       topic: z.string().describe('Topic of the partition to reset.'),
       partition: PartitionNumberSchema.describe('Reset only this partition of `topic`.'),
@@ -377,7 +379,8 @@ export const GroupMembershipSchema = z
     state: MemberState,
     assignment: AssignmentSchema.describe('Partitions assigned to the member, excluding those being revoked.'),
     revoke: AssignmentSchema.optional().describe(
-      'Partitions that the member must release. It can still commit offsets for them until it does.',
+      'Partitions that the member must release. The member can still commit offsets for these partitions until ' +
+        'it releases them.',
     ),
     leader: MemberName.nullable().describe(
       'Name of the member that computes the assignment if `assignor` is `leader`. Otherwise null.',

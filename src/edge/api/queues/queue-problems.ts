@@ -21,7 +21,9 @@ export function queueRefusalToProblem(refusal: QueuesRefusal, topic: string): Pr
     case 'queue-differs': {
       const { queue, setting } = refusal
       if (setting === 'deleteDone') {
-        const detail = `Queue "${queue}" has a different deleteDone setting. All queues of a topic must use the same value.`
+        const detail =
+          `Queue "${queue}" has a different "deleteDone" setting (whether processed records are deleted). All ` +
+          'queues of a topic must use the same value.'
         return new Problem('queue-differs', detail, { queue, setting })
       }
       return new Problem(

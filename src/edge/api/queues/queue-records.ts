@@ -95,7 +95,9 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   if (leaseMs instanceof Problem) return leaseMs
   const hasLease = query.get('lease') !== undefined
   if (hasLease && leaseMs < limits.QUEUE_LEASE_MS_MIN) {
-    return new Problem('malformed', `lease must be at least ${limits.QUEUE_LEASE_MS_MIN}ms`, { parameter: 'lease' })
+    return new Problem('malformed', `The "lease" parameter must be at least ${limits.QUEUE_LEASE_MS_MIN}ms`, {
+      parameter: 'lease',
+    })
   }
   const ack = query.oneOf('ack', ['later', 'now'], 'later')
   if (ack instanceof Problem) return ack

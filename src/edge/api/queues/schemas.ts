@@ -84,7 +84,7 @@ const settings = {
     .optional()
     .describe(
       'If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the ' +
-        'default), it is skipped.',
+        'default), the queue skips the expired record.',
     ),
 }
 
@@ -93,8 +93,8 @@ export const QueuePutRequestSchema = z.strictObject({ from: z.string().optional(
 export const QueuePutOpenApiSchema = z
   .strictObject({
     from: StartPositionTextSchema.optional().describe(
-      'Start position of a new queue: `earliest` (default), `latest`, `-N` or `@` followed by a time. Ignored if ' +
-        'the queue exists.',
+      'Start position of a new queue: `earliest` (default), `latest`, a negative count such as `-10` (the last ' +
+        '10 records of each partition), or a time such as `@-1h` (one hour ago). Ignored if the queue exists.',
     ),
     ...settings,
   })
@@ -145,10 +145,10 @@ export const RedriveRequestSchema = z.strictObject({
 export const RedriveOpenApiSchema = z
   .strictObject({
     from: StartPositionTextSchema.optional().describe(
-      'Requeue only records at or after this position, such as `@` followed by a time.',
+      'Requeue only records at or after this position in the topic, for example `@-1h` (one hour ago).',
     ),
     until: StartPositionTextSchema.optional().describe(
-      'Requeue only records before this position, such as `@` followed by a time.',
+      'Requeue only records before this position in the topic, for example `@-1h` (one hour ago).',
     ),
     ...redrive,
   })
@@ -189,8 +189,8 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
 
 const counts = {
   backlog: Count.nullable().describe(
-    'Number of records that have not been delivered yet, calculated from offsets. Null if a partition ' +
-      'leader is unavailable.',
+    'Number of records that have not been delivered yet, estimated from the distance to the end of each ' +
+      'partition. Null if a partition leader is unavailable.',
   ),
   ready: Count.describe('Number of records that are ready for redelivery.'),
   leased: Count.describe('Number of records that are leased to receivers.'),
@@ -264,7 +264,8 @@ export type QueueView = z.output<typeof QueueSchema>
 
 export const ReceivedRecordSchema = FetchedRecordSchema.extend({
   receipt: ReceiptSchema.optional().describe(
-    'Receipt to use when you acknowledge, reject, release or extend the record. Omitted with `ack=now`.',
+    'Receipt to use when you acknowledge, reject, release or extend the record. Omitted if the request used ' +
+      '`ack=now`, which acknowledges records on delivery.',
   ),
   attempt: Attempt,
   leasedUntil: z
@@ -279,8 +280,8 @@ export const QueueReceiveResponseSchema = z
   .object({
     records: z.array(ReceivedRecordSchema).describe('The records delivered to this receiver.'),
     ready: Count.describe(
-      'Estimated number of records available to receive now. The number of records that have never been ' +
-        'delivered is calculated from offsets, so it can be too high.',
+      'Estimated number of records available to receive now. The estimate can be too high, because undelivered ' +
+        'records are counted as the difference between two offsets.',
     ),
     waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
     full: z

@@ -161,7 +161,7 @@ export const replicaOperations: readonly ControlOperation[] = [
     path: '/v1/brokers/{broker}/drain',
     ...operatorRouteDefaults,
     summary: 'Stop draining a broker',
-    responses: { 200: { about: 'The broker, which is no longer drained.', shape: BrokerDetailsSchema } },
+    responses: { 200: { about: 'The state of the broker after its drain was cancelled.', shape: BrokerDetailsSchema } },
     problems: [...CHANGE_PROBLEMS, 'unknown-broker'],
     run: (path, { address }) => setDrain(path, address.broker, 'none', 200),
   },
@@ -203,7 +203,10 @@ export const replicaOperations: readonly ControlOperation[] = [
     summary: 'Replace a broker that lost its data directory',
     body: { shape: ReplaceBrokerRequestSchema, isOptional: true },
     responses: {
-      200: { about: 'An empty data directory can now join under this broker ID.', shape: ReplacedBrokerSchema },
+      200: {
+        about: 'A broker with an empty data directory can now join the cluster under this broker ID.',
+        shape: ReplacedBrokerSchema,
+      },
     },
     problems: ['malformed', ...CHANGE_PROBLEMS, 'unknown-broker', 'voters-conflict'],
     run: replace,

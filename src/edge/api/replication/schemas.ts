@@ -113,8 +113,8 @@ export const BalanceResultSchema = z
     left: z
       .int()
       .describe(
-        'Number of moves that remain because one request starts only a limited number. Repeat the request ' +
-          'until no moves remain.',
+        'Number of moves that have not been started yet. Each request starts only a limited number of moves. ' +
+          'Repeat the request until no moves remain.',
       ),
     dryRun: z.boolean().describe('True if this was a dry run and nothing was moved.'),
   })
@@ -193,8 +193,7 @@ export const BrokerRemovalSchema = z
     left: z
       .int()
       .describe(
-        'Number of partitions from whose metadata the broker has not been removed yet. Repeat the request ' +
-          'until this number is 0.',
+        'Number of partitions whose metadata still lists the broker. Repeat the request until this number is 0.',
       ),
   })
   .openapi('Forgotten')

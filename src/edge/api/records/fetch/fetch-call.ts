@@ -83,7 +83,9 @@ export function parseFetchRequest(
 export function parsePreviewParam(query: QueryParams, form: ParsedFetchRequest['form']): number | Problem {
   if (query.get('preview') === undefined) return Infinity
   if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
-  return new Problem('malformed', 'preview requires format=record in an NDJSON response', { parameter: 'preview' })
+  return new Problem('malformed', 'To use the "preview" parameter with an NDJSON response, also pass format=record', {
+    parameter: 'preview',
+  })
 }
 
 export function parseTopicsParam(query: QueryParams): string[] | Problem {
@@ -92,12 +94,12 @@ export function parseTopicsParam(query: QueryParams): string[] | Problem {
     return new Problem('malformed', 'The topics parameter is required, for example topics=orders,payments')
   const topics = text.split(',')
   if (topics.length > limits.FETCH_TOPICS_MAX) {
-    return new Problem('malformed', `topics can list at most ${limits.FETCH_TOPICS_MAX} topics`, {
+    return new Problem('malformed', `The "topics" parameter can list at most ${limits.FETCH_TOPICS_MAX} topics`, {
       parameter: 'topics',
     })
   }
   if (new Set(topics).size < topics.length)
-    return new Problem('malformed', 'topics lists the same topic twice', { parameter: 'topics' })
+    return new Problem('malformed', 'The "topics" parameter lists the same topic twice', { parameter: 'topics' })
   return topics
 }
 
@@ -148,7 +150,7 @@ export function parseFetchStart(
   const cursor = query.get('cursor')
   const from = query.get('from')
   if (cursor === undefined) return from === undefined ? EARLIEST : parseStartParameter(from, nowMs, onePartition)
-  if (from !== undefined) return new Problem('malformed', 'cursor and from cannot be used together')
+  if (from !== undefined) return new Problem('malformed', 'The "cursor" and "from" parameters cannot be used together')
   return parseCursorStart(cursor, 'cursor', oneTopic)
 }
 
@@ -158,8 +160,8 @@ export function parseCursorStart(cursor: string, parameter: string, oneTopic: bo
   if (!oneTopic && entries.some((entry) => entry.topicId === null)) {
     return new Problem(
       'malformed',
-      'A cursor of the form partition.offset applies to a single topic. To read several topics, use the ' +
-        'cursor returned by a previous fetch.',
+      'A cursor of the form partition.offset, such as 0.42, applies to a single topic. To read several topics, ' +
+        'use the cursor returned by a previous fetch.',
     )
   }
   return { kind: 'cursor', entries }

@@ -97,7 +97,8 @@ function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: nu
   if (match === null && tags === null) {
     return new Problem(
       'malformed',
-      'A search requires at least one filter: key, contains, tags, or pointer with equals',
+      'A search requires at least one filter parameter: "key", "contains", "tags", or "pointer" together with ' +
+        '"equals"',
     )
   }
   const start = parseFetchStart(query, true, false, nowMs)

@@ -78,7 +78,8 @@ export function parseProduceRequest(
   if (given !== null && (kind === 'json' || lines === 'records')) {
     return new Problem(
       'malformed',
-      'With this body format, set the key, tags, timestamp and headers on each record, not on the request',
+      'With this body format, each record has its own key, tags, timestamp and headers. Set them in the body, ' +
+        'not in query parameters or HTTP headers',
     )
   }
   const parameters = given === null ? NO_PARAMETERS : RecordParameters.of(given)
@@ -168,7 +169,8 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
   const scheduleId = query.get('scheduleId') ?? null
   const hasDelay = query.get('delay') !== undefined
   if (at === undefined && scheduleId === null && !hasDelay) return null
-  if (at !== undefined && hasDelay) return new Problem('malformed', 'delay and at cannot be used together')
+  if (at !== undefined && hasDelay)
+    return new Problem('malformed', 'The "delay" and "at" parameters cannot be used together')
   if (scheduleId !== null && !isValidResourceName(scheduleId)) {
     return new Problem('invalid', 'scheduleId must have 1 to 249 characters from A-Z a-z 0-9 . _ -', {
       parameter: 'scheduleId',
@@ -205,7 +207,7 @@ function parseLineFormat(query: QueryParams, kind: ProduceBodyKind): LineFormat 
     if (split instanceof Problem) return split
     if (query.get('split') === undefined) return 'none'
     if (query.get('tombstone') !== undefined)
-      return new Problem('malformed', 'split and tombstone cannot be used together')
+      return new Problem('malformed', 'The "split" and "tombstone" parameters cannot be used together')
     return 'text'
   }
   const format = query.oneOf('format', ['value', 'record'], 'value')
@@ -217,14 +219,18 @@ function parseLineFormat(query: QueryParams, kind: ProduceBodyKind): LineFormat 
       ['tagPointer', 'tags'],
     ] as const) {
       if (query.get(pointer) !== undefined && query.get(plain) !== undefined) {
-        return new Problem('malformed', `${plain} and ${pointer} cannot be used together`)
+        return new Problem('malformed', `The "${plain}" and "${pointer}" parameters cannot be used together`)
       }
     }
     return 'values'
   }
   for (const name of PER_RECORD_PARAMETERS) {
     if (query.get(name) !== undefined) {
-      return new Problem('malformed', `${name} cannot be used with format=record. Set it on each record instead.`)
+      return new Problem(
+        'malformed',
+        `The "${name}" parameter cannot be used with format=record. Set the value on each record in the body ` +
+          'instead.',
+      )
     }
   }
   return 'records'

@@ -153,8 +153,8 @@ function missingBodyProblem(): Problem {
 function streamedProducerHeadersProblem(): Problem {
   return new Problem(
     'malformed',
-    'Producer-* headers cannot be used with a streamed upload. Send a Content-Length of at most ' +
-      `${BUFFERED_LINES_BYTES_MAX} and do not request an NDJSON response.`,
+    'Producer-* headers cannot be used with a streamed upload. To avoid streaming, send a Content-Length of ' +
+      `at most ${BUFFERED_LINES_BYTES_MAX} bytes and do not request an NDJSON response.`,
     { bytesMax: BUFFERED_LINES_BYTES_MAX },
   )
 }
