@@ -55,13 +55,14 @@ export const EVENTS = {
     'refused why',
   ),
   'clock-jumped': warn(
-    'The system clock jumped forward or backward. The `byMs` field gives the size of the jump in milliseconds. ' +
-      'The broker does not use the new time for record timestamps until the clock has stayed stable for a waiting ' +
-      'period, whose length is in the `believedInMs` field.',
+    'The system clock jumped forward or backward by the number of milliseconds in the `byMs` field. The broker ' +
+      'uses the new time for record timestamps only after the clock has stayed stable for a waiting period. The ' +
+      '`believedInMs` field gives that period in milliseconds.',
     'byMs believedInMs',
   ),
   'clock-followed': info(
-    'The system clock has been stable since it jumped. Record timestamps follow it again.',
+    'The system clock jumped earlier and has now stayed stable, so the broker uses it for record timestamps ' +
+      'again.',
     'byMs',
   ),
 
@@ -129,7 +130,8 @@ export const EVENTS = {
     'nodeId command',
   ),
   'join-waiting': warn(
-    'The seed broker is unreachable or cannot accept this broker into the cluster yet. This broker keeps retrying.',
+    'This broker is trying to join a cluster through the broker named in the `seed` field, which is unreachable ' +
+      'or cannot accept new brokers yet. This broker keeps retrying.',
     'seed why',
   ),
   'join-refused': error(
@@ -141,8 +143,8 @@ export const EVENTS = {
   'peer-down': info('The connection to another broker closed.', 'nodeId why'),
   'peer-not-reached': warn('Another broker is unreachable. This broker keeps retrying.', 'who reason'),
   'peer-refused': error(
-    'The connection handshake with another broker failed because the cluster secret, address or version did not ' +
-      'match. The `reason` field says which.',
+    'The handshake with another broker failed because of a mismatch in the cluster secret, the address or the ' +
+      'version. The `reason` field identifies the mismatch.',
     'who reason',
   ),
   'peer-twice': error(
@@ -190,11 +192,11 @@ export const EVENTS = {
     'why',
   ),
   'metadata-rolled-back': warn(
-    'The data directory was copied or restored from a backup, so its cluster metadata may be outdated. Start ' +
-      'the other brokers: this broker does not vote in Raft elections until it has caught up with a controller or ' +
-      'can reach all other voters. If you only moved the directory and another voter cannot be started, skip this ' +
-      'check by stopping the broker and deleting the file metadata/origin. If the other brokers are permanently ' +
-      'lost, run `naru cluster recover-quorum`.',
+    'The data directory was copied or restored from a backup, so its cluster metadata may be outdated. This ' +
+      'broker does not vote in Raft elections until it has caught up with a controller or can reach all other ' +
+      'voters. Start the other brokers. If they are permanently lost, run `naru cluster recover-quorum`. If you ' +
+      'only moved the directory, you can skip this check when another voter cannot be started: stop this broker and ' +
+      'delete the file `metadata/origin`.',
     'evidence lastIndex',
   ),
   'metadata-caught-up': info(
@@ -204,7 +206,8 @@ export const EVENTS = {
   ),
   'voters-changed': info('A broker was added to or removed from the voters of the metadata quorum.', 'nodeId change'),
   'feature-level-raised': info(
-    'The feature level of the cluster was raised from `was` to `featureLevel`.',
+    'The feature level (format version) of the cluster was raised. The `was` field gives the old level, and the ' +
+      '`featureLevel` field gives the new one.',
     'featureLevel was',
   ),
   'identity-copy-restored': warn(
@@ -233,8 +236,8 @@ export const EVENTS = {
 
   // --- Disk and write-ahead journal ---
   'disk-space': warn(
-    'Free disk space is running low. If it is below the minimum, the broker also rejects new records. See the ' +
-      'runbook `disk-low`, or `disk-refusing` if records are being rejected.',
+    'Free disk space is running low: see the runbook `disk-low`. If free space falls below the minimum required ' +
+      'for writes, the broker rejects new records: see the runbook `disk-refusing`.',
     'from to freeBytes totalBytes',
   ),
   'disk-space-back': info('Free disk space is back to normal.', 'from to freeBytes totalBytes'),
@@ -276,10 +279,9 @@ export const EVENTS = {
     'path detail',
   ),
   'log-tail-cut': warn(
-    'During crash recovery, the broker truncated an incomplete write at the end of a partition log. The ' +
-      '`droppedBatches` field counts the valid batches that followed the incomplete write and were removed with ' +
-      'it. If there were any, the broker checks whether another replica has them before it serves the partition ' +
-      'as leader.',
+    'During crash recovery, the broker truncated a partition log at an incomplete write. Valid batches after that ' +
+      'write were also removed, and the `droppedBatches` field counts them. If any were removed, the broker checks ' +
+      'whether another replica has them before serving the partition as leader.',
     'folder endOffset droppedBatches droppedBytes why',
   ),
   'log-tail-kept': info(
@@ -316,7 +318,8 @@ export const EVENTS = {
     'folder end upTo bytesBefore bytesAfter ms',
   ),
   'log-not-compacted': warn(
-    'Compaction of a partition log failed and will be retried. `end` contains the reason.',
+    'Compaction of a partition log failed and will be retried. The field named `end` gives the reason for the ' +
+      'failure.',
     'folder end upTo bytesBefore bytesAfter ms',
   ),
 
@@ -376,8 +379,9 @@ export const EVENTS = {
     'topicId partition producerId producerEpoch fate',
   ),
   'leader-lacks-committed-records': error(
-    'The partition leader is missing committed records, after an unclean election or data loss. This replica ' +
-      'may have the only copy, so it stops replicating instead of truncating its log.',
+    'The partition leader is missing committed records because of an unclean election or data loss. The follower ' +
+      'on this broker may have the only copy of those records, so it stops replicating instead of truncating its ' +
+      'log.',
     'folder offset highWatermark',
   ),
   'partition-recovered': warn(
@@ -429,9 +433,9 @@ export const EVENTS = {
     'path',
   ),
   'machine-snapshot-failed': warn(
-    'The broker could not write a snapshot of the scheduler, which tracks delayed records. If this broker takes ' +
-      "over their delivery after a failover, it must replay more of the scheduler's log, so delivery resumes " +
-      'later.',
+    'The broker could not write a snapshot of the scheduler, which tracks delayed records. Without the snapshot, ' +
+      'this broker must replay more of the scheduler log when it takes over after a failover. Delayed records may ' +
+      'then be delivered late.',
     'folder why',
   ),
   'queues-unreadable': error(
