@@ -57,7 +57,7 @@ export const alterTopic = <ThrowOnError extends boolean = false>(options: Option
 /**
  * Create a topic
  *
- * Creates a topic. The body is optional, and omitted settings use the defaults of the broker. The request is idempotent: it succeeds if the topic exists with the given settings, and fails with `topic-exists` if they differ.
+ * Creates a topic. The body is optional, and omitted settings use the defaults of the broker. If the topic already exists with the same settings, the request succeeds. If the topic exists with different settings, the request fails with `topic-exists`.
  */
 export const createTopic = <ThrowOnError extends boolean = false>(options: Options<CreateTopicData, ThrowOnError>): RequestResult<CreateTopicResponses, CreateTopicErrors, ThrowOnError> => (options.client ?? client).put<CreateTopicResponses, CreateTopicErrors, ThrowOnError>({
     url: '/v1/topics/{topic}',
@@ -85,7 +85,7 @@ export const addPartitions = <ThrowOnError extends boolean = false>(options: Opt
 /**
  * Retire a partition
  *
- * Stops writes to a partition and removes it, with its records, after `afterMs`. Consumers can read it until then. Consumer groups rebalance across the remaining partitions. The last writable partition cannot be retired.
+ * Stops writes to a partition immediately. After `afterMs` milliseconds, the broker deletes the partition and its records. Consumers can read the partition until then. Consumer groups rebalance across the remaining partitions. The last writable partition cannot be retired.
  */
 export const retirePartition = <ThrowOnError extends boolean = false>(options: Options<RetirePartitionData, ThrowOnError>): RequestResult<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError> => (options.client ?? client).post<RetirePartitionResponses, RetirePartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/retire',
@@ -120,14 +120,14 @@ export const getPartition = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Get the offsets of a partition as response headers
  *
- * Returns the same headers as getting the partition, without a body. Use it to check the current offsets cheaply.
+ * Returns the same headers as a GET request for the partition, without a body. Use this operation to check the current offsets cheaply.
  */
 export const headPartition = <ThrowOnError extends boolean = false>(options: Options<HeadPartitionData, ThrowOnError>): RequestResult<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError> => (options.client ?? client).head<HeadPartitionResponses, HeadPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}', ...options });
 
 /**
  * Create a producer id for idempotent writes
  *
- * Issues a producer id and epoch. A producer that sends them with consecutive sequence numbers can retry requests without creating duplicates. Sequence numbers start at 0 in each partition.
+ * Issues a producer id and epoch. Send the id, the epoch and a sequence number with each produce request. The broker uses these values to detect retries and does not store duplicates. Sequence numbers start at 0 in each partition.
  */
 export const createProducer = <ThrowOnError extends boolean = false>(options?: Options<CreateProducerData, ThrowOnError>): RequestResult<CreateProducerResponses, CreateProducerErrors, ThrowOnError> => (options?.client ?? client).post<CreateProducerResponses, CreateProducerErrors, ThrowOnError>({
     url: '/v1/producers',
@@ -183,7 +183,7 @@ export const joinGroup = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Send a heartbeat for a group member
  *
- * Keeps the session of a member alive while it processes records, and returns its current assignment. Send `owned` to confirm that revoked partitions have been released. With `wait`, the broker responds when the state or assignment changes.
+ * Keeps the session of a member alive while it processes records, and returns its current assignment. In the `owned` field, list the partitions that the member still processes. Omitting a revoked partition from that list confirms its release. If `wait` is set, the broker delays the response until the state or assignment of the member changes, for at most that long.
  */
 export const heartbeat = <ThrowOnError extends boolean = false>(options: Options<HeartbeatData, ThrowOnError>): RequestResult<HeartbeatResponses, HeartbeatErrors, ThrowOnError> => (options.client ?? client).post<HeartbeatResponses, HeartbeatErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/heartbeat',
@@ -225,7 +225,7 @@ export const putPlan = <ThrowOnError extends boolean = false>(options: Options<P
 /**
  * Delete the committed offsets of a group for one topic
  *
- * Deletes the committed offsets of a group for one topic or partition. No current member may subscribe to the topic. If the group consumes it again, it starts at the position in its `from` setting.
+ * Deletes the committed offsets of a group for one topic or partition. The request fails if a current member subscribes to the topic. If the group later consumes the topic again, reading starts at the position given by the group setting `from`.
  */
 export const deleteGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<DeleteGroupOffsetsData, ThrowOnError>): RequestResult<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).delete<DeleteGroupOffsetsResponses, DeleteGroupOffsetsErrors, ThrowOnError>({ url: '/v1/groups/{group}/offsets', ...options });
 
@@ -239,7 +239,7 @@ export const getGroupOffsets = <ThrowOnError extends boolean = false>(options: O
 /**
  * Commit offsets for a group
  *
- * Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has members, the request must name a member and can include only partitions assigned to it.
+ * Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has members, the request must name a member and can include only partitions assigned to that member.
  */
 export const putGroupOffsets = <ThrowOnError extends boolean = false>(options: Options<PutGroupOffsetsData, ThrowOnError>): RequestResult<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError> => (options.client ?? client).put<PutGroupOffsetsResponses, PutGroupOffsetsErrors, ThrowOnError>({
     url: '/v1/groups/{group}/offsets',
@@ -281,14 +281,14 @@ export const deleteQueue = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * Get a queue
  *
- * Returns the settings of a queue and the number of records that are undelivered, ready, leased, waiting and dead, in total and per partition.
+ * Returns the settings of a queue and its record counts, in total and per partition. Records are counted by state: not yet delivered, ready for delivery, leased to a receiver, waiting for a retry, or dead-lettered.
  */
 export const getQueue = <ThrowOnError extends boolean = false>(options: Options<GetQueueData, ThrowOnError>): RequestResult<GetQueueResponses, GetQueueErrors, ThrowOnError> => (options.client ?? client).get<GetQueueResponses, GetQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}', ...options });
 
 /**
  * Create or update a queue
  *
- * Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each record to one receiver at a time and redelivers it until it is acknowledged or dead. Several queues on one topic each receive every record. The request is idempotent.
+ * Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. Several queues on one topic each receive every record. The request is idempotent.
  */
 export const putQueue = <ThrowOnError extends boolean = false>(options: Options<PutQueueData, ThrowOnError>): RequestResult<PutQueueResponses, PutQueueErrors, ThrowOnError> => (options.client ?? client).put<PutQueueResponses, PutQueueErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}',
@@ -323,7 +323,7 @@ export const ackRecord = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Report that records failed
  *
- * Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record becomes dead when it reaches `attemptsMax`, or immediately if `dead` is true.
+ * Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record is dead-lettered instead if it has failed `attemptsMax` times, or if the request sets `dead: true`.
  */
 export const nackRecords = <ThrowOnError extends boolean = false>(options: Options<NackRecordsData, ThrowOnError>): RequestResult<NackRecordsResponses, NackRecordsErrors, ThrowOnError> => (options.client ?? client).post<NackRecordsResponses, NackRecordsErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/nack',
@@ -365,7 +365,7 @@ export const extendLeases = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Requeue dead records
  *
- * Makes dead records available for delivery again and resets their attempt counts. By default it requeues all dead records; use `from`, `until` and `limit` to select some. Their copies stay in the dead-letter topic.
+ * Makes the dead (dead-lettered) records of a queue available for delivery again and resets their attempt counts. To requeue only some of them, set `from`, `until` or `limit`. Copies that were written to a dead-letter topic stay in that topic.
  */
 export const redrive = <ThrowOnError extends boolean = false>(options: Options<RedriveData, ThrowOnError>): RequestResult<RedriveResponses, RedriveErrors, ThrowOnError> => (options.client ?? client).post<RedriveResponses, RedriveErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/redrive',
@@ -379,14 +379,14 @@ export const redrive = <ThrowOnError extends boolean = false>(options: Options<R
 /**
  * Discard dead records
  *
- * Removes all dead records from the queue, so that they can no longer be redriven. Their copies stay in the dead-letter topic.
+ * Removes all dead (dead-lettered) records from the queue, so that they can no longer be requeued. Copies that were written to a dead-letter topic stay in that topic.
  */
 export const discardDead = <ThrowOnError extends boolean = false>(options: Options<DiscardDeadData, ThrowOnError>): RequestResult<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError> => (options.client ?? client).delete<DiscardDeadResponses, DiscardDeadErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/dead', ...options });
 
 /**
  * List the delayed records of a topic
  *
- * Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a delayed record, produce it with `delay` or `at`.
+ * Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a delayed record, produce it with the query parameter `delay` or `at`.
  */
 export const listScheduled = <ThrowOnError extends boolean = false>(options: Options<ListScheduledData, ThrowOnError>): RequestResult<ListScheduledResponses, ListScheduledErrors, ThrowOnError> => (options.client ?? client).get<ListScheduledResponses, ListScheduledErrors, ThrowOnError>({ url: '/v1/topics/{topic}/scheduled', ...options });
 
@@ -463,7 +463,7 @@ export const runSchedule = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * List transactions
  *
- * Returns the transactions that have not completed, oldest first. Use it to find a transaction that blocks consumers. Set `state` to list recently committed or aborted transactions.
+ * Returns the transactions that have not completed, oldest first. Use this operation to find a transaction that blocks consumers. Set the `state` parameter to list recently committed or aborted transactions.
  */
 export const listTransactions = <ThrowOnError extends boolean = false>(options?: Options<ListTransactionsData, ThrowOnError>): RequestResult<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError> => (options?.client ?? client).get<ListTransactionsResponses, ListTransactionsErrors, ThrowOnError>({ url: '/v1/transactions', ...options });
 
@@ -533,14 +533,14 @@ export const getReadiness = <ThrowOnError extends boolean = false>(options?: Opt
 /**
  * Get Prometheus metrics
  *
- * Returns the metrics of the broker that receives the request. Scrape each broker separately. See [the metrics reference](/docs/manual/metrics). The example is shortened.
+ * Returns the metrics of the broker that receives the request. Scrape each broker separately. See [the metrics reference](/docs/manual/metrics). The example shows only part of the response.
  */
 export const getMetrics = <ThrowOnError extends boolean = false>(options?: Options<GetMetricsData, ThrowOnError>): RequestResult<GetMetricsResponses, GetMetricsErrors, ThrowOnError> => (options?.client ?? client).get<GetMetricsResponses, GetMetricsErrors, ThrowOnError>({ url: '/metrics', ...options });
 
 /**
  * List the limits of the broker
  *
- * Returns the size, count and time limits that this broker enforces. See [the limits reference](/docs/manual/limits). The example is shortened.
+ * Returns the size, count and time limits that this broker enforces. See [the limits reference](/docs/manual/limits). The example shows only part of the response.
  */
 export const getLimits = <ThrowOnError extends boolean = false>(options?: Options<GetLimitsData, ThrowOnError>): RequestResult<GetLimitsResponses, GetLimitsErrors, ThrowOnError> => (options?.client ?? client).get<GetLimitsResponses, GetLimitsErrors, ThrowOnError>({ url: '/v1/limits', ...options });
 
@@ -554,7 +554,7 @@ export const getHealthReport = <ThrowOnError extends boolean = false>(options?: 
 /**
  * Remove a broker from the cluster
  *
- * Unregisters a stopped broker that has no replicas and is not a voter. If the broker is gone permanently with its data, set `lost=true` to remove its replicas from their partitions.
+ * Unregisters a stopped broker that has no replicas and is not a voter. If the broker and its data are permanently lost, set `lost=true` to unregister it even though it has replicas. Those replicas are then removed from their partitions.
  */
 export const forgetBroker = <ThrowOnError extends boolean = false>(options: Options<ForgetBrokerData, ThrowOnError>): RequestResult<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError> => (options.client ?? client).delete<ForgetBrokerResponses, ForgetBrokerErrors, ThrowOnError>({ url: '/v1/brokers/{broker}', ...options });
 
@@ -568,7 +568,7 @@ export const getBroker = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Get recent statistics as time series
  *
- * Returns recent throughput, latency and resource statistics from the memory of each broker. A broker starts recording the series of a topic or group when they are first requested. The example is shortened.
+ * Returns recent throughput, latency and resource statistics from the memory of each broker. A broker starts recording statistics for a topic or group only when a client first requests those statistics. The example shows only part of the response.
  */
 export const getStats = <ThrowOnError extends boolean = false>(options?: Options<GetStatsData, ThrowOnError>): RequestResult<GetStatsResponses, GetStatsErrors, ThrowOnError> => (options?.client ?? client).get<GetStatsResponses, GetStatsErrors, ThrowOnError>({ url: '/v1/stats', ...options });
 
@@ -582,7 +582,7 @@ export const listEvents = <ThrowOnError extends boolean = false>(options?: Optio
 /**
  * Get the settings and build information of a broker
  *
- * Returns every server setting of a broker with its effective value and source, and the version of the executable. Secrets are not included. The example is shortened.
+ * Returns every server setting of a broker with its effective value and source, and the version of the executable. Secrets are not included. The example shows only part of the response.
  */
 export const getSettings = <ThrowOnError extends boolean = false>(options?: Options<GetSettingsData, ThrowOnError>): RequestResult<GetSettingsResponses, GetSettingsErrors, ThrowOnError> => (options?.client ?? client).get<GetSettingsResponses, GetSettingsErrors, ThrowOnError>({ url: '/v1/settings', ...options });
 
@@ -666,7 +666,9 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
 /**
  * Force an out-of-sync replica to lead an offline partition
  *
- * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. At feature level 6 or higher, you can also choose the current leader of an under-replicated partition, which makes its log authoritative. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from it. A replica that must truncate committed records first saves a copy of them in its `set-aside` directory.
+ * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Force such an election only if no in-sync replica can be restarted.
+ *
+ * At feature level 6 or higher, this operation also applies to an under-replicated partition that still has a leader. Choose the current leader to make the other replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from the leader. Before a replica truncates committed records, it copies those records to a directory named `set-aside`.
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',
@@ -708,7 +710,7 @@ export const undrainBroker = <ThrowOnError extends boolean = false>(options: Opt
 /**
  * Drain a broker
  *
- * Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, its data also moves to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.
+ * Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, the replicas on that broker also move to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.
  */
 export const drainBroker = <ThrowOnError extends boolean = false>(options: Options<DrainBrokerData, ThrowOnError>): RequestResult<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError> => (options.client ?? client).post<DrainBrokerResponses, DrainBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/drain',
@@ -722,7 +724,7 @@ export const drainBroker = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * Replace a broker that lost its data directory
  *
- * Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start the broker with the same id and an empty data directory, and it copies its data from the other brokers.
+ * Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start the broker with the same id and an empty data directory. The broker then copies its replicas from the other brokers.
  */
 export const replaceBroker = <ThrowOnError extends boolean = false>(options: Options<ReplaceBrokerData, ThrowOnError>): RequestResult<ReplaceBrokerResponses, ReplaceBrokerErrors, ThrowOnError> => (options.client ?? client).post<ReplaceBrokerResponses, ReplaceBrokerErrors, ThrowOnError>({
     url: '/v1/brokers/{broker}/replace',
@@ -827,7 +829,7 @@ export const getAccess = <ThrowOnError extends boolean = false>(options?: Option
 /**
  * Change the access mode or the permissions of anonymous clients
  *
- * Turns authentication on or off, or sets the grants for requests without credentials. To prevent a lockout, only a key with the `access` permission can turn authentication on. The request is idempotent.
+ * Turns authentication on or off, or sets the grants for requests without credentials. To turn authentication on, send the request with an API key that has the permission named `access`. This ensures that at least one key can still change the access settings afterwards. The request is idempotent.
  */
 export const putAccess = <ThrowOnError extends boolean = false>(options: Options<PutAccessData, ThrowOnError>): RequestResult<PutAccessResponses, PutAccessErrors, ThrowOnError> => (options.client ?? client).put<PutAccessResponses, PutAccessErrors, ThrowOnError>({
     url: '/v1/access',
@@ -904,7 +906,7 @@ export const rotateKey = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Fetch records from a topic
  *
- * Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the cursor in the next request to continue. The broker does not store this position. To have the broker store it, use a consumer group.
+ * Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass the cursor in the next request to continue. The broker does not store this position. To have the broker store the position, use a consumer group.
  *
  * Set `wait` for long polling. With `Accept: application/x-ndjson`, the response has one line per record and the cursor is in the `Naru-Cursor` header.
  */
@@ -915,7 +917,7 @@ export const fetch_ = <ThrowOnError extends boolean = false>(options: Options<Fe
  *
  * Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has the `create` permission. Records with the same key go to the same partition.
  *
- * Send `application/json` for one or more records, or `application/x-ndjson` to stream one value per line. Most other media types store the body as one raw value. Each batch is atomic, but a request that spans several batches or partitions is not. Send an `Idempotency-Key` to make retries safe.
+ * Send `application/json` for one or more records, or `application/x-ndjson` to stream one value per line. Most other media types store the body as one raw value. The broker stores records in batches and appends each batch atomically. A request that spans several batches or partitions can succeed in part. Send an `Idempotency-Key` to make retries safe.
  */
 export const produce = <ThrowOnError extends boolean = false>(options: Options<ProduceData, ThrowOnError>): RequestResult<ProduceResponses, ProduceErrors, ThrowOnError> => (options.client ?? client).post<ProduceResponses, ProduceErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/records',
@@ -957,7 +959,7 @@ export const fetchBatches = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Produce binary record batches to a partition
  *
- * Appends record batches that the client has encoded in the binary storage format. The broker validates them and stores them as sent. Do not use this operation to copy a topic, because fetched batches can contain metadata that only a broker may write. Fetch and produce JSON records instead.
+ * Appends record batches that the client has encoded in the binary storage format. The broker validates them and stores them as sent. Do not use this operation to copy a topic, because fetched batches can contain metadata that only a broker may write. To copy a topic, fetch and produce the records as JSON.
  */
 export const produceBatches = <ThrowOnError extends boolean = false>(options: Options<ProduceBatchesData, ThrowOnError>): RequestResult<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError> => (options.client ?? client).post<ProduceBatchesResponses, ProduceBatchesErrors, ThrowOnError>({
     bodySerializer: null,
@@ -979,7 +981,7 @@ export const fetchTopics = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * Produce records to several topics atomically
  *
- * Writes records to several topics in one transaction, and can commit consumer group offsets in the same transaction. Either all of it takes effect or none of it does. Send an `Idempotency-Key` to make retries safe.
+ * Writes records to several topics in one transaction, and can commit consumer group offsets in the same transaction. Either all records and offsets are committed, or none are. Send an `Idempotency-Key` to make retries safe.
  */
 export const produceTopics = <ThrowOnError extends boolean = false>(options: Options<ProduceTopicsData, ThrowOnError>): RequestResult<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError> => (options.client ?? client).post<ProduceTopicsResponses, ProduceTopicsErrors, ThrowOnError>({
     url: '/v1/records',
@@ -1007,7 +1009,7 @@ export const streamTopics = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Search a topic for matching records
  *
- * Scans a topic on the broker and streams the records that match all given filters. One request scans at most 1 GiB. If the final `done` line has `isComplete: false`, repeat the request with its cursor.
+ * Scans a topic on the broker and streams the records that match all given filters. One request scans at most 1 GiB. If the final `done` line has `isComplete: false`, the scan stopped early. To continue, repeat the request with the cursor from that line.
  */
 export const search = <ThrowOnError extends boolean = false>(options: Options<SearchData, ThrowOnError>): RequestResult<SearchResponses, SearchErrors, ThrowOnError> => (options.client ?? client).get<SearchResponses, SearchErrors, ThrowOnError>({ url: '/v1/topics/{topic}/search', ...options });
 
@@ -1021,9 +1023,9 @@ export const getRecordValue = <ThrowOnError extends boolean = false>(options: Op
 /**
  * Poll a group member: heartbeat, commit and fetch in one request
  *
- * Keeps the session of the member alive, commits the cursor in `commit`, and returns the next records from its assigned partitions. With at-least-once delivery, a poll without `commit` returns the same records again, so a lost response loses no records.
+ * Keeps the session of the member alive, commits the cursor given in the `commit` parameter, and returns the next records from the partitions assigned to the member. With at-least-once delivery, a poll without `commit` returns the same records again, so a lost response loses no records.
  *
- * A waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response reports them in the `Naru-Member-State` and `Naru-Generation` headers.
+ * A waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response reports the state of the member in the `Naru-Member-State` header and its generation in `Naru-Generation`.
  */
 export const poll = <ThrowOnError extends boolean = false>(options: Options<PollData, ThrowOnError>): RequestResult<PollResponses, PollErrors, ThrowOnError> => (options.client ?? client).post<PollResponses, PollErrors, ThrowOnError>({ url: '/v1/groups/{group}/members/{member}/poll', ...options });
 

@@ -10286,15 +10286,15 @@ export type FetchData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
+         * Position at which reading stops: `latest` for the current end of each partition, a time such as `@2026-12-24T08:00:00Z`, or a cursor from an earlier response.
          */
         until?: string;
         /**
@@ -10302,7 +10302,7 @@ export type FetchData = {
          */
         clamp?: boolean;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
         /**
@@ -10314,11 +10314,11 @@ export type FetchData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so the leader may have newer records even if the response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -10330,7 +10330,7 @@ export type FetchData = {
          */
         tags?: string;
         /**
-         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. If `tags` is also set, a record can match a tag from either parameter.
          */
         tag?: Array<string>;
         /**
@@ -10342,7 +10342,7 @@ export type FetchData = {
          */
         format?: 'value' | 'record';
         /**
-         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
          */
         preview?: string;
     };
@@ -10447,7 +10447,7 @@ export type ProduceData = {
          */
         at?: string;
         /**
-         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery, the id cannot be reused for one day. It becomes reusable sooner if 50000 more records with a `scheduleId` are delivered.
+         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id is reserved for one day or until 50000 more records with a `scheduleId` are delivered, whichever comes first. A reserved id cannot be reused.
          */
         scheduleId?: string;
         /**
@@ -10455,11 +10455,11 @@ export type ProduceData = {
          */
         ttl?: string;
         /**
-         * Key of the record. Not allowed with `application/json`, where each record has a `key` field.
+         * Key of the record. Not allowed with an `application/json` body. In such a body, set the `key` field of each record instead.
          */
         key?: string;
         /**
-         * Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.
+         * Comma-separated tags of the record. Not allowed with an `application/json` body. In such a body, set the `tags` field of each record instead.
          */
         tags?: string;
         /**
@@ -10471,7 +10471,7 @@ export type ProduceData = {
          */
         timestamp?: number | number;
         /**
-         * Produce a tombstone, which deletes `key` from a compacted topic. The body must be empty.
+         * Produce a tombstone (a record without a value) for the key in the `key` parameter. In a compacted topic, the tombstone deletes that key. The body must be empty.
          */
         tombstone?: boolean;
         /**
@@ -10582,15 +10582,15 @@ export type FetchPartitionData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
+         * Position at which reading stops: `latest` for the current end of each partition, a time such as `@2026-12-24T08:00:00Z`, or a cursor from an earlier response.
          */
         until?: string;
         /**
@@ -10598,7 +10598,7 @@ export type FetchPartitionData = {
          */
         clamp?: boolean;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
         /**
@@ -10610,11 +10610,11 @@ export type FetchPartitionData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so the leader may have newer records even if the response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -10626,7 +10626,7 @@ export type FetchPartitionData = {
          */
         tags?: string;
         /**
-         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. If `tags` is also set, a record can match a tag from either parameter.
          */
         tag?: Array<string>;
         /**
@@ -10638,7 +10638,7 @@ export type FetchPartitionData = {
          */
         format?: 'value' | 'record';
         /**
-         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
          */
         preview?: string;
     };
@@ -10715,7 +10715,7 @@ export type ProduceToPartitionData = {
          */
         'Idempotency-Key'?: string;
         /**
-         * Expected next offset of the partition, in quotes, such as "42". If it differs, nothing is appended and the request fails with `offset-mismatch`.
+         * Expected next offset of the partition, in quotes, such as "42". If the actual next offset differs, nothing is appended and the request fails with `offset-mismatch`.
          */
         'If-Match'?: string;
         /**
@@ -10763,7 +10763,7 @@ export type ProduceToPartitionData = {
          */
         at?: string;
         /**
-         * Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. After delivery, the id cannot be reused for one day. It becomes reusable sooner if 50000 more records with a `scheduleId` are delivered.
+         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id is reserved for one day or until 50000 more records with a `scheduleId` are delivered, whichever comes first. A reserved id cannot be reused.
          */
         scheduleId?: string;
         /**
@@ -10771,11 +10771,11 @@ export type ProduceToPartitionData = {
          */
         ttl?: string;
         /**
-         * Key of the record. Not allowed with `application/json`, where each record has a `key` field.
+         * Key of the record. Not allowed with an `application/json` body. In such a body, set the `key` field of each record instead.
          */
         key?: string;
         /**
-         * Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.
+         * Comma-separated tags of the record. Not allowed with an `application/json` body. In such a body, set the `tags` field of each record instead.
          */
         tags?: string;
         /**
@@ -10787,7 +10787,7 @@ export type ProduceToPartitionData = {
          */
         timestamp?: number | number;
         /**
-         * Produce a tombstone, which deletes `key` from a compacted topic. The body must be empty.
+         * Produce a tombstone (a record without a value) for the key in the `key` parameter. In a compacted topic, the tombstone deletes that key. The body must be empty.
          */
         tombstone?: boolean;
         /**
@@ -10898,15 +10898,15 @@ export type FetchBatchesData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
+         * Position at which reading stops: `latest` for the current end of each partition, a time such as `@2026-12-24T08:00:00Z`, or a cursor from an earlier response.
          */
         until?: string;
         /**
@@ -10914,7 +10914,7 @@ export type FetchBatchesData = {
          */
         clamp?: boolean;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
         /**
@@ -10926,11 +10926,11 @@ export type FetchBatchesData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so the leader may have newer records even if the response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
     };
@@ -11003,7 +11003,7 @@ export type ProduceBatchesData = {
     body: Blob | File;
     headers?: {
         /**
-         * Expected next offset of the partition, in quotes, such as "42". If it differs, nothing is appended and the request fails with `offset-mismatch`.
+         * Expected next offset of the partition, in quotes, such as "42". If the actual next offset differs, nothing is appended and the request fails with `offset-mismatch`.
          */
         'If-Match'?: string;
         /**
@@ -11129,15 +11129,15 @@ export type FetchTopicsData = {
          */
         topics: string;
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
+         * Position at which reading stops: `latest` for the current end of each partition, a time such as `@2026-12-24T08:00:00Z`, or a cursor from an earlier response.
          */
         until?: string;
         /**
@@ -11145,7 +11145,7 @@ export type FetchTopicsData = {
          */
         clamp?: boolean;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
         /**
@@ -11157,11 +11157,11 @@ export type FetchTopicsData = {
          */
         wait?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so the leader may have newer records even if the response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11173,7 +11173,7 @@ export type FetchTopicsData = {
          */
         tags?: string;
         /**
-         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. If `tags` is also set, a record can match a tag from either parameter.
          */
         tag?: Array<string>;
         /**
@@ -11185,7 +11185,7 @@ export type FetchTopicsData = {
          */
         format?: 'value' | 'record';
         /**
-         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
          */
         preview?: string;
     };
@@ -11362,19 +11362,19 @@ export type StreamData = {
     };
     query?: {
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so the leader may have newer records even if the response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11390,7 +11390,7 @@ export type StreamData = {
          */
         tags?: string;
         /**
-         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. If `tags` is also set, a record can match a tag from either parameter.
          */
         tag?: Array<string>;
     };
@@ -11462,19 +11462,19 @@ export type StreamTopicsData = {
          */
         topics: string;
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
+         * Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the same rack. That replica may lag behind the leader, so the leader may have newer records even if the response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the broker that was read.
          */
         replica?: 'leader' | 'nearest';
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11490,7 +11490,7 @@ export type StreamTopicsData = {
          */
         tags?: string;
         /**
-         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. If `tags` is also set, a record can match a tag from either parameter.
          */
         tag?: Array<string>;
     };
@@ -11569,7 +11569,7 @@ export type SearchData = {
          */
         pointer?: string;
         /**
-         * Value to compare with the field at `pointer`: the content of a string, or the JSON text of any other value, such as 42.
+         * Value to compare with the JSON field that the `pointer` parameter selects. Write a string without quotes, such as `alice`. Write any other value as JSON, such as `42` or `true`.
          */
         equals?: string;
         /**
@@ -11577,19 +11577,19 @@ export type SearchData = {
          */
         limit?: number;
         /**
-         * Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. Cannot be combined with `from`.
+         * Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. Cannot be combined with `from`.
          */
         cursor?: string;
         /**
-         * Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a time, or an offset when reading one partition.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed.
          */
         from?: string;
         /**
-         * End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.
+         * Position at which reading stops: `latest` for the current end of each partition, a time such as `@2026-12-24T08:00:00Z`, or a cursor from an earlier response.
          */
         until?: string;
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11597,11 +11597,11 @@ export type SearchData = {
          */
         tags?: string;
         /**
-         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. Combines with `tags`.
+         * Return only records with this tag, which may contain commas. Repeat the parameter to match any of several tags. If `tags` is also set, a record can match a tag from either parameter.
          */
         tag?: Array<string>;
         /**
-         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value from …/records/{offset}.
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
          */
         preview?: string;
     };
@@ -11663,7 +11663,7 @@ export type SearchError = SearchErrors[keyof SearchErrors];
 
 export type SearchResponses = {
     /**
-     * Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.
+     * Newline-delimited JSON. Lines contain matching records or report the progress of the search. The last line is `done` if the request succeeded, or `problem` if it failed.
      */
     200: SearchLine;
 };
@@ -11774,11 +11774,11 @@ export type PollData = {
          */
         generation?: number;
         /**
-         * Id of the transaction that consumes the records. The poll starts at the offsets that were added to that transaction but are not committed yet. Cannot be combined with `commit`.
+         * Id of the open transaction in which the client processes the records. If the client has added consumer offsets to that transaction, the poll starts at those offsets, although they are not committed yet. Cannot be combined with `commit`.
          */
         transaction?: string;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
         /**
@@ -11786,7 +11786,7 @@ export type PollData = {
          */
         wait?: string;
         /**
-         * Isolation level. With `committed`, reading stops before the first record of an open transaction, and the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open and aborted transactions. Compaction and archiving remove aborted records.
+         * Isolation level. With `committed`, reading stops before the first record of an open transaction. The response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. The records of a committed transaction can become visible in one partition slightly earlier than in another. With `uncommitted`, the response also includes records of open transactions, and aborted records that compaction or archiving has not removed yet.
          */
         isolation?: 'committed' | 'uncommitted';
         /**
@@ -11885,7 +11885,7 @@ export type ReceiveData = {
          */
         limit?: number;
         /**
-         * How long the records stay leased to this receiver, at least 1s. Defaults to `leaseMs` of the queue.
+         * How long the records stay leased to this receiver, at least 1s. Defaults to the `leaseMs` setting of the queue.
          */
         lease?: string;
         /**
@@ -11897,7 +11897,7 @@ export type ReceiveData = {
          */
         wait?: string;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
     };
@@ -11951,7 +11951,7 @@ export type ReceiveError = ReceiveErrors[keyof ReceiveErrors];
 
 export type ReceiveResponses = {
     /**
-     * The leased records. The list can be empty. An NDJSON response has one record per line, and its `Naru-Full` header lists the partitions that have reached their limit of unacknowledged and dead records.
+     * The leased records. The list can be empty. An NDJSON response has one record per line. The queue limits how many unacknowledged and dead-lettered records each partition can have. The `Naru-Full` header of an NDJSON response lists the partitions that have reached this limit.
      */
     200: Received;
 };
@@ -11980,7 +11980,7 @@ export type GetQueueRecordsData = {
          */
         limit?: number;
         /**
-         * Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.
+         * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
     };
@@ -12030,7 +12030,7 @@ export type GetQueueRecordsError = GetQueueRecordsErrors[keyof GetQueueRecordsEr
 
 export type GetQueueRecordsResponses = {
     /**
-     * The matching records with the lowest offsets in each partition.
+     * The queue records in the requested state, starting at the lowest offset in each partition.
      */
     200: HeldRecords;
 };

@@ -193,8 +193,8 @@ export class ResponseMemoryReservation {
     const connectionBytesMax = limits.CONNECTION_ANSWER_BYTES_MAX
     return new Problem(
       'busy',
-      `The buffer for unread responses is full (limit: ${bytesMax} bytes per broker, ${connectionBytesMax} ` +
-        'bytes per connection). The request had no effect. Retry shortly.',
+      `The buffer for responses that clients have not read yet is full (limit: ${bytesMax} bytes per broker, ` +
+        `${connectionBytesMax} bytes per connection). The request had no effect. Retry shortly.`,
       { bytesMax, connectionBytesMax },
     )
   }

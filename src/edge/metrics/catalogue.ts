@@ -45,7 +45,9 @@ export const METRIC_CATALOGUE = {
     'rack',
   ),
   naru_feature_level: gauge(
-    'Newest feature level that this executable supports (known) and active level of the cluster (in_force).',
+    'Feature level, which determines the available features and storage formats. The series labeled ' +
+      '"known" is the newest level that this executable supports. The series labeled "in_force" is the ' +
+      'active level of the cluster.',
     'level',
   ),
   naru_jit_enabled: gauge('1 if the JIT compiler is enabled, 0 if code is interpreted, which is several times slower.'),
@@ -55,12 +57,14 @@ export const METRIC_CATALOGUE = {
   process_open_fds: gauge('Number of open file descriptors.'),
   process_max_fds: gauge('Maximum number of open file descriptors (soft limit).'),
   process_start_time_seconds: gauge('Start time of the process in seconds since the Unix epoch.'),
-  naru_time_seconds: gauge('Clock that this broker uses for record timestamps, in seconds since the Unix epoch.'),
+  naru_time_seconds: gauge(
+    'Current time on the clock that this broker uses for record timestamps, in seconds since the Unix ' + 'epoch.',
+  ),
   naru_memory_bytes: gauge('Memory used by the JavaScript runtime in bytes, by kind.', 'kind'),
   naru_loop_lag_seconds: histogram('Event loop lag in seconds, measured with a 100 ms timer.', LAG_BUCKETS_SECONDS),
   naru_loop_step_seconds: histogram(
-    'Duration in seconds of the longest task in each delayed event loop sample, by kind of task. Lag is ' +
-      'sampled every 100 ms.',
+    'Duration in seconds of tasks that delayed the event loop, by kind of task. The broker measures event ' +
+      'loop lag every 100 ms. If the loop was delayed, the broker records the longest task of that interval.',
     LAG_BUCKETS_SECONDS,
     'kind',
   ),
@@ -90,12 +94,13 @@ export const METRIC_CATALOGUE = {
   ),
   naru_produce_batches_total: counter('Record batches appended by this broker as leader, excluding internal topics.'),
   naru_produce_replayed_total: counter(
-    'Duplicate produce requests that returned the original result, by deduplication method.',
+    'Retried produce requests that the broker recognized as duplicates and answered with the result of the ' +
+      'first attempt, by deduplication method.',
     'by',
   ),
   naru_budget_used_bytes: gauge(
-    'Bytes in use in each memory pool. When a pool is full, the broker rejects requests that need it. The ' +
-      'cache of recent writes evicts entries instead.',
+    'Bytes in use in each memory pool. A full pool causes the broker to reject requests that need memory ' +
+      'from that pool, except for the cache of recent writes, which evicts entries.',
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),
@@ -118,23 +123,25 @@ export const METRIC_CATALOGUE = {
 
   // --- Busiest topics. Each broker reports its own share, so sum across brokers. ---
   naru_topic_produce_records_total: counter(
-    'Records appended by this broker as leader, by topic (see --metrics-top).',
+    'Records appended by this broker as leader, by topic (--metrics-top limits the number of series).',
     'topic',
   ),
   naru_topic_produce_bytes_total: counter(
-    'Bytes of record batches appended by this broker as leader, by topic (see --metrics-top).',
+    'Bytes of record batches appended by this broker as leader, by topic (--metrics-top limits the number ' +
+      'of series).',
     'topic',
   ),
   naru_topic_fetch_records_total: counter(
-    'Records delivered to consumers by this broker, by topic (see --metrics-top).',
+    'Records delivered to consumers by this broker, by topic (--metrics-top limits the number of series).',
     'topic',
   ),
   naru_topic_fetch_bytes_total: counter(
-    'Bytes delivered to consumers by this broker, by topic (see --metrics-top).',
+    'Bytes delivered to consumers by this broker, by topic (--metrics-top limits the number of series).',
     'topic',
   ),
   naru_topic_log_bytes: gauge(
-    'Size in bytes of the partitions that this broker leads, by topic (see --metrics-top).',
+    'Size in bytes of the partitions that this broker leads, by topic (--metrics-top limits the number of ' +
+      'series).',
     'topic',
   ),
 
@@ -189,10 +196,12 @@ export const METRIC_CATALOGUE = {
     'Unix time at which the latest scrub pass completed, or 0 if none has completed since the broker started.',
   ),
   naru_journal_used_bytes: gauge(
-    'Bytes used in the active half of the write-ahead journal. The broker writes to the two halves ' + 'alternately.',
+    'The write-ahead journal has two halves, which the broker fills alternately. This metric is the number ' +
+      'of bytes used in the half that is being written.',
   ),
   naru_journal_size_bytes: gauge(
-    'Size of each half of the write-ahead journal in bytes. 0 if the journal is disabled.',
+    'Size in bytes of each of the two halves of the write-ahead journal, which the broker fills ' +
+      'alternately. 0 if the journal is disabled.',
   ),
   naru_disk_free_bytes: gauge('Free space in bytes on the volume that contains the data directory.'),
   naru_disk_size_bytes: gauge('Total size in bytes of the volume that contains the data directory.'),
@@ -205,20 +214,30 @@ export const METRIC_CATALOGUE = {
   naru_group_rebalances_total: counter('Consumer group rebalances.'),
   naru_group_commits_total: counter('Offset commit requests that succeeded.'),
   naru_group_fenced_total: counter('Requests rejected because the group member was fenced and must rejoin.'),
-  naru_group_lag_records: gauge('Consumer lag in records, by group and topic (see --metrics-top).', 'group', 'topic'),
+  naru_group_lag_records: gauge(
+    'Consumer lag in records, by group and topic (--metrics-top limits the number of series).',
+    'group',
+    'topic',
+  ),
   naru_group_lag_seconds: gauge(
-    'Age in seconds of the oldest unconsumed record, by group (see --metrics-top). 0 if the group is caught up.',
+    'Age in seconds of the oldest unconsumed record, by group (--metrics-top limits the number of series). ' +
+      '0 if the group is caught up.',
     'group',
   ),
-  naru_group_members: gauge('Number of members, by consumer group (see --metrics-top).', 'group'),
+  naru_group_members: gauge(
+    'Number of members, by consumer group (--metrics-top limits the number of series).',
+    'group',
+  ),
   naru_metrics_untracked: gauge(
-    'Topics, groups and queues that have no series of their own because of the --metrics-top limit, by kind.',
+    'Number of topics, groups and queues that are not reported individually in /metrics because they ' +
+      'exceed the --metrics-top limit, by kind.',
     'kind',
   ),
 
   // --- Transaction metrics, reported by the transaction coordinator ---
   naru_transactions: gauge(
-    'Incomplete transactions, by state. They block consumers that read only committed records.',
+    'Transactions that have not finished committing or aborting, by state. A consumer that reads only ' +
+      'committed records cannot read past the first record of such a transaction.',
     'state',
   ),
   naru_transactions_oldest_seconds: gauge('Age of the oldest incomplete transaction in seconds. 0 if there is none.'),
@@ -233,7 +252,8 @@ export const METRIC_CATALOGUE = {
     'state',
   ),
   naru_queue_oldest_seconds: gauge(
-    'Age in seconds of the oldest record in each queue that is neither acknowledged nor dead. 0 if there is none.',
+    'Age in seconds of the oldest record in each queue that is neither acknowledged nor dead-lettered. 0 ' +
+      'if there is none.',
     'topic',
     'queue',
   ),
@@ -273,18 +293,25 @@ export const METRIC_CATALOGUE = {
 
   // --- Cluster metrics ---
   naru_cluster_brokers: gauge('Registered brokers by state, according to the metadata on this broker.', 'state'),
-  naru_raft_has_controller: gauge('1 if this broker has a known controller, otherwise 0.'),
+  naru_raft_has_controller: gauge(
+    '1 if this broker can identify the current controller (the Raft leader), otherwise 0.',
+  ),
   naru_raft_is_controller: gauge('1 if this broker is the controller, otherwise 0.'),
   naru_raft_voters: gauge('Number of voters in the metadata quorum.'),
   naru_raft_voters_target: gauge(
     'Target number of voters in the metadata quorum, derived from the number of brokers and their racks.',
   ),
   naru_rack_loss_risks: gauge(
-    'Number of health check warnings that a single rack failure would stop writes. Updated every 10 s.',
+    'Number of rack placement warnings from the health check. Each warning means that the failure of one ' +
+      'rack would stop writes. Updated every 10 s.',
   ),
   naru_raft_term: gauge('Current Raft term of the metadata quorum.'),
   naru_raft_commit_index: gauge('Highest committed index of the metadata log.'),
-  naru_peer_up: gauge('1 if both connections to the peer broker are established, otherwise 0.', 'peer'),
+  naru_peer_up: gauge(
+    '1 if both connections to the peer broker (one for control messages, one for bulk data) are ' +
+      'established, otherwise 0.',
+    'peer',
+  ),
   naru_peer_refused_total: counter(
     'Connections to /v1/peer that were closed before completing the handshake, by reason.',
     'reason',

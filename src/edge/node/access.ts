@@ -97,8 +97,8 @@ export async function initializeAccessMode(
   }
   if (isOpenToOthers && allowOrigins.includes('*')) {
     throw new StartupError(
-      `--allow-origins * with open access on ${host} would give every website full access. List specific ` +
-        'origins, or require API keys.',
+      `--allow-origins * with open access on ${host} would give every website full access, because open ` +
+        'access does not authenticate requests. List specific origins in --allow-origins, or require API keys.',
     )
   }
   if (known === null && wanted === 'required' && join.length > 0) {
@@ -168,8 +168,8 @@ function explainAccessModeFailure(why: string): string {
       return '--access required needs --admin-key-file, because creating the first API key requires an admin key'
     case 'level-too-low':
       return (
-        '--access required needs feature level 3. Start the broker without --access, run naru cluster upgrade, ' +
-        'and then restart the broker with --access required.'
+        '--access required needs feature level 3, but the cluster runs at a lower level. Start the broker ' +
+        'without --access, run naru cluster upgrade, and then restart the broker with --access required.'
       )
     default:
       return `could not set the access mode of the cluster (${why}). Restart the broker to retry.`

@@ -14,7 +14,8 @@ export function resolveNodeId({ nodeId }: Pick<Config, 'nodeId'>, hostname: stri
   const ordinal = /-([0-9]{1,6})$/.exec(firstLabel(hostname))
   if (ordinal !== null) return Number(ordinal[1]) + 1
   throw new StartupError(
-    `--node-id hostname needs a host name that ends in a dash and a number, such as naru-2, but it is "${hostname}"`,
+    '--node-id hostname takes the id from the host name, which must end in a dash and a number, such as ' +
+      `naru-2. The host name of this machine is "${hostname}"`,
     INVALID_CONFIGURATION,
   )
 }

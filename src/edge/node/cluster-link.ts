@@ -259,9 +259,10 @@ function explainBlockers(
   if (blockers.size === 0) return null
   if ([...blockers.values()].includes('replacement')) {
     return (
-      `Broker ${self.nodeId} is waiting to be replaced: its data directory is empty, but the cluster has a ` +
-      'different data directory registered for this broker id. If the old directory is lost, run `naru cluster ' +
-      `replace ${self.nodeId}\` against another broker. Otherwise, restart this broker with the old directory.`
+      `Broker ${self.nodeId} is waiting to be replaced: its data directory is empty, but this broker id ` +
+      'previously joined the cluster with another data directory. If that old directory is lost, run `naru ' +
+      `cluster replace ${self.nodeId}\` with --server set to another broker. Otherwise, restart this broker ` +
+      'with the old directory.'
     )
   }
   const hosts = [...blockers.keys()].map((address) => new URL(address).host).toSorted()

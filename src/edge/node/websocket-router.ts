@@ -49,8 +49,8 @@ export class WebSocketRouter {
     if (this.#peers === null) {
       return new Problem(
         'unsupported',
-        'This broker does not accept connections from other brokers. To allow them, start it with ' +
-          '--cluster-secret-file',
+        'This broker does not accept connections from other brokers. To allow such connections, start this ' +
+          'broker with --cluster-secret-file',
       )
     }
     if (upgradePeerRequest(request, connection)) return null

@@ -164,7 +164,8 @@ export class PushGroupMember implements ActiveSubscription {
   replaced(): void {
     if (this.#isClosed) return
     const { group, member } = this
-    const detail = `Another process joined group "${group}" as member "${member}" and replaced this one`
+    const detail =
+      `Another process joined group "${group}" as member "${member}" and replaced the member on this ` + 'connection'
     this.#outlet.fenced(this, new Problem('fenced', detail, { group, member, replaced: true }))
   }
 
@@ -331,8 +332,8 @@ export class PushGroupMember implements ActiveSubscription {
     if (this.#join.topics.length > 1 && positions.some(({ topicId }) => topicId === null)) {
       return Problem.at(
         '/cursor',
-        'a cursor of the form partition.offset applies to a single topic; for several topics, use a cursor that ' +
-          'the broker sent',
+        'a cursor of the form partition.offset applies to a single topic (0.42 means partition 0, offset 42). ' +
+          'To read several topics, use the "cursor" field of a message that the broker sent',
       )
     }
     const unseen = caller.positionsRefusal(positions, this.#context.broker.image)

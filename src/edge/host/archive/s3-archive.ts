@@ -73,7 +73,10 @@ export class S3Archive implements Archive {
       // Reject a response that is longer than the requested range. Its bytes would fail checksum validation, and
       // readers would then skip intact records as corrupt.
       if (bytes.byteLength > end - start)
-        throw new ArchiveError('unavailable', `the storage ignored the Range header for ${name}`)
+        throw new ArchiveError(
+          'unavailable',
+          `the S3 server ignored the Range header in a request for part of the object ${name}`,
+        )
       return new Uint8Array(bytes)
     } catch (error) {
       if (error instanceof ArchiveError && error.message.startsWith('InvalidRange')) return new Uint8Array(0)
@@ -102,11 +105,11 @@ export class S3Archive implements Archive {
         return contents.map(({ key, size = 0 }) => ({ name: key.slice(this.#prefix.length), bytes: size }))
       }
       if (token === '' || token === options.continuationToken) {
-        throw new ArchiveError('unavailable', 'the listing is truncated but has no new continuation token')
+        throw new ArchiveError('unavailable', 'the S3 object listing is truncated but has no new continuation token')
       }
       options.continuationToken = token
     }
-    throw new ArchiveError('unavailable', `the listing returned ${EMPTY_PAGES_MAX} empty pages in a row`)
+    throw new ArchiveError('unavailable', `the S3 object listing returned ${EMPTY_PAGES_MAX} empty pages in a row`)
   }
 
   async #attempt<T>(name: string, run: (client: Bun.S3Client, key: string) => Promise<T>): Promise<T> {

@@ -23,7 +23,7 @@ export const hostCronEvaluator: CronEvaluator = {
     try {
       // An expression that matches only past dates is still valid.
       if (parseCached(expression, timeZone).nextRun(new Date(0)) !== null) return null
-      return { of: 'cron', message: 'the expression never matches any date' }
+      return { of: 'cron', message: 'the cron expression never matches any date' }
     } catch (error) {
       const why = error instanceof Error ? error.message.replace(/^\w+: /, '') : String(error)
       return { of: 'cron', message: `must be a cron expression such as 0 9 * * MON-FRI: ${why}` }

@@ -281,8 +281,9 @@ function stopping(): Problem {
 function tooLarge(bytes: number | null, bytesMax: number): Problem {
   return new Problem(
     'body-too-large',
-    `The request body exceeds the limit of ${bytesMax} bytes. To send a larger body to one topic, stream it ` +
-      'as application/x-ndjson or with the query parameter split=lines.',
+    `The request body exceeds the limit of ${bytesMax} bytes. To send a larger body to one topic, put one ` +
+      'record value on each line. Then set Content-Type: application/x-ndjson, or add the query parameter ' +
+      'split=lines.',
     bytes === null ? { bytesMax } : { bytes, bytesMax },
   )
 }

@@ -131,7 +131,9 @@ export class PushQueueReceiver implements ActiveSubscription {
     this.resume()
     if (lost.length === 0) return null
     const count = op.receipts.length - lost.length
-    const detail = `${lost.length} receipts are no longer valid: their leases expired or the records were already settled`
+    const detail =
+      `${lost.length} receipts are no longer valid: the leases of their records expired, or the records were ` +
+      'already acknowledged, rejected (nack) or released'
     return new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial')
   }
 

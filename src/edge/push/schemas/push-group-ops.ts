@@ -16,20 +16,23 @@ export const groupSubscribeFields = {
   member: z
     .string()
     .optional()
-    .describe('Member name in the group. A later join with the same name replaces this member.'),
+    .describe(
+      'Name of this member in the group. If another client later joins with the same name, that client ' +
+        'replaces this member.',
+    ),
   delivery: z
     .enum(['at-least-once', 'at-most-once'])
     .optional()
     .describe(
-      'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
-        'the same for all members.',
+      'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. All ' +
+        'members of the group must use the same value.',
     ),
   assignor: z
     .enum(['sticky', 'range', 'leader'])
     .optional()
     .describe(
-      'Partition assignment strategy. With `leader`, one member computes the assignment. Must be the same for all ' +
-        'members.',
+      'Partition assignment strategy. With `leader`, one member computes the assignment. All members of the ' +
+        'group must use the same value.',
     ),
   sessionMs: DurationMsSchema.optional(),
   pollMs: DurationMsSchema.optional().describe(
@@ -44,8 +47,8 @@ export const groupSubscribeFields = {
     .string()
     .optional()
     .describe(
-      'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
-        'partitions without a rebalance.',
+      'Static membership id. If this member stops, its partitions stay reserved until its session times out. ' +
+        'A member that joins with the same id during that time receives those partitions without a rebalance.',
     ),
 }
 
@@ -54,13 +57,16 @@ export const documentedGroupSubscribeFields = {
   group: GroupNameSchema.describe(
     'Consumer group to join. The connection is a member for as long as the subscription is open.',
   ),
-  member: GroupNameSchema.describe('Member name in the group. A later join with the same name replaces this member.'),
+  member: GroupNameSchema.describe(
+    'Name of this member in the group. If another client later joins with the same name, that client ' +
+      'replaces this member.',
+  ),
   from: z
     .enum(['earliest', 'latest', 'none'])
     .optional()
     .describe(
       'Start position for partitions without a committed offset. With `none`, such a partition causes the ' +
-        'error `no-position`. Must be the same for all members.',
+        'error `no-position`. All members of the group must use the same value.',
     ),
   delivery: groupSubscribeFields.delivery,
   assignor: groupSubscribeFields.assignor,
@@ -68,8 +74,8 @@ export const documentedGroupSubscribeFields = {
   pollMs: memberTimeoutFields.pollMs,
   rebalanceMs: memberTimeoutFields.rebalanceMs,
   static: GroupNameSchema.optional().describe(
-    'Static membership id. A member that joins with the same id within the session timeout inherits the ' +
-      'partitions without a rebalance.',
+    'Static membership id. If this member stops, its partitions stay reserved until its session times out. ' +
+      'A member that joins with the same id during that time receives those partitions without a rebalance.',
   ),
 }
 
@@ -117,17 +123,23 @@ const GROUP_START_POSITIONS: ReadonlySet<string> = new Set(['earliest', 'latest'
 export function validateSubscribeOp(op: SubscribeInput): Problem | null {
   if (op.group === undefined) {
     const foreign = GROUP_ONLY_FIELDS.find((field) => field in op)
-    return foreign === undefined ? null : Problem.at(`/${foreign}`, 'can only be used together with group')
+    return foreign === undefined ? null : Problem.at(`/${foreign}`, 'can only be used together with the "group" field')
   }
-  if (op.member === undefined) return Problem.at('/member', 'is required when group is set')
+  if (op.member === undefined) return Problem.at('/member', 'is required when the "group" field is set')
   if (op.cursor !== undefined)
-    return Problem.at('/cursor', 'cannot be used with group, because the group resumes from its committed offsets')
+    return Problem.at(
+      '/cursor',
+      'cannot be used with the "group" field, because the group resumes from its committed offsets',
+    )
   if (op.partition !== undefined)
-    return Problem.at('/partition', 'cannot be used with group, because the group assigns the partitions')
+    return Problem.at('/partition', 'cannot be used with the "group" field, because the group assigns the partitions')
   if (op.replica !== undefined)
-    return Problem.at('/replica', 'cannot be used with group, because group members read from partition leaders')
+    return Problem.at(
+      '/replica',
+      'cannot be used with the "group" field, because group members read from partition leaders',
+    )
   if (op.from !== undefined && !GROUP_START_POSITIONS.has(op.from)) {
-    return Problem.at('/from', 'must be earliest, latest or none when group is set')
+    return Problem.at('/from', 'must be "earliest", "latest" or "none" when the "group" field is set')
   }
   return null
 }
@@ -140,5 +152,5 @@ export function validateCommitOp({
   offsets?: unknown
 }): Problem | null {
   if (cursor !== undefined || offsets !== undefined) return null
-  return Problem.at('/cursor', 'a commit requires cursor or offsets')
+  return Problem.at('/cursor', 'a "commit" message requires the "cursor" field or the "offsets" field')
 }

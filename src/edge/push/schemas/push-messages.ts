@@ -59,20 +59,24 @@ export const ServerMessageSchema = z
         .int()
         .optional()
         .describe(
-          'Time when the credential expires and the connection closes, in Unix milliseconds. Send `hello` with a ' +
-            'new credential before then.',
+          'Expiry time of the API key or token, in Unix milliseconds. The broker closes the connection at that ' +
+            'time unless the client has sent a `hello` message with a new key or token.',
         ),
     }),
     z.strictObject({
       op: z.literal('subscribed'),
       id: z.string().describe('The `id` of the client message that this message responds to.'),
       cursor: Cursor.optional().describe(
-        'Start position of the subscription. Group members receive their positions in `assigned` instead.',
+        'Start position of the subscription. A consumer group member receives its start positions in the ' +
+          '`assigned` message instead.',
       ),
       servedBy: z
         .array(z.int())
         .optional()
-        .describe('Ids of the brokers whose replicas are read. Present if `replica` is `nearest`.'),
+        .describe(
+          'Ids of the brokers that the subscription reads from. Present if the `subscribe` message set `replica` ' +
+            'to `nearest`.',
+        ),
       generation: Generation.optional().describe('Generation of the member. Present for group subscriptions.'),
     }),
     z.strictObject({ op: z.literal('records'), sub: Sub, ...records }),
@@ -97,11 +101,14 @@ export const ServerMessageSchema = z
       id: z.string().describe('The `id` of the client message that this message responds to.'),
       topic: TopicNameSchema,
       count: z.int().describe('Number of records accepted.'),
-      created: z.literal(true).optional().describe('Present if this message created the topic.'),
+      created: z.literal(true).optional().describe('Present if the `produce` request created the topic.'),
       replayed: z
         .literal(true)
         .optional()
-        .describe('Present if this is the stored result of an earlier message with the same `idempotencyKey`.'),
+        .describe(
+          'Present if the request repeated the `idempotencyKey` of an earlier request. The response then ' +
+            'contains the result of that earlier request.',
+        ),
       partitions: z
         .array(PartitionResultSchema)
         .optional()

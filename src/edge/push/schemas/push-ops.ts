@@ -74,8 +74,9 @@ const SubscribeOp = z.strictObject({
     .string()
     .optional()
     .describe(
-      'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
-        'offset if `partition` is set.',
+      'Start position. The default is `earliest`. `latest` reads only new records. A negative number such as ' +
+        '`-10` starts at the last 10 records. A time such as `@2026-12-24T08:00:00Z` starts at that time. If ' +
+        '`partition` is set, an offset such as `42` is also allowed.',
     ),
   cursor: z.string().optional().describe('Cursor to resume from. Cannot be combined with `from`.'),
   tags: z
@@ -105,8 +106,9 @@ const SubscribeOp = z.strictObject({
     })
     .optional()
     .describe(
-      'Initial flow control credit. The broker sends records while the remaining `records` and `bytes` are ' +
-        'both above 0. If omitted, the broker sends as fast as the client reads.',
+      'Initial flow control credit: the number of records and bytes that the broker may send. Each delivery ' +
+        'reduces both numbers, and the broker pauses when either is used up. A `credit` message adds more. If ' +
+        'this field is omitted, the broker sends as fast as the client reads.',
     ),
   ...groupSubscribeFields,
 })
@@ -114,8 +116,12 @@ const CreditOp = z.strictObject({
   op: z.literal('credit'),
   id: Id.optional(),
   sub: Sub,
-  records: Amount.describe('Number of records to add to the credit.'),
-  bytes: Amount.describe('Number of bytes to add to the credit.'),
+  records: Amount.describe(
+    'Number of additional records that the broker may send on this subscription (flow control credit).',
+  ),
+  bytes: Amount.describe(
+    'Number of additional bytes that the broker may send on this subscription (flow control credit).',
+  ),
 })
 const produceFields = {
   op: z.literal('produce'),
@@ -125,7 +131,7 @@ const produceFields = {
     .int()
     .min(0)
     .optional()
-    .describe('Partition to write to. If omitted, the broker chooses it from the key.'),
+    .describe('Partition to write to. If omitted, the broker chooses the partition from the record key.'),
   acks: z.enum(['all', '1', '0']).default('all'),
   transaction: z.string().optional(),
   idempotencyKey: z
@@ -177,8 +183,9 @@ export const clientOpSchemas = {
     ...readFields,
     topics: Topics,
     from: StartPositionTextSchema.optional().describe(
-      'Start position: `earliest` (default), `latest`, `-N` for the last N records of each partition, or `@` ' +
-        'followed by a time.',
+      'Start position. The default is `earliest`. `latest` reads only new records. A negative number such as ' +
+        '`-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts ' +
+        'at that time.',
     ),
   }),
   subscribePartition: z.strictObject({
@@ -186,8 +193,9 @@ export const clientOpSchemas = {
     topics: OneTopic,
     partition: Partition,
     from: PartitionStartPositionSchema.optional().describe(
-      'Start position: `earliest` (default), `latest`, `-N` for the last N records, `@` followed by a time, or an ' +
-        'offset if `partition` is set.',
+      'Start position. The default is `earliest`. `latest` reads only new records. A negative number such as ' +
+        '`-10` starts at the last 10 records. A time such as `@2026-12-24T08:00:00Z` starts at that time. If ' +
+        '`partition` is set, an offset such as `42` is also allowed.',
     ),
   }),
   resume: z.strictObject({
@@ -199,7 +207,10 @@ export const clientOpSchemas = {
     ...readFields,
     topics: OneTopic,
     partition: Partition.optional(),
-    cursor: CursorTextSchema.describe('Cursor to resume from, or partition.offset pairs such as 0.42_1.17.'),
+    cursor: CursorTextSchema.describe(
+      'Position to resume from: a cursor that the broker sent, or partition.offset pairs joined by ' +
+        'underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1.',
+    ),
   }),
   join: z.strictObject({
     ...subscribeFields,
@@ -347,7 +358,7 @@ function validateProduceOp(
     return Problem.at('/records', `must be an array of records, nested at most ${limits.JSON_DEPTH_MAX} levels deep`)
   }
   if (head.idempotencyKey !== undefined && head.acks === '0') {
-    return Problem.at('/idempotencyKey', 'cannot be used with acks "0"')
+    return Problem.at('/idempotencyKey', 'cannot be used when the "acks" field is "0"')
   }
   if (head.transaction !== undefined && head.acks !== 'all') {
     return Problem.at('/acks', 'must be "all" in a transaction')

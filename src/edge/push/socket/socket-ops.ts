@@ -55,14 +55,14 @@ export function toPushRequest(op: SubscribeOp, nowMs: number): PushRequest | Pro
 function parseStartPosition({ topics, partition, cursor, from }: SubscribeOp, nowMs: number): FetchStart | Problem {
   if (cursor === undefined)
     return from === undefined ? EARLIEST : parseStartParameter(from, nowMs, partition !== undefined)
-  if (from !== undefined) return Problem.at('/from', 'cursor and from cannot be used together')
+  if (from !== undefined) return Problem.at('/from', 'the fields "cursor" and "from" cannot be used together')
   const entries = readCursor(cursor)
   if (entries instanceof Problem) return entries
   if (topics.length > 1 && entries.some(({ topicId }) => topicId === null)) {
     return Problem.at(
       '/cursor',
-      'a cursor of the form partition.offset applies to a single topic; for several topics, use a cursor that ' +
-        'the broker sent',
+      'a cursor of the form partition.offset applies to a single topic (0.42 means partition 0, offset 42). ' +
+        'To read several topics, use the "cursor" field of a message that the broker sent',
     )
   }
   return { kind: 'cursor', entries }
@@ -85,8 +85,9 @@ export function recordTooLargeForFrameError(chunk: RecordChunk, bytes: number): 
   const frameBytesMax = limits.SOCKET_FRAME_BYTES_MAX
   return new Problem(
     'record-too-large',
-    `The record at offset ${offset} of partition ${partition} needs a frame of ${bytes} bytes, which exceeds the ` +
-      'frame limit. Fetch it over HTTP, then subscribe again from nextCursor.',
+    `The record at offset ${offset} of partition ${partition} needs a frame of ${bytes} bytes, which ` +
+      'exceeds the WebSocket frame limit. Fetch the record over HTTP. To continue after it, subscribe again ' +
+      'with "cursor" set to the "nextCursor" field of this error.',
     { topic: chunk.topic, partition, offset, bytes, frameBytesMax, nextCursor: chunk.cursor },
   )
 }

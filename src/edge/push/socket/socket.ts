@@ -362,8 +362,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     if (subscription === undefined) return this.#send(encodeErrorMessage(target, unknownSubscriptionError(op.sub)))
     if (subscription.grant(op.records, op.bytes)) return
     const onMessage =
-      'cannot add credit: the subscription was opened without credit, or its total credit would exceed ' +
-      `${limits.CREDIT_MAX}`
+      'cannot add flow control credit (the number of records and bytes that the broker may send). If the ' +
+      'subscription was opened without the "credit" field, it has no flow control and needs no credit. ' +
+      `Otherwise, add a smaller amount: the unused credit cannot exceed ${limits.CREDIT_MAX} records or bytes ` +
+      `(${limits.QUEUE_RECORDS_MAX} records when receiving from a queue)`
     this.#send(encodeErrorMessage(target, Problem.at('/records', onMessage)))
   }
 

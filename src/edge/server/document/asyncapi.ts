@@ -26,8 +26,8 @@ const SECURITY_SCHEMES = {
     scheme: 'bearer',
     description:
       'An API key, or a JWT from an issuer that the broker trusts. Browsers cannot set the `Authorization` ' +
-      'header on a WebSocket. Instead, they add the subprotocol `bearer.<credential>`, with the credential ' +
-      'encoded as base64url.',
+      'header on a WebSocket. In a browser, encode the key or JWT as base64url, put `bearer.` before the ' +
+      'result, and pass that string as an additional WebSocket subprotocol.',
   },
   ticket: {
     type: 'httpApiKey',

@@ -68,9 +68,11 @@ export interface DataOperation {
 }
 
 const Binary = z.string().openapi({ type: 'string', format: 'binary' })
-const Lines = z
-  .string()
-  .openapi({ description: 'Newline-delimited JSON: one value per line, or one record per line with `format=record`.' })
+const Lines = z.string().openapi({
+  description:
+    'Newline-delimited JSON. Each line is a record value. With the query parameter `format=record`, each ' +
+    'line is a complete record instead.',
+})
 const Line = z.unknown().openapi({
   description: 'One line of newline-delimited JSON: a record value, or a complete record with `format=record`.',
 })
@@ -335,7 +337,9 @@ export const dataOperations: readonly DataOperation[] = [
     headers: [],
     answers: {
       200: {
-        about: 'Newline-delimited JSON with the matching records, progress lines and a final `done` or `problem` line.',
+        about:
+          'Newline-delimited JSON. Lines contain matching records or report the progress of the search. The last ' +
+          'line is `done` if the request succeeded, or `problem` if it failed.',
         content: { 'application/x-ndjson': SearchResponseLineSchema },
       },
     },
@@ -407,9 +411,9 @@ export const dataOperations: readonly DataOperation[] = [
     answers: {
       200: {
         about:
-          'The leased records. The list can be empty. An NDJSON response has one record per line, and its ' +
-          '`Naru-Full` header lists the partitions that have reached their limit of unacknowledged and dead ' +
-          'records.',
+          'The leased records. The list can be empty. An NDJSON response has one record per line. The queue ' +
+          'limits how many unacknowledged and dead-lettered records each partition can have. The `Naru-Full` ' +
+          'header of an NDJSON response lists the partitions that have reached this limit.',
         content: { 'application/json': QueueReceiveResponseSchema, 'application/x-ndjson': Line },
       },
     },
@@ -425,7 +429,7 @@ export const dataOperations: readonly DataOperation[] = [
     headers: [],
     answers: {
       200: {
-        about: 'The matching records with the lowest offsets in each partition.',
+        about: 'The queue records in the requested state, starting at the lowest offset in each partition.',
         content: { 'application/json': UnacknowledgedRecordsSchema },
       },
     },

@@ -58,9 +58,10 @@ export const delayedDeliveryParameters: readonly QueryParameter[] = [
   {
     name: 'scheduleId',
     about:
-      'Id for a single delayed record. Sending the same id again replaces the record if it is still waiting. ' +
-      'After delivery, the id cannot be reused for one day. It becomes reusable sooner if ' +
-      `${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered.`,
+      'Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, ' +
+      'the new record replaces it. After delivery, the id is reserved for one day or until ' +
+      `${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered, whichever comes first. ` +
+      'A reserved id cannot be reused.',
     shape: z.string().regex(/^[A-Za-z0-9._-]{1,249}$/),
   },
 ]
@@ -75,13 +76,16 @@ export const recordFieldParameters: readonly QueryParameter[] = [
   },
   {
     name: 'key',
-    about: 'Key of the record. Not allowed with `application/json`, where each record has a `key` field.',
+    about:
+      'Key of the record. Not allowed with an `application/json` body. In such a body, set the `key` field ' +
+      'of each record instead.',
     shape: z.string(),
   },
   {
     name: 'tags',
     about:
-      'Comma-separated tags of the record. Not allowed with `application/json`, where each record has a `tags` field.',
+      'Comma-separated tags of the record. Not allowed with an `application/json` body. In such a body, set ' +
+      'the `tags` field of each record instead.',
     shape: TagListTextSchema,
   },
   {
@@ -98,7 +102,9 @@ export const recordFieldParameters: readonly QueryParameter[] = [
   },
   {
     name: 'tombstone',
-    about: 'Produce a tombstone, which deletes `key` from a compacted topic. The body must be empty.',
+    about:
+      'Produce a tombstone (a record without a value) for the key in the `key` parameter. In a compacted ' +
+      'topic, the tombstone deletes that key. The body must be empty.',
     shape: z.boolean(),
   },
   {
@@ -139,8 +145,8 @@ export const partitionProduceHeaders: readonly QueryParameter[] = [
   {
     name: 'If-Match',
     about:
-      'Expected next offset of the partition, in quotes, such as "42". If it differs, nothing is appended and the ' +
-      'request fails with `offset-mismatch`.',
+      'Expected next offset of the partition, in quotes, such as "42". If the actual next offset differs, ' +
+      'nothing is appended and the request fails with `offset-mismatch`.',
     shape: z.string().regex(/^"(0|[1-9][0-9]{0,15})"$/),
   },
   {
@@ -165,10 +171,11 @@ export const partitionProduceHeaders: readonly QueryParameter[] = [
 const isolation: QueryParameter = {
   name: 'isolation',
   about:
-    'Isolation level. With `committed`, reading stops before the first record of an open transaction, and ' +
-    'the response then has a `heldBy` field or a `Naru-Held-By` header. A commit can become visible in one ' +
-    'partition slightly earlier than in another. With `uncommitted`, the response also includes records of ' +
-    'open and aborted transactions. Compaction and archiving remove aborted records.',
+    'Isolation level. With `committed`, reading stops before the first record of an open transaction. The ' +
+    'response then marks the blocked partition with the `heldBy` field or the `Naru-Held-By` header. ' +
+    'The records of a committed transaction can become visible in one partition slightly earlier than in ' +
+    'another. With `uncommitted`, the response also includes records of open transactions, and aborted ' +
+    'records that compaction or archiving has not removed yet.',
   shape: z.enum(['committed', 'uncommitted']).default('committed'),
 }
 
@@ -176,20 +183,25 @@ export const fetchRangeParameters: readonly QueryParameter[] = [
   {
     name: 'cursor',
     about:
-      'Position to resume from: the cursor of an earlier response, or partition.offset pairs such as 0.42_1.17. ' +
+      'Position to resume from: the cursor of an earlier response, or partition.offset pairs joined by ' +
+      'underscores. For example, `0.42_1.17` means offset 42 in partition 0 and offset 17 in partition 1. ' +
       'Cannot be combined with `from`.',
     shape: CursorTextSchema,
   },
   {
     name: 'from',
     about:
-      'Start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@` followed by a ' +
-      'time, or an offset when reading one partition.',
+      'Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A ' +
+      'negative number such as `-10` starts at the last 10 records of each partition. A time such as ' +
+      '`@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is ' +
+      'also allowed.',
     shape: StartPositionTextSchema.default('earliest'),
   },
   {
     name: 'until',
-    about: 'End position: `latest`, `@` followed by a time, or a cursor. Reading stops there.',
+    about:
+      'Position at which reading stops: `latest` for the current end of each partition, a time such as ' +
+      '`@2026-12-24T08:00:00Z`, or a cursor from an earlier response.',
     shape: UntilPositionSchema,
   },
   {
@@ -202,7 +214,8 @@ export const fetchRangeParameters: readonly QueryParameter[] = [
   {
     name: 'maxBytes',
     about:
-      'Maximum size of the stored data to read, such as 1MiB. At least one record is returned even if it is larger.',
+      'Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, ' +
+      'the broker still returns that record.',
     shape: Size.default('1MiB'),
   },
   {
@@ -215,8 +228,8 @@ export const fetchRangeParameters: readonly QueryParameter[] = [
     name: 'replica',
     about:
       'Replica to read from. `nearest` prefers a replica on the broker that receives the request, or in the ' +
-      'same rack. That replica may lag behind the leader, so `caughtUp` in the response means only that the ' +
-      'end of that replica was reached. The `servedBy` field or the `Naru-Served-By` header identifies the ' +
+      'same rack. That replica may lag behind the leader, so the leader may have newer records even if the ' +
+      'response has `caughtUp: true`. The `servedBy` field or the `Naru-Served-By` header identifies the ' +
       'broker that was read.',
     shape: z.enum(['leader', 'nearest']).default('leader'),
   },
@@ -238,8 +251,8 @@ export const recordFetchParameters: readonly QueryParameter[] = [
   {
     name: 'tag',
     about:
-      'Return only records with this tag, which may contain commas. Repeat the parameter to match any of several ' +
-      'tags. Combines with `tags`.',
+      'Return only records with this tag, which may contain commas. Repeat the parameter to match any of ' +
+      'several tags. If `tags` is also set, a record can match a tag from either parameter.',
     shape: z.array(Tag).min(1).max(limits.BATCH_TAGS_MAX),
   },
   {
@@ -259,8 +272,9 @@ export const recordFetchParameters: readonly QueryParameter[] = [
   {
     name: 'preview',
     about:
-      'Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` ' +
-      'instead of `value`. Get the full value from …/records/{offset}.',
+      'Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and ' +
+      '`valueBytes` instead of `value`. Get the full value with `GET ' +
+      '/v1/topics/{topic}/partitions/{partition}/records/{offset}`.',
     shape: Size,
   },
 ]
@@ -285,8 +299,8 @@ export const searchParameters: readonly QueryParameter[] = [
   {
     name: 'equals',
     about:
-      'Value to compare with the field at `pointer`: the content of a string, or the JSON text of any other value, ' +
-      'such as 42.',
+      'Value to compare with the JSON field that the `pointer` parameter selects. Write a string without ' +
+      'quotes, such as `alice`. Write any other value as JSON, such as `42` or `true`.',
     shape: z.string(),
   },
   {
@@ -336,8 +350,9 @@ export const groupPollParameters: readonly QueryParameter[] = [
   {
     name: 'transaction',
     about:
-      'Id of the transaction that consumes the records. The poll starts at the offsets that were added to that ' +
-      'transaction but are not committed yet. Cannot be combined with `commit`.',
+      'Id of the open transaction in which the client processes the records. If the client has added ' +
+      'consumer offsets to that transaction, the poll starts at those offsets, although they are not ' +
+      'committed yet. Cannot be combined with `commit`.',
     shape: z.string(),
   },
   ...recordFetchParameters.filter(({ name }) => ['limit', 'maxBytes', 'wait', 'isolation', 'format'].includes(name)),
@@ -353,7 +368,9 @@ export const queueReceiveParameters: readonly QueryParameter[] = [
   },
   {
     name: 'lease',
-    about: 'How long the records stay leased to this receiver, at least 1s. Defaults to `leaseMs` of the queue.',
+    about:
+      'How long the records stay leased to this receiver, at least 1s. Defaults to the `leaseMs` setting of ' +
+      'the queue.',
     shape: durationTextSchema(limits.QUEUE_LEASE_MS_MAX, limits.QUEUE_LEASE_MS_MIN),
   },
   {

@@ -118,7 +118,7 @@ function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] 
   return (
     <p class={records > 0 ? 'notice warn' : 'muted'}>
       The group has no committed offset in {formatCountWithNoun(partitions.length, 'partition')}
-      {records > 0 && ` containing ${formatCountWithNoun(records, 'record')}, so its lag there is unknown`}.
+      {records > 0 && ` containing ${formatCountWithNoun(records, 'record')}, so the lag for these records is unknown`}.
     </p>
   )
 }

@@ -66,8 +66,8 @@ function explainHotPartition(partitions: readonly GroupPartition[], lag: number)
   const share = (most.lag ?? 0) / lag
   if (share < HOT_SHARE) return []
   return [
-    `Partition ${most.topic}/${most.partition} accounts for ${Math.round(share * 100)}% of the lag. Most records ` +
-      `may share a few keys.`,
+    `Partition ${most.topic}/${most.partition} accounts for ${Math.round(share * 100)}% of the lag. A ` +
+      'likely cause is that many records have the same key and therefore go to this partition.',
   ]
 }
 
@@ -75,8 +75,9 @@ function explainIdleMembers({ members, partitions }: Group): string[] {
   const without = members.filter(({ assignment, target }) => assignment.length === 0 && target.length === 0)
   if (without.length === 0) return []
   return [
-    `No partitions are assigned to ${formatCount(without.length)} of the ${members.length} members. The group reads only ` +
-      `${formatCountWithNoun(partitions.length, 'partition')}.`,
+    `No partitions are assigned to ${formatCount(without.length)} of the ${members.length} members. The ` +
+      `group reads only ${formatCountWithNoun(partitions.length, 'partition')}, and each partition is ` +
+      'assigned to one member.',
   ]
 }
 

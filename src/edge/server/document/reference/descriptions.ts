@@ -8,11 +8,12 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
   return {
     // Records
     produce:
-      'Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has the ' +
-      '`create` permission. Records with the same key go to the same partition.\n\nSend `application/json` for one ' +
-      'or more records, or `application/x-ndjson` to stream one value per line. Most other media types store the ' +
-      'body as one raw value. Each batch is atomic, but a request that spans several batches or partitions is ' +
-      'not. Send an `Idempotency-Key` to make retries safe.',
+      'Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has ' +
+      'the `create` permission. Records with the same key go to the same partition.\n\nSend ' +
+      '`application/json` for one or more records, or `application/x-ndjson` to stream one value per line. ' +
+      'Most other media types store the body as one raw value. The broker stores records in batches and ' +
+      'appends each batch atomically. A request that spans several batches or partitions can succeed in ' +
+      'part. Send an `Idempotency-Key` to make retries safe.',
     produceToPartition:
       'Appends records to the given partition and accepts the same bodies as producing to a topic. Use `If-Match`' +
       ' to append only at an expected offset, or the `Producer-*` headers to detect duplicates by sequence ' +
@@ -20,15 +21,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     produceBatches:
       'Appends record batches that the client has encoded in the binary storage format. The broker validates ' +
       'them and stores them as sent. Do not use this operation to copy a topic, because fetched batches can ' +
-      'contain metadata that only a broker may write. Fetch and produce JSON records instead.',
+      'contain metadata that only a broker may write. To copy a topic, fetch and produce the records as JSON.',
     createProducer:
-      'Issues a producer id and epoch. A producer that sends them with consecutive sequence numbers can retry ' +
-      'requests without creating duplicates. Sequence numbers start at 0 in each partition.',
+      'Issues a producer id and epoch. Send the id, the epoch and a sequence number with each produce ' +
+      'request. The broker uses these values to detect retries and does not store duplicates. Sequence ' +
+      'numbers start at 0 in each partition.',
     fetch:
-      'Returns records from all partitions of a topic, with a cursor that marks the position after them. Pass ' +
-      'the cursor in the next request to continue. The broker does not store this position. To have the broker ' +
-      'store it, use a consumer group.\n\nSet `wait` for long polling. With `Accept: application/x-ndjson`, ' +
-      'the response has one line per record and the cursor is in the `Naru-Cursor` header.',
+      'Returns records from all partitions of a topic, with a cursor that marks the position after them. ' +
+      'Pass the cursor in the next request to continue. The broker does not store this position. To have the ' +
+      'broker store the position, use a consumer group.\n\nSet `wait` for long polling. With `Accept: ' +
+      'application/x-ndjson`, the response has one line per record and the cursor is in the `Naru-Cursor` ' +
+      'header.',
     fetchPartition:
       'Returns records from one partition in offset order. It works like fetching from a topic, except that ' +
       '`from` can also be a plain offset.',
@@ -47,8 +50,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Sends the records of the listed topics as one stream of server-sent events. Each `records` event names its' +
       ' topic, and its id is a cursor that covers all the topics.',
     search:
-      'Scans a topic on the broker and streams the records that match all given filters. One request scans at ' +
-      'most 1 GiB. If the final `done` line has `isComplete: false`, repeat the request with its cursor.',
+      'Scans a topic on the broker and streams the records that match all given filters. One request scans ' +
+      'at most 1 GiB. If the final `done` line has `isComplete: false`, the scan stopped early. To continue, ' +
+      'repeat the request with the cursor from that line.',
     getRecordValue:
       'Returns the value of the record at an offset as the response body, without a JSON envelope. The key and ' +
       'the timestamps are in the response headers.',
@@ -58,9 +62,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns one page of the topics that the caller is allowed to describe. Internal topics are listed only if ' +
       '`prefix` starts with `__`.',
     createTopic:
-      'Creates a topic. The body is optional, and omitted settings use the defaults of the broker. The request is' +
-      ' idempotent: it succeeds if the topic exists with the given settings, and fails with `topic-exists` if ' +
-      'they differ.',
+      'Creates a topic. The body is optional, and omitted settings use the defaults of the broker. If the ' +
+      'topic already exists with the same settings, the request succeeds. If the topic exists with different ' +
+      'settings, the request fails with `topic-exists`.',
     getTopic:
       'Returns the partitions of a topic with their offsets, leaders and replicas, and the effective value of ' +
       'each setting. Offsets are null for a partition whose leader is unavailable.',
@@ -74,9 +78,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Adds partitions until the topic has `count` of them. Existing records are not moved, so new records with ' +
       'an existing key may go to a different partition. The request is idempotent.',
     retirePartition:
-      'Stops writes to a partition and removes it, with its records, after `afterMs`. Consumers can read it until' +
-      ' then. Consumer groups rebalance across the remaining partitions. The last writable partition cannot be ' +
-      'retired.',
+      'Stops writes to a partition immediately. After `afterMs` milliseconds, the broker deletes the ' +
+      'partition and its records. Consumers can read the partition until then. Consumer groups rebalance ' +
+      'across the remaining partitions. The last writable partition cannot be retired.',
     trimTopic:
       'Advances the log start offset of one partition, which permanently deletes the records below ' +
       '`beforeOffset`. Disk space is freed when a segment contains only deleted records.',
@@ -84,8 +88,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns the offsets, leader, replicas and health of one partition. The `ETag` header has the log end ' +
       'offset, which you can send as `If-Match` in a conditional produce request.',
     headPartition:
-      'Returns the same headers as getting the partition, without a body. Use it to check the current offsets ' +
-      'cheaply.',
+      'Returns the same headers as a GET request for the partition, without a body. Use this operation to ' +
+      'check the current offsets cheaply.',
 
     // Consumer groups
     listGroups:
@@ -106,15 +110,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Removes a member and reassigns its partitions to the other members. The partitions of a static member stay' +
       ' reserved until its session times out.',
     heartbeat:
-      'Keeps the session of a member alive while it processes records, and returns its current assignment. Send ' +
-      '`owned` to confirm that revoked partitions have been released. With `wait`, the broker responds when the ' +
-      'state or assignment changes.',
+      'Keeps the session of a member alive while it processes records, and returns its current assignment. ' +
+      'In the `owned` field, list the partitions that the member still processes. Omitting a revoked ' +
+      'partition from that list confirms its release. If `wait` is set, the broker delays the response until ' +
+      'the state or assignment of the member changes, for at most that long.',
     poll:
-      'Keeps the session of the member alive, commits the cursor in `commit`, and returns the next records ' +
-      'from its assigned partitions. With at-least-once delivery, a poll without `commit` returns the same records ' +
-      'again, so a lost response loses no records.\n\nA waiting poll returns immediately if the state or assignment ' +
-      'of the member changes. An NDJSON response reports them in the `Naru-Member-State` and `Naru-Generation` ' +
-      'headers.',
+      'Keeps the session of the member alive, commits the cursor given in the `commit` parameter, and ' +
+      'returns the next records from the partitions assigned to the member. With at-least-once delivery, a ' +
+      'poll without `commit` returns the same records again, so a lost response loses no records.\n\nA ' +
+      'waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response ' +
+      'reports the state of the member in the `Naru-Member-State` header and its generation in ' +
+      '`Naru-Generation`.',
     retryRecords:
       'Copies records that the member could not process to the topic `{group}.retry`, so that they do not block ' +
       'their partition. After `attemptsMax` failures, a record goes to `{group}.dead` instead. The group must ' +
@@ -128,11 +134,12 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns the committed offset and lag of the group for each partition, and any offsets that are pending ' +
       'in a transaction. The response also has a cursor that encodes all the committed offsets.',
     putGroupOffsets:
-      'Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group has ' +
-      'members, the request must name a member and can include only partitions assigned to it.',
+      'Sets committed offsets from a list or a cursor. Offsets can move forward or backward. While the group ' +
+      'has members, the request must name a member and can include only partitions assigned to that member.',
     deleteGroupOffsets:
-      'Deletes the committed offsets of a group for one topic or partition. No current member may subscribe to ' +
-      'the topic. If the group consumes it again, it starts at the position in its `from` setting.',
+      'Deletes the committed offsets of a group for one topic or partition. The request fails if a current ' +
+      'member subscribes to the topic. If the group later consumes the topic again, reading starts at the ' +
+      'position given by the group setting `from`.',
     resetGroupOffsets:
       'Moves the committed offsets of a group to the start, the end, a time or an offset. The group must have no ' +
       'members. Use `dryRun` to preview the new offsets.',
@@ -140,12 +147,13 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     // Queues
     listQueues: 'Returns every queue of a topic with its settings and record counts.',
     getQueue:
-      'Returns the settings of a queue and the number of records that are undelivered, ready, leased, waiting and' +
-      ' dead, in total and per partition.',
+      'Returns the settings of a queue and its record counts, in total and per partition. Records are ' +
+      'counted by state: not yet delivered, ready for delivery, leased to a receiver, waiting for a retry, ' +
+      'or dead-lettered.',
     putQueue:
-      'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each record' +
-      ' to one receiver at a time and redelivers it until it is acknowledged or dead. Several queues on one topic' +
-      ' each receive every record. The request is idempotent.',
+      'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each ' +
+      'record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. ' +
+      'Several queues on one topic each receive every record. The request is idempotent.',
     deleteQueue:
       'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
       '`copies-pending` while dead records are still being copied to the dead-letter topic.',
@@ -164,8 +172,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Marks one leased record as processed. It is equivalent to acknowledging a list with one receipt, but needs' +
       ' no request body.',
     nackRecords:
-      'Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record becomes' +
-      ' dead when it reaches `attemptsMax`, or immediately if `dead` is true.',
+      'Counts a failed attempt for each leased record and redelivers it after the backoff delay. A record is ' +
+      'dead-lettered instead if it has failed `attemptsMax` times, or if the request sets `dead: true`.',
     releaseRecords:
       'Ends the leases of records that the receiver has not processed, for example when it shuts down. The ' +
       'records can be received again immediately, and the delivery does not count as an attempt.',
@@ -173,17 +181,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Restarts the leases of records with a new duration, counted from now. Call it before a lease expires if ' +
       'processing takes longer than expected.',
     redrive:
-      'Makes dead records available for delivery again and resets their attempt counts. By default it requeues ' +
-      'all dead records; use `from`, `until` and `limit` to select some. Their copies stay in the dead-letter ' +
-      'topic.',
+      'Makes the dead (dead-lettered) records of a queue available for delivery again and resets their ' +
+      'attempt counts. To requeue only some of them, set `from`, `until` or `limit`. Copies that were ' +
+      'written to a dead-letter topic stay in that topic.',
     discardDead:
-      'Removes all dead records from the queue, so that they can no longer be redriven. Their copies stay in the ' +
-      'dead-letter topic.',
+      'Removes all dead (dead-lettered) records from the queue, so that they can no longer be requeued. ' +
+      'Copies that were written to a dead-letter topic stay in that topic.',
 
     // Delayed records and schedules
     listScheduled:
       'Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a ' +
-      'delayed record, produce it with `delay` or `at`.',
+      'delayed record, produce it with the query parameter `delay` or `at`.',
     getScheduled:
       'Returns a record that is waiting for delivery. If it has recently been delivered or cancelled, the request' +
       ' fails with `already-delivered` or `already-cancelled`.',
@@ -206,16 +214,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
 
     // Transactions
     produceTopics:
-      'Writes records to several topics in one transaction, and can commit consumer group offsets in the same ' +
-      'transaction. Either all of it takes effect or none of it does. Send an `Idempotency-Key` to make retries ' +
-      'safe.',
+      'Writes records to several topics in one transaction, and can commit consumer group offsets in the ' +
+      'same transaction. Either all records and offsets are committed, or none are. Send an ' +
+      '`Idempotency-Key` to make retries safe.',
     beginTransaction:
       'Opens a transaction and returns its id. Add records by producing with `?transaction=`, and offsets with ' +
       '`POST /v1/transactions/{transaction}/offsets`. Then commit or abort it. The broker aborts a transaction ' +
       'that is still open after `timeoutMs`.',
     listTransactions:
-      'Returns the transactions that have not completed, oldest first. Use it to find a transaction that blocks ' +
-      'consumers. Set `state` to list recently committed or aborted transactions.',
+      'Returns the transactions that have not completed, oldest first. Use this operation to find a ' +
+      'transaction that blocks consumers. Set the `state` parameter to list recently committed or aborted ' +
+      'transactions.',
     getTransaction:
       'Returns the state of a transaction and the partitions and groups that it includes. The client that ' +
       'opened the transaction passes the full id that it received. A caller with the `monitor` permission can ' +
@@ -246,8 +255,10 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns whether the cluster requires authentication, and the grants that apply to requests without ' +
       'credentials.',
     putAccess:
-      'Turns authentication on or off, or sets the grants for requests without credentials. To prevent a lockout,' +
-      ' only a key with the `access` permission can turn authentication on. The request is idempotent.',
+      'Turns authentication on or off, or sets the grants for requests without credentials. To turn ' +
+      'authentication on, send the request with an API key that has the permission named `access`. This ' +
+      'ensures that at least one key can still change the access settings afterwards. The request is ' +
+      'idempotent.',
     listKeys: 'Returns one page of API keys, ordered by id, with their grants and quotas. Secrets are never included.',
     createKey:
       'Creates an API key with the given grants. The secret is in the `key` field of this response only, so store' +
@@ -272,22 +283,23 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       ' 503 otherwise. It requires no credentials.',
     getMetrics:
       'Returns the metrics of the broker that receives the request. Scrape each broker separately. See [the ' +
-      'metrics reference](/docs/manual/metrics). The example is shortened.',
+      'metrics reference](/docs/manual/metrics). The example shows only part of the response.',
     getLimits:
       'Returns the size, count and time limits that this broker enforces. See [the limits ' +
-      'reference](/docs/manual/limits). The example is shortened.',
+      'reference](/docs/manual/limits). The example shows only part of the response.',
     getHealthReport:
       'Checks the cluster and every live broker, and returns the current problems with advice for each. The HTTP ' +
       'status is 200 even if the cluster is unhealthy, so check the `status` field.',
     getStats:
-      'Returns recent throughput, latency and resource statistics from the memory of each broker. A broker starts' +
-      ' recording the series of a topic or group when they are first requested. The example is shortened.',
+      'Returns recent throughput, latency and resource statistics from the memory of each broker. A broker ' +
+      'starts recording statistics for a topic or group only when a client first requests those statistics. ' +
+      'The example shows only part of the response.',
     listEvents:
       'Returns recent structured log events. Each broker keeps its last 1,000 events in memory. To follow the ' +
       'log, repeat the request with `after` set to the id of the last event.',
     getSettings:
       'Returns every server setting of a broker with its effective value and source, and the version of the ' +
-      'executable. Secrets are not included. The example is shortened.',
+      'executable. Secrets are not included. The example shows only part of the response.',
 
     // Cluster
     getCluster:
@@ -319,27 +331,30 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     movePartitionLeader: 'Makes another in-sync replica the leader of a partition. No data is copied or lost.',
     recoverPartition:
       'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
-      'chosen replica does not have are lost. Use it only if no in-sync replica can be restarted. At feature ' +
-      'level 6 or higher, you can also choose the current leader of an under-replicated partition, which makes ' +
-      'its log authoritative. Do this if the leader is waiting for a lost replica, or if a follower refuses to ' +
-      'replicate from it. A replica that must truncate committed records first saves a copy of them in its ' +
-      '`set-aside` directory.',
+      'chosen replica does not have are lost. Force such an election only if no in-sync replica can be ' +
+      'restarted.\n\nAt feature level 6 or higher, this operation also applies to an under-replicated ' +
+      'partition that still has a leader. Choose the current leader to make the other replicas adopt its ' +
+      'log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate ' +
+      'from the leader. Before a replica truncates committed records, it copies those records to a directory ' +
+      'named `set-aside`.',
     balanceCluster:
       'Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers ' +
       'of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.',
     drainBroker:
-      'Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, its ' +
-      'data also moves to other brokers. Follow the progress with `GET /v1/brokers/{broker}`.',
+      'Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, ' +
+      'the replicas on that broker also move to other brokers. Follow the progress with `GET ' +
+      '/v1/brokers/{broker}`.',
     undrainBroker:
       'Allows a drained broker to lead partitions and receive replicas again. Moves that the drain started and ' +
       'that are still in progress are stopped.',
     forgetBroker:
-      'Unregisters a stopped broker that has no replicas and is not a voter.' +
-      ' If the broker is gone permanently with its data, set ' +
-      '`lost=true` to remove its replicas from their partitions.',
+      'Unregisters a stopped broker that has no replicas and is not a voter. If the broker and its data are ' +
+      'permanently lost, set `lost=true` to unregister it even though it has replicas. Those replicas are ' +
+      'then removed from their partitions.',
     replaceBroker:
-      'Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start the ' +
-      'broker with the same id and an empty data directory, and it copies its data from the other brokers.',
+      'Prepares the id of a stopped broker for reuse after its data directory was lost. Afterwards, start ' +
+      'the broker with the same id and an empty data directory. The broker then copies its replicas from the ' +
+      'other brokers.',
 
     // Archive
     getArchive:
