@@ -76,6 +76,13 @@ async function expectAllRecordsOn(name: string): Promise<void> {
   expect(await read()).toEqual(acknowledged)
 }
 
+function waitForThreeVoters(names: readonly string[]): Promise<void> {
+  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+    const statuses = await Promise.all(names.map((name) => brokers.get(name)!.call<{ voters: number[] }>('GET', '/v1/cluster')))
+    return statuses.every(({ voters }) => voters.length === 3 && (names.includes('two') || voters.includes(4)))
+  })
+}
+
 beforeEach(async () => {
   scratch = createScratchFolder('docs-cluster')
   ports = new Map(['7070', '7071', '7072', '7073'].map((port) => [port, findFreePort()]))
@@ -93,9 +100,12 @@ afterEach(async () => {
 test(
   'the documented commands add a broker and remove two without losing a record',
   async () => {
-    await runExample('cluster-changes', (line) =>
-      line.includes('broker 2') ? stop('two', 'stop') : stop('three', 'kill'),
-    )
+    await runExample('cluster-changes', async (line) => {
+      const isRetirement = line.includes('broker 2')
+      // The quorum survives the loss of a voter only if it has three.
+      await waitForThreeVoters(isRetirement ? ['one', 'two', 'three'] : ['one', 'three', 'four'])
+      await (isRetirement ? stop('two', 'stop') : stop('three', 'kill'))
+    })
     await expectAllRecordsOn('four')
     const status = await brokers.get('one')!.call<{ brokers: { id: number }[] }>('GET', '/v1/cluster')
     expect(status.brokers.map(({ id }) => id).toSorted((a, b) => a - b)).toEqual([1, 4])
