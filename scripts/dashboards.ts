@@ -146,6 +146,17 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Disk state', 'naru_disk_state', 'instance', 'state'),
       usagePanel('Write-ahead journal usage', 'naru_journal_used_bytes', 'naru_journal_size_bytes', 'instance'),
       usagePanel('Open log file limit usage', 'naru_log_open_files', 'naru_log_open_files_limit', 'instance'),
+      panel('Repaired ranges', 'naru_log_repairs_total', 'instance'),
+      panel('Bytes repaired', 'naru_log_repaired_bytes_total', 'instance'),
+      panel('Bytes scrubbed', 'naru_scrub_bytes_total', 'instance'),
+      {
+        title: 'Time since the last completed scrub or the broker start',
+        by: ['instance'],
+        unit: 's',
+        expr:
+          `time() - max by (instance) (naru_scrub_last_completed_timestamp_seconds${LABEL_SELECTOR} > 0 ` +
+          `or process_start_time_seconds${LABEL_SELECTOR})`,
+      },
     ],
     Process: [
       panel('Event loop lag (p99)', 'naru_loop_lag_seconds', 'instance'),
@@ -186,6 +197,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Brokers', 'naru_cluster_brokers', 'instance', 'state'),
       panel('Versions', 'naru_build_info', 'version', 'bun'),
       panel('Broker IDs and racks', 'naru_broker_info', 'instance', 'broker', 'rack'),
+      panel('Rack placement warnings', 'naru_rack_loss_risks', 'instance'),
       panel('Feature level', 'naru_feature_level', 'instance', 'level'),
       panel('Inter-broker connections up', 'naru_peer_up', 'instance', 'peer'),
       panel('Rejected inter-broker connections', 'naru_peer_refused_total', 'reason'),
@@ -194,6 +206,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Has a controller', 'naru_raft_has_controller', 'instance'),
       panel('Is the controller', 'naru_raft_is_controller', 'instance'),
       panel('Voters', 'naru_raft_voters', 'instance'),
+      panel('Target number of voters', 'naru_raft_voters_target', 'instance'),
       panel('Raft term', 'naru_raft_term', 'instance'),
       panel('Raft commit index', 'naru_raft_commit_index', 'instance'),
       panel('Topics', 'naru_topics', 'instance'),

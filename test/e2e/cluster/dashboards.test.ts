@@ -9,7 +9,7 @@ import {
   findMetricsInQuery,
   type DashboardPanel,
 } from '../../../scripts/dashboards.ts'
-import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
+import { METRIC_CATALOGUE, DEPRECATED_METRIC_ALIASES } from '../../../src/edge/metrics/catalogue.ts'
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { PrometheusProcess } from './prometheus.ts'
@@ -77,8 +77,10 @@ function queryPanel(expr: string): Promise<string[]> {
 }
 
 test('every metric appears on a dashboard, and the checked-in dashboards match the generated ones', async () => {
-  const shown = new Set(panels.flatMap(({ expr }) => findMetricsInQuery(expr)))
-  expect(Object.keys(METRIC_CATALOGUE).filter((name) => !shown.has(name as keyof typeof METRIC_CATALOGUE))).toEqual([])
+  const shown = new Set<string>(panels.flatMap(({ expr }) => findMetricsInQuery(expr)))
+  // A deprecated alias has the values of its metric, so the panel of that metric covers it.
+  for (const [alias, name] of DEPRECATED_METRIC_ALIASES) if (shown.has(name)) shown.add(alias)
+  expect(Object.keys(METRIC_CATALOGUE).filter((name) => !shown.has(name))).toEqual([])
   for (const [path, text] of renderDashboardFiles())
     expect(JSON.parse(await Bun.file(path).text())).toEqual(JSON.parse(text))
 })

@@ -78,7 +78,9 @@ async function expectAllRecordsOn(name: string): Promise<void> {
 
 function waitForThreeVoters(names: readonly string[]): Promise<void> {
   return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-    const statuses = await Promise.all(names.map((name) => brokers.get(name)!.call<{ voters: number[] }>('GET', '/v1/cluster')))
+    const statuses = await Promise.all(
+      names.map((name) => brokers.get(name)!.call<{ voters: number[] }>('GET', '/v1/cluster')),
+    )
     return statuses.every(({ voters }) => voters.length === 3 && (names.includes('two') || voters.includes(4)))
   })
 }
