@@ -57,7 +57,7 @@ const cases: readonly (Case & { what: string })[] = [
     what: 'a broker with --access required cannot join an open cluster',
     hasKey: true,
     flags: { ...JOIN_FLAGS, access: 'required' },
-    becomes: /being joined, which has open access/,
+    becomes: /the cluster that it joins does not require API keys/,
   },
   {
     what: 'joining an open cluster on all interfaces fails and explains how to enable authentication',

@@ -103,8 +103,8 @@ export async function initializeAccessMode(
   }
   if (known === null && wanted === 'required' && join.length > 0) {
     throw new StartupError(
-      '--access required conflicts with the cluster being joined, which has open access. Remove --access, and ' +
-        'use PUT /v1/access to change the mode.',
+      'This broker was started with "--access required", but the cluster that it joins does not require API keys. ' +
+        'Remove the --access flag. To make the cluster require keys, use PUT /v1/access.',
     )
   }
   if (known === null && wanted !== null) await setInitialAccessMode(broker, wanted, adminKey)
