@@ -297,7 +297,7 @@ export class FetchSession {
     // Each session needs its own readers, because a remote fetch ends with its session.
     const positions = this.positions.map((position, i) => {
       const offset = offsets[i] ?? 0
-      return { ...position, place: position.reader.fork(position.topic, offset), offset, jump: null }
+      return { ...position, reader: position.reader.fork(position.topic, offset), offset, jump: null }
     })
     const session = new FetchSession(this.#host, positions, this.#routes, this.#picksUpNew, this.#extraWaitList)
     session.#wakesSeen = this.#wakesSeen

@@ -19,12 +19,12 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     quietSinceMs: -Infinity,
     afterRound: () => () => {},
   })
-  const room = new WaitList()
+  const waitList = new WaitList()
   let looks = 0
   const replica = {
     partition: 0,
-    starting: null,
-    room,
+    startOffsetLoad: null,
+    waitList,
     startOffset: 0,
     highWatermark: 0,
     visibleEnd: 0,
@@ -37,7 +37,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
       if (++looks === 2)
         queueMicrotask(() => {
           replica.highWatermark = 1
-          waiting.wake(room)
+          waiting.wake(waitList)
         })
       return null
     },

@@ -12,9 +12,8 @@ function createStubReplica(fates: string[]): Replica {
   return {
     isLoading: false,
     partition: 0,
-    keyHeld() {
-      if (++looks > KEY_LOOKUPS_MAX)
-        throw new Error('it looks again and again, and nothing else in the process goes on')
+    findStoredKey() {
+      if (++looks > KEY_LOOKUPS_MAX) throw new Error('the key lookup repeats without yielding to the event loop')
       return { ranges: [{ appendedAt: 1, lastOffset: 7 }] }
     },
     wallMsOf: (appendedAt: number) => appendedAt,

@@ -55,7 +55,7 @@ test('backs off between retries if a full disk rejects the renumbering of a sche
       image: { isDeleted: () => false },
       dataRoute: () => ({ replica: () => ({ end() {} }), acksRefusal: () => ({ kind: 'producer-unknown' }) }),
     },
-    producePath: { builders: { take: () => ({ finish: () => new Uint8Array(0), clear() {} }), give() {} } },
+    producePath: { builders: { take: () => ({ finish: () => new Uint8Array(0), clear() {} }), release() {} } },
   }
   new ScheduledPartitionDelivery(host as unknown as ScheduledDeliveryHost, name, { drained() {}, retired() {} }).run()
   clock.pass(1_000)
@@ -82,7 +82,7 @@ test('redirects a scheduled record that a retiring partition rejected once the l
     clock,
     timers: new Timers(clock),
     isOver: false,
-    traffic: { deliveredAfter() {} },
+    traffic: { recordDelivery() {} },
     machine: { isWaiting: () => true },
     stored: { committedEnd: 1, read: () => Promise.resolve([writer.written.parts[0].stored(0)]) },
     submit: ({ kind, partition, places }: { kind: string; partition: number; places: number[] }) => {
@@ -94,7 +94,7 @@ test('redirects a scheduled record that a retiring partition rejected once the l
     },
     wait: (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve)),
     routes: { image: { isDeleted: () => false }, dataRoute: () => route },
-    producePath: { builders: { take: () => new BatchBuilder(hostCodec), give() {} } },
+    producePath: { builders: { take: () => new BatchBuilder(hostCodec), release() {} } },
   }
   new ScheduledTopicDelivery(host as unknown as ScheduledDeliveryHost, topic).wake()
   clock.pass(1_000)
