@@ -115,7 +115,7 @@ async function benchOffsetCommits(
   return [
     {
       path: `single-offset commits, synced, n=${COMMIT_CONNECTIONS}`,
-      measured: measured,
+      measured,
       recordsPerRequest: 1,
       payloadBytes: 0,
       against: '20 000/s',

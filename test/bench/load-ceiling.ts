@@ -13,7 +13,7 @@ export async function benchLoadGeneratorLimit(world: BenchContext): Promise<Benc
       { name: 'trivial', server, connections, requests: [encodeRawProduceRequest('/')] },
     ])
     const path = `load generator maximum, n=${connections}`
-    rows.push({ path, measured: measured, recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES })
+    rows.push({ path, measured, recordsPerRequest: 1, payloadBytes: RAW_RECORD_BYTES })
   }
   return rows
 }

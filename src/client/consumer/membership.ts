@@ -222,7 +222,7 @@ export class Membership {
   /** Returns and clears the positions processed since the last call. Returns null if there are none. */
   takePendingCommit(): PendingCommit | null {
     if (this.#processedCursor === null && this.#uncommittedAssignments.length === 0) return null
-    const offsets = this.#uncommittedAssignments.map(({ place, processedOffset: processedOffset }) => ({
+    const offsets = this.#uncommittedAssignments.map(({ place, processedOffset }) => ({
       ...place,
       nextOffset: processedOffset,
     }))

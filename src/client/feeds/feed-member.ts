@@ -73,7 +73,7 @@ export function isMemberRemoved(error: unknown): boolean {
  * coordinator removes the member after `sessionMs`.
  */
 export async function leaveGroup({ brokers }: FeedContext, membership: Membership): Promise<void> {
-  const { latestGeneration: generation, hasExplicitName: hasExplicitName } = membership
+  const { latestGeneration: generation, hasExplicitName } = membership
   const query = hasExplicitName && generation !== null ? { query: { generation } } : null
   await brokers.request(DISCONNECTED_LEAVE_TIMEOUT_MS, new AbortController().signal, (client, signal) =>
     client.delete({ url: urlOf(membership), ...query, signal }),
@@ -139,7 +139,7 @@ class HttpMemberSession {
 
   #join(): Promise<MemberStatus> {
     const { topics, from, tags } = this.#context
-    const { settings, hasExplicitName: hasExplicitName } = this.#membership
+    const { settings, hasExplicitName } = this.#membership
     const takeOver = hasExplicitName ? { takeOver: true } : null
     this.#membership.latestGeneration = null
     const body = { topics, from, ...(tags === null ? null : { tags }), ...settings, ...takeOver }

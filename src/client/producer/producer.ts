@@ -392,10 +392,7 @@ export class Producer {
   /**
    * Reports a failed batch to the application, and invalidates the topic metadata if the error shows that it is stale.
    */
-  #failed(
-    { topic, partition, recordCount, hasUnawaitedRecords: hasUnawaitedRecords }: PendingBatch,
-    error: NaruError,
-  ): void {
+  #failed({ topic, partition, recordCount, hasUnawaitedRecords }: PendingBatch, error: NaruError): void {
     if (hasUnawaitedRecords) this.#failure ??= error
     if (error.code === 'unknown-topic') this.#topics.get(topic)?.forget()
     if (error.code === 'unknown-partition' || error.code === 'partition-retiring')

@@ -87,7 +87,7 @@ export class Budget {
 
   #admitWaiters(): void {
     if (this.#growing !== null) {
-      const { isSettled: isSettled, amount, held } = this.#growing
+      const { isSettled, amount, held } = this.#growing
       if (!isSettled && !this.#fits(amount, held)) return
       this.#admit(this.#growing)
       this.#growing = null

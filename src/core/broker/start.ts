@@ -285,7 +285,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     folderState,
     replication,
   })
-  const routes = new TopicRoutes({ nodeId, isStandalone: isStandalone, topicDefaults, replicas, metadata })
+  const routes = new TopicRoutes({ nodeId, isStandalone, topicDefaults, replicas, metadata })
   const quota = new PartitionQuota(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
   const topicCommands = new TopicCommands({
     hasArchive: settings.archive !== undefined,

@@ -126,7 +126,7 @@ export class FetchService implements FetchSessionDependencies {
   async statuses(topic: TopicImage): Promise<ReadonlyMap<number, PartitionStatus>> {
     const { routes, trims } = this.#context
     // Wait for the log start offset, which may have to be loaded from the archive.
-    for (const { startOffsetLoad: startOffsetLoad } of routes.route(topic.id)?.replicas ?? []) await startOffsetLoad
+    for (const { startOffsetLoad } of routes.route(topic.id)?.replicas ?? []) await startOffsetLoad
     const localStatus = (partition: number): PartitionStatus | null =>
       routes.route(topic.id)?.replica(partition)?.status ?? null
     const statuses = new Map(

@@ -94,7 +94,7 @@ function corruptionFindings(broker: Broker): Finding[] {
 function diskFindings(broker: Broker): Finding[] {
   const { disk } = broker.status
   const { nodeId } = broker.identity
-  const { freeBytes, totalBytes, freeBytesMin, resumeAtFreeBytes: resumeAtFreeBytes, isLow, level } = disk
+  const { freeBytes, totalBytes, freeBytesMin, resumeAtFreeBytes, isLow, level } = disk
   if (level === 'ok') return []
   const freeSpaceText = `${formatMib(freeBytes)} of ${formatMib(totalBytes)} free`
   const what = isLow

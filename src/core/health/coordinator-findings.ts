@@ -44,7 +44,9 @@ function groupFindings(broker: Broker): Finding[] {
     findings.push({
       code: 'group-stuck',
       subject: { group, topic, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
-      what: `Consumer group ${group} has made no progress on ${formatPartitionList(partitions)} of topic ${topic} for ${formatMinutes(forMs)}${who}`,
+      what:
+        `Consumer group ${group} has made no progress on ${formatPartitionList(partitions)} ` +
+        `of topic ${topic} for ${formatMinutes(forMs)}${who}`,
       sinceMs: stuckSince(position),
     })
   }

@@ -79,9 +79,7 @@ export class HealthMonitor {
       this.#known.set(key, known)
       return { ...finding, sinceMs: known.sinceMs }
     })
-    return seen.filter(
-      ({ sinceMs, reportAfterMs: reportAfterMs = 0 }) => this.#broker.nowMs() - sinceMs >= reportAfterMs,
-    )
+    return seen.filter(({ sinceMs, reportAfterMs = 0 }) => this.#broker.nowMs() - sinceMs >= reportAfterMs)
   }
 
   async #clusterFindings(): Promise<readonly Finding[]> {

@@ -393,7 +393,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     }
     return new Promise((resolve) => {
       const settle = (outcome: PendingReplyOutcome): void =>
-        resolve(outcome === 'committed' ? { kind: 'committed', reply } : { kind: 'lost', outcome: outcome })
+        resolve(outcome === 'committed' ? { kind: 'committed', reply } : { kind: 'lost', outcome })
       this.#pendingReplies.push({ end, settle, view })
     })
   }

@@ -240,7 +240,7 @@ export class AppendQueue {
 
   /** Called once for each pending batch, when it is committed or has failed. */
   onCommitOutcome(wait: CommitWait, outcome: CommitOutcome): void {
-    const { buffer: buffer, result, firstRecord, bytes } = wait
+    const { buffer, result, firstRecord, bytes } = wait
     this.#backlogBytes -= bytes
     if (outcome === 'committed') this.#recordStored(buffer, result, firstRecord)
     else this.refuse(buffer.writer.refusalOf(outcome), firstRecord)

@@ -312,7 +312,7 @@ export class ProduceService implements ProduceSessionDependencies {
     return this.#context.joinTransaction(...joining)
   }
 
-  appendRefusal({ isLocal: isLocal }: PartitionWriter): ProduceRefusal | null {
+  appendRefusal({ isLocal }: PartitionWriter): ProduceRefusal | null {
     const { isLow, freeBytes, freeBytesMin } = this.#context.space
     return isLow && isLocal ? { kind: 'disk-low', freeBytes, freeBytesMin } : null
   }

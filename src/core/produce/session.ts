@@ -160,7 +160,7 @@ export class ProduceSession {
   }
 
   #outcome(): ProduceOutcome {
-    const { refusal, storedCount: storedCount, hasAppended, firstUnaccepted } = this.#queue
+    const { refusal, storedCount, hasAppended, firstUnaccepted } = this.#queue
     const partitions: PartitionResult[] = []
     let count = storedCount
     const held = this.#previousAttempt

@@ -88,7 +88,7 @@ export class QueueFeed {
     this.#isRunning = true
     try {
       for (;;) {
-        this.#receivers = this.#receivers.filter(({ isFinished: isFinished }) => !isFinished)
+        this.#receivers = this.#receivers.filter(({ isFinished }) => !isFinished)
         if (this.#receivers.length === 0) break
         const refusal = await this.#round()
         if (refusal !== null) this.#rejectAll(refusal)
@@ -218,7 +218,7 @@ export class QueueFeed {
       if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery(NO_PARTS))
       else if (!receiver.isFinished) deadlineMs = Math.min(deadlineMs, receiver.ask.deadlineMs)
     }
-    if (this.#receivers.every(({ isFinished: isFinished }) => isFinished)) return null
+    if (this.#receivers.every(({ isFinished }) => isFinished)) return null
     return (await source.wait(deadlineMs)) === 'closing' ? { kind: 'closing' } : null
   }
 

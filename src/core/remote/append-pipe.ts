@@ -303,7 +303,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
   }
 
   get #canResend(): boolean {
-    return this.#batches.every(({ state, isIdempotent: isIdempotent }) => state !== 'sent' || isIdempotent)
+    return this.#batches.every(({ state, isIdempotent }) => state !== 'sent' || isIdempotent)
   }
 
   /** Resends all batches that have no response, in order. */

@@ -118,7 +118,7 @@ export class ReplicaManager {
    * still readable.
    */
   *ineligibleReplicas(): Iterable<CorruptReplica> {
-    for (const { topicId, partition, isRebuilding: isRebuilding, isLastCopy, repair } of this.unusable()) {
+    for (const { topicId, partition, isRebuilding, isLastCopy, repair } of this.unusable()) {
       if (isRebuilding || (repair === null && !isLastCopy)) yield { topicId, partition }
       else if (!isLastCopy && repair?.staysInSync === false) yield { topicId, partition, keepIfLast: true }
     }

@@ -63,7 +63,7 @@ export class FollowerPartitionState {
   get isStale(): boolean {
     if (this.held === null) return false
     const { highWatermark, startOffset, stableEnd } = this.held.live
-    const { sentOffsets: sentOffsets } = this
+    const { sentOffsets } = this
     return (
       highWatermark !== sentOffsets.highWatermark ||
       startOffset !== sentOffsets.startOffset ||
@@ -86,7 +86,7 @@ export type ServableFollowerState = FollowerPartitionState & { readonly held: Lo
 
 /** Whether this broker leads the partition in the follower's epoch, and the follower is an assigned replica. */
 export function canServeFollower(entry: FollowerPartitionState, follower: number): entry is ServableFollowerState {
-  const { held, position: position } = entry
+  const { held, position } = entry
   if (held === null || held.isClosed || held.live.leaderEpoch !== position.leaderEpoch) return false
   return held.live.inSync?.has(follower) ?? false
 }
@@ -95,7 +95,7 @@ export function isFollowerInSync({ held }: FollowerPartitionState, follower: num
   return held?.live.inSync?.isr.includes(follower) ?? false
 }
 
-export function validateFollowerPosition({ held, position: position }: ServableFollowerState): FetchPositionCheck {
+export function validateFollowerPosition({ held, position }: ServableFollowerState): FetchPositionCheck {
   return position.stateBytes > 0 ? STATE_TRANSFER_RESULT : held.live.checkFetchPosition(position)
 }
 

@@ -367,7 +367,7 @@ export class FollowerFetchSession {
       if (left <= 0 || gathered.length === REPLICA_FETCH_ENTRIES_MAX) break
       ready.delete(entry)
       lagging.delete(entry)
-      const { position: position, next } = entry
+      const { position, next } = entry
       const refused = this.#validatePosition(entry)
       if (refused !== null) put({ entry, position, response: refused, end: next })
       else if (!isFollowerInSync(entry, this.#follower)) lagging.add(entry)
@@ -426,7 +426,7 @@ export class FollowerFetchSession {
     { offset: syncedEnd, startOffset }: ReplicaFetchEntry,
     divergentEpoch?: number,
   ): void {
-    const { held, position: position } = entry
+    const { held, position } = entry
     if (this.#states.size > 0) this.#states.delete(partitionKeyOf(position))
     held.live.recordFollowerProgress(this.#follower, { syncedEnd, startOffset, divergentEpoch }, this.#brokerEpoch)
     if (held.isComparingLogs || !isFollowerInSync(entry, this.#follower)) this.#context.onBehind(held)
@@ -439,7 +439,7 @@ export class FollowerFetchSession {
     includesOffsets: boolean,
   ): Promise<PreparedPartitionResponse | null> {
     const { live } = entry.held!
-    const { position: position, next } = entry
+    const { position, next } = entry
     const pieces: Uint8Array[] = []
     let left = bytesMax
     let end = next

@@ -331,7 +331,7 @@ export class ReplicaFetcher {
         })
         continue
       }
-      const { fetchPosition: fetchPosition } = following
+      const { fetchPosition } = following
       if (fetchPosition === null) continue
       this.#positionFetchNumbers.set(held, number)
       entries.push({ topicId, partition, what: 'follows', leaderEpoch, startOffset, ...fetchPosition })

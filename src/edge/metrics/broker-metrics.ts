@@ -28,7 +28,7 @@ export interface StaticBrokerInfo {
 
 /** Registers all metrics that are read from the broker. Call it once, after the broker has been created. */
 export function registerBrokerMetrics(registry: MetricsRegistry, broker: Broker, facts: StaticBrokerInfo): void {
-  const { version, commit, bun, rack, featureLevelNewest, trackedNamesMax: trackedNamesMax } = facts
+  const { version, commit, bun, rack, featureLevelNewest, trackedNamesMax } = facts
   const { clusterId, nodeId } = broker.identity
   registry.gauge('naru_build_info', () => 1, { version, commit, bun })
   registry.gauge('naru_broker_info', () => 1, { cluster_id: clusterId, broker: String(nodeId), rack })

@@ -103,7 +103,7 @@ export class MetricsRegistry implements Meter {
     const nowMs = performance.now()
     if (cached !== undefined && nowMs - cached.atMs < RESPONSE_CACHE_MS) return cached.scrape
     const scrape = this.#render(format)
-    this.#cachedResponses.set(format, { atMs: nowMs, scrape: scrape })
+    this.#cachedResponses.set(format, { atMs: nowMs, scrape })
     return scrape
   }
 

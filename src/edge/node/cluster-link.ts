@@ -112,7 +112,7 @@ export async function linkToCluster(
   // A broker with seeds or known peers never forms a cluster, unless it is the founder and has not finished its first
   // start.
   const joins = !folder.isFounder && (seeds.length > 0 || knowsPeers)
-  const { directoryOf, acceptsLegacyHandshake: acceptsLegacyHandshake } = hooks
+  const { directoryOf, acceptsLegacyHandshake } = hooks
   const transport = new PeerTransport({
     ...world,
     ...identity,
@@ -122,7 +122,7 @@ export async function linkToCluster(
     seeds,
     events,
     directoryOf,
-    acceptsLegacyHandshake: acceptsLegacyHandshake,
+    acceptsLegacyHandshake,
     meter,
   })
   hooks.acceptPeers(transport)

@@ -36,9 +36,7 @@ export class PeerLink {
   isAlive(nowMs: number): boolean {
     return (
       this.isUp &&
-      [...this.#channels.values()].some(
-        ({ lastReceivedAtMs: lastReceivedAtMs }) => nowMs - lastReceivedAtMs < LIVENESS_WINDOW_MS,
-      )
+      [...this.#channels.values()].some(({ lastReceivedAtMs }) => nowMs - lastReceivedAtMs < LIVENESS_WINDOW_MS)
     )
   }
 

@@ -160,7 +160,7 @@ class HttpApp implements HttpApplication {
   fetch(request: Request, connection: Connection | null = null): Response | Promise<Response> {
     const startedMs = performance.now()
     const options = this.#options
-    const { counts, hostOriginGuard: hostOriginGuard } = options
+    const { counts, hostOriginGuard } = options
     this.#responses.requestStarted(request)
     const headers = request.headers.toJSON() as RequestHeaderMap
     const { url } = request

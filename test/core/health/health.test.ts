@@ -192,7 +192,7 @@ test('reports transaction-hangs for a long-open transaction and disk-refusing fo
     expect.stringMatching(/^disk-refusing: Broker 1 rejects writes because its disk is almost full \(0 MiB of /),
   ])
   // Writes resume at a higher threshold than the one that stops them, which prevents flapping.
-  const { freeBytesMin, resumeAtFreeBytes: resumeAtFreeBytes } = rig.broker.status.disk
+  const { freeBytesMin, resumeAtFreeBytes } = rig.broker.status.disk
   expect(resumeAtFreeBytes).toBeGreaterThan(freeBytesMin)
   expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(resumeAtFreeBytes / 2 ** 20)} MiB free`)
   rig.makeRoom()

@@ -186,7 +186,7 @@ class TranscriptRunner {
   }
 
   #tell(node: number, ready: Ready): void {
-    const { softState: softState, vote, writes, messages, restore, committed, reads, droppedReads } = ready
+    const { softState, vote, writes, messages, restore, committed, reads, droppedReads } = ready
     const say = (line: string) => this.#say(`${node}: ${line}`)
     if (softState !== null) say(`is ${softState.role} T${softState.term} leader ${softState.leader ?? '-'}`)
     if (vote !== null) say(`saves T${vote.term} vote ${vote.votedFor ?? '-'}`)

@@ -38,7 +38,7 @@ export function assignReplicasWithLeaderInSync(
     replicas,
     adding,
     isr: [leader],
-    leader: leader,
+    leader,
     leaderEpoch: epoch,
     partitionEpoch: epoch,
   }

@@ -7,7 +7,8 @@ import { replicasChangedRecord } from './alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
 import { startReassignment } from './reassignment.ts'
 
-export const REPLICATION_FACTOR_LEVEL_MESSAGE = `changing it requires feature level ${REPLICATION_FEATURE_LEVEL}. Run \`naru cluster upgrade\`.`
+export const REPLICATION_FACTOR_LEVEL_MESSAGE =
+  `changing it requires feature level ${REPLICATION_FEATURE_LEVEL}. ` + 'Run `naru cluster upgrade`.'
 
 /** Returns an error message if the replication factor cannot be set to `factor`, or null if it can. */
 export function validateReplicationFactor(image: ClusterImage, { config }: TopicImage, factor: number): string | null {

@@ -89,7 +89,7 @@ export class SnapshotTransfer {
   }
 
   async #verify(receiving: Receiving): Promise<void> {
-    const { store, events, onReceived: onReceived } = this.#dependencies
+    const { store, events, onReceived } = this.#dependencies
     const { head } = receiving.message
     const isIntact = await store.verifyReceived(head)
     this.#receiving = null
@@ -98,7 +98,7 @@ export class SnapshotTransfer {
   }
 
   #requestChunk(nodeId: number): void {
-    const { message, receivedBytes: receivedBytes, isVerifying } = this.#receiving!
+    const { message, receivedBytes, isVerifying } = this.#receiving!
     if (isVerifying) return
     this.#dependencies.peers.send(nodeId, 'bulk', 'snapshot', [
       encodeHeader(WANT, WANT_BYTES, message.head, receivedBytes),

@@ -201,7 +201,7 @@ export class WriteAheadJournal {
   }
 }
 
-function encodeSlot({ count, salt, halfBytes, isClean: isClean }: Slot, codec: Codec): Uint8Array {
+function encodeSlot({ count, salt, halfBytes, isClean }: Slot, codec: Codec): Uint8Array {
   const bytes = new Uint8Array(JOURNAL_BLOCK_BYTES)
   bytes.set(MAGIC)
   writeU32(bytes, 12, VERSION)

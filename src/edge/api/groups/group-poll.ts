@@ -258,7 +258,7 @@ function firstPartitionRefusal({ positions }: FetchSession): FetchRefusal | null
 /** Ends the poll with a response that contains only the member's status, without records or a cursor. */
 async function statusOnlyResponse(
   path: DataPathDeps,
-  { form, isTopicVisible: isTopicVisible }: MemberFetch,
+  { form, isTopicVisible }: MemberFetch,
   poll: MemberPoll,
 ): Promise<Response> {
   const memberStatus = await poll.end()

@@ -99,7 +99,7 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
   add('brokers.json', 'list of brokers', JSON.stringify(brokers, null, 2))
   const parts = [...CLUSTER_PARTS, ...statsParts(since), ...brokers.flatMap(({ id }) => brokerParts(id, from))]
-  for (const { file, path, holds, filter: filter } of parts) add(file, holds, await fetchPart(remote, path, filter))
+  for (const { file, path, holds, filter } of parts) add(file, holds, await fetchPart(remote, path, filter))
   for (let page = 1; page <= METRICS_SAMPLES; page++) {
     if (page > 1) await Bun.sleep(METRICS_INTERVAL_MS)
     const holds = `metrics of the contacted broker at ${new Date().toISOString()}`

@@ -68,7 +68,7 @@ export function applyKeyPress(view: TopViewState, key: string, names: readonly s
   return { ...view, selected: names[at + (ROW_STEP_BY_KEY[key.replace(ESCAPE, '')] ?? 0)] ?? names[at] }
 }
 
-export function selectedRowIndex({ selected: selected }: TopViewState, names: readonly string[]): number {
+export function selectedRowIndex({ selected }: TopViewState, names: readonly string[]): number {
   return Math.max(0, names.indexOf(selected ?? ''))
 }
 

@@ -25,7 +25,7 @@ export class DeadlineList {
   #timerAtMs = Number.POSITIVE_INFINITY
 
   add(deadline: Deadline): void {
-    const { next: next } = this.#head
+    const { next } = this.#head
     deadline.previous = this.#head
     deadline.next = next
     if (next !== null) next.previous = deadline
@@ -42,7 +42,7 @@ export class DeadlineList {
 
   /** Removes a deadline. Does nothing if it has expired or was never added. */
   delete(deadline: Deadline): void {
-    const { previous: previous, next: next } = deadline
+    const { previous, next } = deadline
     if (previous === null) return
     previous.next = next
     if (next !== null) next.previous = previous
@@ -63,7 +63,7 @@ export class DeadlineList {
     const nowMs = performance.now()
     let nextMs = Number.POSITIVE_INFINITY
     for (let deadline = this.#head.next; deadline !== null;) {
-      const { next: next, atMs } = deadline
+      const { next, atMs } = deadline
       if (atMs <= nowMs) {
         this.delete(deadline)
         deadline.expire()

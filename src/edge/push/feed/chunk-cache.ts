@@ -49,7 +49,7 @@ export class ChunkCache {
 
   /** Caches a chunk for other subscriptions that reach the same position. */
   put(key: string, positionKey: string, cached: CachedChunk): void {
-    const { memoryBytes: memoryBytes } = cached.chunk
+    const { memoryBytes } = cached.chunk
     const isOnlyReader = (this.#readerCounts.get(key) ?? 0) < 2
     if (isOnlyReader || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
     this.#chunks.set(positionKey, cached)

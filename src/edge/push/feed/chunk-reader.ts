@@ -261,7 +261,7 @@ export class ChunkReader {
 
   #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Borrowed<Uint8Array>): undefined {
     const { topic, reader: place } = position
-    const { records, chunkBytesMax: chunkBytesMax } = this.#drafts
+    const { records, chunkBytesMax } = this.#drafts
     const { out, recordCount } = draft
     if (draft.topicId === null) {
       draft.topicId = topic.id

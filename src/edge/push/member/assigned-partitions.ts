@@ -169,7 +169,7 @@ export class AssignedPartitions {
   }
 }
 
-function hasUncommitted({ position, committedOffset, deliveredOffset: deliveredOffset }: PartitionProgress): boolean {
+function hasUncommitted({ position, committedOffset, deliveredOffset }: PartitionProgress): boolean {
   return committedOffset < deliveredOffset && !position.reader.isRemoved
 }
 

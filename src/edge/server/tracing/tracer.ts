@@ -88,10 +88,7 @@ export class Tracer {
   }
 }
 
-function describeSpan(
-  { forwardedTo: forwardedTo }: RequestSpan,
-  { method, found, status, code }: TracedRequestOutcome,
-): object {
+function describeSpan({ forwardedTo }: RequestSpan, { method, found, status, code }: TracedRequestOutcome): object {
   const operation = found === null ? undefined : OPERATIONS[found.route.label]
   const address = found === null || found.address instanceof Problem ? null : found.address
   const attributes = [

@@ -195,15 +195,7 @@ export class RecordsJsonWriter {
    * remain in the output.
    */
   #writeBatch(batches: Uint8Array, at: number): boolean {
-    const {
-      fromOffset,
-      untilOffset,
-      wantedTags,
-      form,
-      recordsMax,
-      extraFields: extraFields,
-      match = null,
-    } = this.#options
+    const { fromOffset, untilOffset, wantedTags, form, recordsMax, extraFields, match = null } = this.#options
     const tags = tagsOf(batches, at)
     let wanted: TagMask | null = null
     if (wantedTags !== null) {

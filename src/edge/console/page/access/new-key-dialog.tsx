@@ -25,7 +25,7 @@ interface NewKeyDialogProps {
   readonly onCreated: (key: NewKey) => void
 }
 
-export function NewKeyDialog({ onClose, onCreated: onCreated }: NewKeyDialogProps) {
+export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
   const [name, setName] = useState('')
   const [purpose, setPurpose] = useState<Role>('consume')
   const [topics, setTopics] = useState('*')

@@ -63,7 +63,10 @@ function BrokerStatus({ broker }: { broker: Broker }) {
           {process.openDescriptors !== null && (
             <LabeledValue
               name="File descriptors"
-              value={`${formatCount(process.openDescriptors)} of ${process.descriptorsMax === null ? '?' : formatCount(process.descriptorsMax)}`}
+              value={
+                `${formatCount(process.openDescriptors)} of ` +
+                (process.descriptorsMax === null ? '?' : formatCount(process.descriptorsMax))
+              }
             />
           )}
         </>

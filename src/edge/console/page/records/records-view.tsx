@@ -20,7 +20,7 @@ import { type RecordListState, type RecordQuery, useRecords } from './use-record
 
 export function RecordsView({ topic }: { topic: Topic }) {
   const query = parseRecordQuery(topic.topic, currentRoute.value.query)
-  const { browsed, tail, search, loadMore: loadMore, reload: reload } = useRecords(query)
+  const { browsed, tail, search, loadMore, reload } = useRecords(query)
   const opened = currentRoute.value.query.get('at')
   const isPublishing = currentRoute.value.query.has('publish') && isAllowedOnTopic('write', topic.topic)
   const [draft, setDraft] = useState<ConsoleRecord | null>(null)

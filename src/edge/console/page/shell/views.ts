@@ -27,5 +27,5 @@ const VIEWS: readonly NavigationView[] = [
 ]
 
 export function visibleViews(): readonly NavigationView[] {
-  return VIEWS.filter(({ isVisible: isVisible }) => isVisible?.() ?? true)
+  return VIEWS.filter(({ isVisible }) => isVisible?.() ?? true)
 }
