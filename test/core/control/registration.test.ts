@@ -29,7 +29,7 @@ function startRegistration(
       },
     },
     quorum: { grow: () => {} },
-    levels: { settle: () => {} },
+    levels: { maybeAutoUpgrade: () => {} },
     damaged: () => [],
     timers: new Timers(clock),
     random: new SimRandom(1, 'registration'),

@@ -40,7 +40,7 @@ test.each([
     timers: new Timers(clock),
     routes: {
       image: { featureLevel: 5, topicNamed: () => topic },
-      elsewhere: () => ({ kind: 'not-leader', leader }),
+      checkLocalLeadership: () => ({ kind: 'not-leader', leader }),
     },
     askOther: ({ leader: asked }: { leader: typeof HANGING_BROKER }) =>
       asked.nodeId === NEXT_COORDINATOR.nodeId ? Promise.resolve(BEGUN_RESPONSE) : new Promise(() => {}),

@@ -22,9 +22,9 @@ const TIMEOUT_MS = 50
 async function combineRefusals(fates: readonly (ProduceRefusal | null)[]): Promise<ProduceRefusal | null> {
   const offers = fates.map((refusal) => ({ refusal, ...Promise.withResolvers<PartitionAppendResult>() }))
   const lanes = offers.map(({ promise }, partition) => {
-    const place = { partition, isLocal: false, append: () => promise, end: () => {} } as unknown as PartitionWriter
+    const writer = { partition, isLocal: false, append: () => promise, end: () => {} } as unknown as PartitionWriter
     return {
-      place,
+      writer,
       batches: [buildValueBatch(['a'])],
       firstRecords: [partition],
       result: null,
@@ -32,7 +32,7 @@ async function combineRefusals(fates: readonly (ProduceRefusal | null)[]): Promi
   })
   const host = {
     appendRefusal: () => null,
-    expired: async () => fates.includes(null),
+    timesOut: async () => fates.includes(null),
   } as unknown as ProduceSessionDependencies
   const request = { acks: 'all', timeoutMs: TIMEOUT_MS, expectOffset: null } as ProduceRequest
   const queue = new AppendQueue(host, request, { name: 't' } as TopicImage, lanes)

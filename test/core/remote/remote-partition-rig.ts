@@ -192,8 +192,8 @@ export class RemotePartitionRig {
     this.reads = new RemoteFetchManager(there)
     const spanning = (topic: TopicImage): TopicRoute => new TopicRoute(topic, {}, [])
     const routesThere = {
-      spans: true,
-      followed: () => null,
+      forwardsPerPartition: true,
+      followerReplica: () => null,
       openedRouteOf: (name: string) => Promise.resolve(spanning(this.topic(name))),
       dataRouteOf: (name: string) => spanning(this.topic(name)),
       dataRoute: (id: TopicImage['id']) => spanning(this.#image.topicById(id)!),

@@ -14,10 +14,10 @@ const describeCommand = { kind: 'describe-transaction', coordinator: 0, id } as 
 function createWithStaleMetadata(partitions: number | null): TransactionService {
   let nextPartition = 0
   const image = { topicNamed: () => (nextPartition === 0 ? null : { nextPartition }) }
-  const elsewhere = () => ({ kind: 'not-leader', leader: { nodeId: 2, address: 'two' } })
+  const checkLocalLeadership = () => ({ kind: 'not-leader', leader: { nodeId: 2, address: 'two' } })
   return new TransactionService({
     codec: hostCodec,
-    routes: { image, elsewhere },
+    routes: { image, checkLocalLeadership },
     isUpToDate: () => {
       nextPartition = partitions ?? 0
       return Promise.resolve(partitions !== null)
