@@ -233,10 +233,11 @@ export const SETTINGS = {
     argument: 'lone|auto|hold',
     default: 'lone',
     about:
-      'Controls automatic upgrades to the newest feature level, after which brokers cannot be downgraded. ' +
+      'Controls when the cluster automatically raises its feature level (the version of its data formats). ' +
+      'Brokers cannot be downgraded after the level is raised. ' +
       '"lone" raises the level only for a new cluster or a standalone broker; for a multi-broker cluster, ' +
       'run naru cluster upgrade. "auto" also raises the level of a multi-broker cluster, once all brokers ' +
-      'have supported it for an hour. "hold" never raises it automatically.',
+      'have supported the new level for an hour. "hold" never raises the level automatically.',
   },
   replicationBytesPerS: {
     ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
@@ -339,8 +340,8 @@ export const SETTINGS = {
     ...numericSetting('ms', 100, HOUR_MS),
     default: 30 * SECOND_MS,
     about:
-      'Timeout for receiving a buffered request body, extended by one second per 64 KiB. Slower requests fail ' +
-      'with status 408.',
+      'Timeout for receiving a request body that the broker reads in full before processing it. The timeout grows by ' +
+      'one second per 64 KiB of body. Slower requests fail with status 408.',
   },
   uploadIdleMs: {
     ...numericSetting('ms', 100, HOUR_MS),
@@ -417,7 +418,8 @@ export const SETTINGS = {
     default: 100,
     about:
       'Number of topics, queues and consumer groups that get their own series in /metrics. The broker picks the ' +
-      'busiest or most recently used. The rest count only toward the totals. 0 disables these series.',
+      'busiest topics and recently used groups, and prefers queues that have dead records. The rest count ' +
+      'only toward the totals. 0 disables these series.',
   },
   accessLog: {
     schema: z.enum(['off', 'errors', 'slow', 'all']),

@@ -61,7 +61,7 @@ export const EVENTS = {
     'byMs believedInMs',
   ),
   'clock-followed': info(
-    'The system clock jumped earlier and has now stayed stable, so the broker uses it for record timestamps ' +
+    'The system clock has stayed stable since its last jump, so the broker uses the clock for record timestamps ' +
       'again.',
     'byMs',
   ),
@@ -195,8 +195,8 @@ export const EVENTS = {
     'The data directory was copied or restored from a backup, so its cluster metadata may be outdated. This ' +
       'broker does not vote in Raft elections until it has caught up with a controller or can reach all other ' +
       'voters. Start the other brokers. If they are permanently lost, run `naru cluster recover-quorum`. If you ' +
-      'only moved the directory, you can skip this check when another voter cannot be started: stop this broker and ' +
-      'delete the file `metadata/origin`.',
+      'only moved the directory and another voter cannot be started, you can let this broker vote without waiting: ' +
+      'stop it, delete the file `metadata/origin`, and start it again.',
     'evidence lastIndex',
   ),
   'metadata-caught-up': info(
@@ -279,9 +279,9 @@ export const EVENTS = {
     'path detail',
   ),
   'log-tail-cut': warn(
-    'During crash recovery, the broker truncated a partition log at an incomplete write. Valid batches after that ' +
-      'write were also removed, and the `droppedBatches` field counts them. If any were removed, the broker checks ' +
-      'whether another replica has them before serving the partition as leader.',
+    'During crash recovery, the broker truncated a partition log at an incomplete write. The `droppedBatches` field ' +
+      'counts the valid batches that followed that write and were removed with it. If the count is not zero, the broker ' +
+      'checks whether another replica has those batches before serving the partition as leader.',
     'folder endOffset droppedBatches droppedBytes why',
   ),
   'log-tail-kept': info(
@@ -310,7 +310,7 @@ export const EVENTS = {
   'log-clock-ahead': warn(
     'A partition log contains timestamps that are in the future according to the system clock. The `aheadMs` ' +
       'field gives the difference in milliseconds. Timestamps of new records continue from the latest timestamp ' +
-      'in the log, so that they never decrease. No records expire early as a result.',
+      'in the log, so that they never decrease. The future timestamps do not cause any record to expire early.',
     'folder aheadMs',
   ),
   'log-compacted': info(
@@ -434,8 +434,8 @@ export const EVENTS = {
   ),
   'machine-snapshot-failed': warn(
     'The broker could not write a snapshot of the scheduler, which tracks delayed records. Without the snapshot, ' +
-      'this broker must replay more of the scheduler log when it takes over after a failover. Delayed records may ' +
-      'then be delivered late.',
+      'this broker must replay more of the scheduler log if a failover makes it the schedule coordinator. Delayed ' +
+      'records may then be delivered late.',
     'folder why',
   ),
   'queues-unreadable': error(
@@ -445,7 +445,7 @@ export const EVENTS = {
   ),
   'transactions-unreadable': error(
     'The broker cannot read a partition of the internal topic __transactions, so the transactions stored in ' +
-      'that partition are offline. See the runbook `damaged`.',
+      'that partition are offline. See the runbook `damaged`, which every broker serves at `/docs/runbooks`.',
     'topic partition why',
   ),
   'schedules-unreadable': error(
@@ -491,7 +491,8 @@ export const EVENTS = {
     'schedule topic why',
   ),
   'scheduled-unreadable': error(
-    'A delayed record is due but could not be read. The broker retries later. See the runbook `damaged`.',
+    'A delayed record is due but could not be read. The broker retries later. See the runbook `damaged` at ' +
+      '`/docs/runbooks` on the broker.',
     'topicId place',
   ),
 

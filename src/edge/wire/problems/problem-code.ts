@@ -38,14 +38,15 @@ export const problemCodes = {
     status: 401,
     title: 'Invalid credentials',
     retryable: false,
-    explanation: 'The API key, token or ticket is malformed, unknown or revoked.',
+    explanation:
+      'The API key, token or ticket (a short-lived credential for browsers) is malformed, unknown or revoked.',
     remedy: 'Check that you sent the complete value and that it belongs to this cluster.',
   },
   'token-expired': {
     status: 401,
     title: 'Credentials have expired',
     retryable: false,
-    explanation: 'The API key, token or ticket is past its expiry time.',
+    explanation: 'The API key, token or ticket (a short-lived, read-only credential for browsers) has expired.',
     remedy: 'Get new credentials and retry.',
   },
   'not-allowed': {
@@ -216,7 +217,9 @@ export const problemCodes = {
     explanation:
       'The broker rejected the change because it would leave no API key with the `access` permission, which is ' +
       'needed to manage keys.',
-    remedy: 'Make the change with a key that has the `access` permission, and keep at least one such key.',
+    remedy:
+      'Keep at least one key that has the `access` permission and never expires, creating one if necessary. ' +
+      'Then send the request again, authenticated with that key.',
   },
   'topic-exists': {
     status: 409,
@@ -251,10 +254,8 @@ export const problemCodes = {
       'The request has an outdated producer epoch or member generation. A newer instance took over, or the member ' +
       'was removed from its group.',
     remedy:
-      'If the error has `replaced: true`, another process has taken over this group member, and this process ' +
-      'should stop. If a group member gets this error without `replaced: true`, the member should join its group ' +
-      'again. A producer that has been replaced ' +
-      'by a newer instance should stop.',
+      'For a producer: stop if a newer instance has replaced it. For a group member: if the error has ' +
+      '`replaced: true`, stop, because another process has taken over the member. Otherwise, join the group again.',
   },
   'not-held': {
     status: 409,
