@@ -183,7 +183,7 @@ export const joinGroup = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Send a heartbeat for a group member
  *
- * Keeps the session of a member alive while it processes records, and returns its current assignment. In the `owned` field, list the partitions that the member still processes. Omitting a revoked partition from that list confirms its release. If `wait` is set, the broker delays the response until the state or assignment of the member changes, for at most that long.
+ * Keeps the session of a member alive while it processes records, and returns its current assignment. In the `owned` field, list the partitions that the member still processes. To confirm that the member has released a revoked partition, omit the partition from `owned`. If `wait` is set, the broker responds when the state or assignment of the member changes, or when `wait` expires.
  */
 export const heartbeat = <ThrowOnError extends boolean = false>(options: Options<HeartbeatData, ThrowOnError>): RequestResult<HeartbeatResponses, HeartbeatErrors, ThrowOnError> => (options.client ?? client).post<HeartbeatResponses, HeartbeatErrors, ThrowOnError>({
     url: '/v1/groups/{group}/members/{member}/heartbeat',
@@ -421,7 +421,7 @@ export const deleteSchedule = <ThrowOnError extends boolean = false>(options: Op
 /**
  * Get a recurring schedule
  *
- * Returns the timing, record and state of a recurring schedule, and its next five run times.
+ * Returns a recurring schedule: its timing, the record that it produces, its state and its next five run times.
  */
 export const getSchedule = <ThrowOnError extends boolean = false>(options: Options<GetScheduleData, ThrowOnError>): RequestResult<GetScheduleResponses, GetScheduleErrors, ThrowOnError> => (options.client ?? client).get<GetScheduleResponses, GetScheduleErrors, ThrowOnError>({ url: '/v1/schedules/{schedule}', ...options });
 
@@ -668,7 +668,7 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
  *
  * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Force such an election only if no in-sync replica can be restarted.
  *
- * At feature level 6 or higher, this operation also applies to an under-replicated partition that still has a leader. Choose the current leader to make the other replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from the leader. Before a replica truncates committed records, it copies those records to a directory named `set-aside`.
+ * At feature level 6 or higher, this operation also applies to an under-replicated partition that still has a leader. If you choose the current leader as the replica to elect, the other replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from the leader. Before a replica truncates committed records, it copies those records to a directory named `set-aside`.
  */
 export const recoverPartition = <ThrowOnError extends boolean = false>(options: Options<RecoverPartitionData, ThrowOnError>): RequestResult<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError> => (options.client ?? client).post<RecoverPartitionResponses, RecoverPartitionErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/recover',
@@ -864,7 +864,7 @@ export const createKey = <ThrowOnError extends boolean = false>(options: Options
 /**
  * Revoke an API key
  *
- * Deletes an API key. After a successful response, no live broker accepts the key or the tickets created with it.
+ * Deletes an API key. After a successful response, no live broker accepts the key or any ticket (short-lived browser credential) created with the key.
  */
 export const removeKey = <ThrowOnError extends boolean = false>(options: Options<RemoveKeyData, ThrowOnError>): RequestResult<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError> => (options.client ?? client).delete<RemoveKeyResponses, RemoveKeyErrors, ThrowOnError>({ url: '/v1/keys/{key}', ...options });
 
@@ -1023,7 +1023,7 @@ export const getRecordValue = <ThrowOnError extends boolean = false>(options: Op
 /**
  * Poll a group member: heartbeat, commit and fetch in one request
  *
- * Keeps the session of the member alive, commits the cursor given in the `commit` parameter, and returns the next records from the partitions assigned to the member. With at-least-once delivery, a poll without `commit` returns the same records again, so a lost response loses no records.
+ * Keeps the session of the member alive, commits the cursor given in the `commit` parameter, and returns the next records from the partitions assigned to the member. With at-least-once delivery, a poll without `commit` returns the records of the previous poll again, so a lost response loses no records.
  *
  * A waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response reports the state of the member in the `Naru-Member-State` header and its generation in `Naru-Generation`.
  */
@@ -1039,6 +1039,6 @@ export const receive = <ThrowOnError extends boolean = false>(options: Options<R
 /**
  * Inspect the dead or unacknowledged records of a queue
  *
- * Returns records in the given state with their attempt counts and last failure reasons. It does not lease or change them. Records that have never been delivered are not included.
+ * Returns records in the given state with their attempt counts and last failure reasons. The request does not lease or change the records. Records that have never been delivered are not included.
  */
 export const getQueueRecords = <ThrowOnError extends boolean = false>(options: Options<GetQueueRecordsData, ThrowOnError>): RequestResult<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError> => (options.client ?? client).get<GetQueueRecordsResponses, GetQueueRecordsErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/records', ...options });

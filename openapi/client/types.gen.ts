@@ -391,7 +391,7 @@ export type Partition = {
      */
     logStartOffset: number | null;
     /**
-     * Offset of the oldest record on the local disk of the leader. Older records are read from the archive. Null if the leader is unavailable.
+     * Offset of the oldest record on the local disk of the leader. Older records are read from the archive (tiered storage). Null if the leader is unavailable.
      */
     localStartOffset: number | null;
     /**
@@ -529,11 +529,11 @@ export type TopicConfigPatch = {
      */
     archiveRetentionMs?: -1 | number;
     /**
-     * Size that the archive retains per partition. If this size is exceeded, the oldest records are deleted from the archive, but only once they are no longer on local disk. -1 means no size limit.
+     * Maximum size of the archived records of each partition. Above this size, the oldest records are deleted from the archive, but only once they are no longer on local disk. -1 means no size limit.
      */
     archiveRetentionBytes?: number;
     /**
-     * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client without authorization.
+     * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client, without checking its permissions.
      */
     archiveCaching?: 'none' | 'public';
 };
@@ -611,11 +611,11 @@ export type TopicConfigChange = {
      */
     archiveRetentionMs?: -1 | number | null;
     /**
-     * Size that the archive retains per partition. If this size is exceeded, the oldest records are deleted from the archive, but only once they are no longer on local disk. -1 means no size limit.
+     * Maximum size of the archived records of each partition. Above this size, the oldest records are deleted from the archive, but only once they are no longer on local disk. -1 means no size limit.
      */
     archiveRetentionBytes?: number | null;
     /**
-     * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client without authorization.
+     * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client, without checking its permissions.
      */
     archiveCaching?: 'none' | 'public' | null;
 };
@@ -792,7 +792,7 @@ export type GroupMember = {
      */
     state: 'stable' | 'revoking' | 'waiting' | 'away';
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation: number;
     /**
@@ -916,7 +916,7 @@ export type GroupDeleted = {
 
 export type GroupMembership = {
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation: number;
     /**
@@ -1017,11 +1017,11 @@ export type GroupJoin = {
 
 export type GroupHeartbeat = {
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation?: number;
     /**
-     * Partitions that the member is still processing. Revoked partitions that are not listed count as released.
+     * Partitions that the member is still processing. If a revoked partition is not listed, the broker can give it to its new owner.
      */
     owned?: Array<{
         /**
@@ -1037,7 +1037,7 @@ export type GroupHeartbeat = {
 
 export type GroupRetried = {
     /**
-     * Result for each record, in request order. An entry is null if the source record no longer exists.
+     * Result for each failed record, in request order. An entry is null if the record could not be copied because it no longer exists.
      */
     records: Array<{
         /**
@@ -1074,11 +1074,11 @@ export type GroupRetry = {
      */
     attemptsMax?: number;
     /**
-     * Delay in milliseconds before the copy is delivered to the retry topic. Use the same value if you repeat the request.
+     * Delay in milliseconds before a copy of the failed record is delivered to the retry topic. Use the same value if you repeat the request.
      */
     delayMs?: number;
     /**
-     * Reason for the failure. It is stored in a header of the copied record.
+     * Reason why processing failed. The broker copies the failed record and stores the reason in a header of the copy.
      */
     reason?: string;
 };
@@ -1169,7 +1169,7 @@ export type GroupCommitted = {
 
 export type GroupOffsetsPut = {
     /**
-     * Cursor from a fetch or poll response, whose offsets are committed.
+     * The offsets to commit, as a cursor from a fetch or poll response.
      */
     cursor: string;
     /**
@@ -1177,7 +1177,7 @@ export type GroupOffsetsPut = {
      */
     member?: string;
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation?: number;
 } | {
@@ -1207,7 +1207,7 @@ export type GroupOffsetsPut = {
      */
     member?: string;
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation?: number;
 };
@@ -1324,7 +1324,7 @@ export type Queue = {
      */
     attemptsMax: number;
     /**
-     * Delay before redelivery after each failure, in milliseconds. The last value repeats.
+     * Redelivery delays in milliseconds, one per failed attempt. Further failures use the last delay in the list.
      */
     backoffMs: Array<number>;
     /**
@@ -1368,7 +1368,7 @@ export type Queue = {
      */
     waiting: number;
     /**
-     * Number of dead records. They stay in the queue until they are redriven or discarded.
+     * Number of dead records (no longer retried). They stay in the queue until they are redriven (requeued) or discarded.
      */
     dead: number;
     /**
@@ -1388,7 +1388,7 @@ export type Queue = {
          */
         firstHeld: number | null;
         /**
-         * True if the partition has reached the limit of unacknowledged and dead records, so that no new records are delivered from it.
+         * True if the queue has stopped delivering new records from this partition, because the partition has too many unacknowledged and dead records.
          */
         isFull: boolean;
         /**
@@ -1408,7 +1408,7 @@ export type Queue = {
          */
         waiting: number;
         /**
-         * Number of dead records. They stay in the queue until they are redriven or discarded.
+         * Number of dead records (no longer retried). They stay in the queue until they are redriven (requeued) or discarded.
          */
         dead: number;
     }>;
@@ -1513,11 +1513,11 @@ export type QueueExtend = {
 
 export type QueueRedrive = {
     /**
-     * Requeue only records at or after this position in the topic, for example `@-1h` (one hour ago).
+     * Requeue only the dead records at or after this position in the topic, for example `@-1h` (one hour ago).
      */
     from?: string;
     /**
-     * Requeue only records before this position in the topic, for example `@-1h` (one hour ago).
+     * Requeue only the dead records before this position in the topic, for example `@-1h` (one hour ago).
      */
     until?: string;
     /**
@@ -1884,7 +1884,7 @@ export type TransactionBegun = {
 
 export type TransactionBegin = {
     /**
-     * Stable name of the worker, like the transactional id in Kafka. Beginning a transaction aborts the open transaction with the same name and fences its owner. Names are scoped to the API key.
+     * Stable name of the producer, like the transactional id in Kafka. If an open transaction has the same name, the broker aborts that transaction and fences the producer that began it. Names are scoped to the API key.
      */
     name?: string;
     /**
@@ -1921,7 +1921,7 @@ export type Transaction = {
      */
     state: 'open' | 'committing' | 'aborting' | 'committed' | 'aborted';
     /**
-     * What ended the transaction: its owner (`holder`), a client that began a new transaction with the same name (`successor`), a timeout, an operator, or the loss of the broker that ran an atomic produce request (`broker-gone`). Null while it is open.
+     * What ended the transaction, or null while it is open. `holder`: the client that owns it. `successor`: a client began a new transaction with the same name. `time-out`: it timed out. `operator`: an operator. `broker-gone`: the broker that ran it for an atomic produce request was lost.
      */
     endedBy: 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone' | null;
     /**
@@ -1996,7 +1996,7 @@ export type TransactionOffsets = {
      */
     member?: string;
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation?: number;
 } | {
@@ -2025,7 +2025,7 @@ export type TransactionOffsets = {
          */
         metadata?: string;
         /**
-         * First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer has committed a higher offset than this one. When the transaction commits, all records before this offset also count as consumed.
+         * First offset that the transaction consumed. Must not exceed `nextOffset`. The request fails if another consumer has committed an offset higher than `from`. When the transaction commits, all records before `from` also count as consumed.
          */
         from?: number;
     }>;
@@ -2034,7 +2034,7 @@ export type TransactionOffsets = {
      */
     member?: string;
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation?: number;
 };
@@ -2658,7 +2658,7 @@ export type Reassignments = {
 
 export type Balance = {
     /**
-     * The leadership or replica moves.
+     * List of moves. Each transfers a replica or the leadership of a partition to another broker.
      */
     moves: Array<{
         /**
@@ -2670,7 +2670,7 @@ export type Balance = {
          */
         partition: number;
         /**
-         * Id of the broker that gives up the leadership or replica. Null if there was none.
+         * Id of the broker that gives up the leadership or replica. Null if no broker had it before.
          */
         from: number | null;
         /**
@@ -2712,7 +2712,7 @@ export type Forgotten = {
      */
     broker: number;
     /**
-     * Number of partitions whose metadata still lists the broker. Repeat the request until this number is 0.
+     * Number of partitions whose metadata still lists the broker. Repeat the removal request until this number is 0.
      */
     left: number;
 };
@@ -2857,7 +2857,7 @@ export type Restored = {
      */
     skippedObjects?: Array<string>;
     /**
-     * When the lost cluster last wrote to the archive, accurate to a minute.
+     * When the cluster being restored last wrote to the archive, accurate to a minute.
      */
     seenAt: string | null;
     /**
@@ -2980,7 +2980,7 @@ export type Grant = {
 };
 
 /**
- * Quota set on the key of the caller, if it has one.
+ * Quota of the API key that made this request, if a quota is set.
  */
 export type Quota = {
     /**
@@ -3033,11 +3033,11 @@ export type AccessAsk = {
 
 export type Ticket = {
     /**
-     * The ticket. Pass it as the `ticket` query parameter of a fetch, an event stream or a WebSocket.
+     * A short-lived, read-only credential. Pass it as the `ticket` query parameter of a fetch, an event stream or a WebSocket.
      */
     ticket: string;
     /**
-     * Time when the ticket expires, in Unix milliseconds.
+     * Time when the ticket (a temporary read-only credential) expires, in Unix milliseconds.
      */
     expiresAt: number;
     /**
@@ -3048,11 +3048,11 @@ export type Ticket = {
 
 export type TicketAsk = {
     /**
-     * Topics that the ticket allows reading.
+     * Topics that can be read with the ticket (a short-lived, read-only token).
      */
     topics: Array<string>;
     /**
-     * Lifetime of the ticket in milliseconds.
+     * Lifetime of the ticket (a short-lived, read-only credential), in milliseconds.
      */
     ttlMs?: number;
 };
@@ -3765,7 +3765,7 @@ export type Fetched = {
      */
     cursor: string;
     /**
-     * True if the response reaches the end of the readable records, or the end position given in the `until` parameter. Records blocked by an open transaction do not count as readable. If a partition has such records, its `heldBy` field is set.
+     * True if the response reaches the end of the readable records, or the end position given in the `until` parameter. It can be true while an open transaction blocks further records in a partition. In that case, the `heldBy` field of that partition is set.
      */
     caughtUp: boolean;
     /**
@@ -3815,7 +3815,7 @@ export type Fetched = {
          */
         partition: number | null;
         /**
-         * Offset that the consumer requested. Null if the reset applies to the entire topic.
+         * Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.
          */
         from: number | null;
         /**
@@ -3945,7 +3945,7 @@ export type Event = {
      */
     partition: number | null;
     /**
-     * Offset that the consumer requested. Null if the reset applies to the entire topic.
+     * Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.
      */
     from: number | null;
     /**
@@ -4046,7 +4046,7 @@ export type GroupPolled = {
      */
     state: 'stable' | 'revoking' | 'waiting' | 'away';
     /**
-     * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+     * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
      */
     generation: number;
     /**
@@ -4100,7 +4100,7 @@ export type GroupPolled = {
          */
         partition: number | null;
         /**
-         * Offset that the consumer requested. Null if the reset applies to the entire topic.
+         * Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.
          */
         from: number | null;
         /**
@@ -4134,7 +4134,7 @@ export type Received = {
         leasedUntil?: number;
     }>;
     /**
-     * Estimated number of records available to receive now. The estimate can be too high, because undelivered records are counted as the difference between two offsets.
+     * Estimated number of records available to receive now. The estimate can be too high, because it counts every offset that the queue has not read yet, even if the offset has no record to deliver.
      */
     ready: number;
     /**
@@ -5174,7 +5174,7 @@ export type LeaveGroupData = {
     };
     query?: {
         /**
-         * Generation of the member. It changes when the assignment of the member changes or another process takes over its name.
+         * Generation of the member. It changes when the assignment of the member changes or another process takes over the member name.
          */
         generation?: number;
     };
@@ -7517,7 +7517,7 @@ export type GetTransactionError = GetTransactionErrors[keyof GetTransactionError
 
 export type GetTransactionResponses = {
     /**
-     * The transaction. If a newer transaction has reused the producer id, only the outcome (committed or aborted) is returned.
+     * The details of the transaction. If its producer id has since been assigned to a newer transaction, the response contains only the outcome (committed or aborted).
      */
     200: Transaction | TransactionEnded;
 };
@@ -7620,7 +7620,7 @@ export type CommitTransactionData = {
     };
     query?: {
         /**
-         * How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.
+         * How long to wait for the commit or abort to reach every partition and consumer group in the transaction. The maximum is 60s.
          */
         wait?: string;
     };
@@ -7695,7 +7695,7 @@ export type AbortTransactionData = {
     };
     query?: {
         /**
-         * How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.
+         * How long to wait for the commit or abort to reach every partition and consumer group in the transaction. The maximum is 60s.
          */
         wait?: string;
     };
@@ -8155,7 +8155,7 @@ export type GetStatsData = {
          */
         topic?: string;
         /**
-         * Return the time series of this consumer group. Only the group coordinator reports them.
+         * Return the time series of this consumer group. Only the broker that coordinates the group has this data.
          */
         group?: string;
         /**
@@ -10447,7 +10447,7 @@ export type ProduceData = {
          */
         at?: string;
         /**
-         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id is reserved for one day or until 50000 more records with a `scheduleId` are delivered, whichever comes first. A reserved id cannot be reused.
+         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. It becomes available sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
         /**
@@ -10463,7 +10463,7 @@ export type ProduceData = {
          */
         tags?: string;
         /**
-         * One tag of the record, which may contain commas. Repeat the parameter for more tags. Not allowed with `application/json`.
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed with an `application/json` body.
          */
         tag?: Array<string>;
         /**
@@ -10763,7 +10763,7 @@ export type ProduceToPartitionData = {
          */
         at?: string;
         /**
-         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id is reserved for one day or until 50000 more records with a `scheduleId` are delivered, whichever comes first. A reserved id cannot be reused.
+         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. It becomes available sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
         /**
@@ -10779,7 +10779,7 @@ export type ProduceToPartitionData = {
          */
         tags?: string;
         /**
-         * One tag of the record, which may contain commas. Repeat the parameter for more tags. Not allowed with `application/json`.
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed with an `application/json` body.
          */
         tag?: Array<string>;
         /**
@@ -11774,7 +11774,7 @@ export type PollData = {
          */
         generation?: number;
         /**
-         * Id of the open transaction in which the client processes the records. If the client has added consumer offsets to that transaction, the poll starts at those offsets, although they are not committed yet. Cannot be combined with `commit`.
+         * Id of the open transaction in which the client processes the records. If that transaction contains pending offset commits, the poll starts at those offsets. Cannot be combined with `commit`.
          */
         transaction?: string;
         /**

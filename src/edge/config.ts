@@ -201,7 +201,7 @@ export const SETTINGS = {
     default: 0,
     about:
       'Broker ID, unique within the cluster. 0 uses the ID stored in the data directory, or 1 if the directory ' +
-      'is empty. "hostname" uses the number at the end of the host name plus one: naru-2 is broker 3.',
+      'is empty. "hostname" adds 1 to the number at the end of the host name, so host naru-2 is broker 3.',
   },
   clusterSecretFile: {
     schema: z.string(),
@@ -235,8 +235,8 @@ export const SETTINGS = {
     about:
       'Controls when the cluster automatically raises its feature level (the version of its data formats). ' +
       'Brokers cannot be downgraded after the level is raised. ' +
-      '"lone" raises the level only for a new cluster or a standalone broker; for a multi-broker cluster, ' +
-      'run naru cluster upgrade. "auto" also raises the level of a multi-broker cluster, once all brokers ' +
+      '"lone" raises the level only for a new cluster or a standalone broker; for an existing multi-broker cluster, ' +
+      'run naru cluster upgrade. "auto" also raises the level of an existing multi-broker cluster, once all brokers ' +
       'have supported the new level for an hour. "hold" never raises the level automatically.',
   },
   replicationBytesPerS: {
@@ -385,9 +385,9 @@ export const SETTINGS = {
     ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
     default: 0,
     about:
-      'Maximum bytes per second that each principal (or IP address, without an API key) may fetch from this ' +
-      'broker. Further requests are rejected with status 429; streams and WebSockets are throttled instead. 0 ' +
-      'means unlimited.',
+      'Maximum bytes per second that each principal (authenticated identity) may fetch from this broker. Requests ' +
+      'without an API key are counted per IP address. Above the limit, requests are rejected with status 429, and ' +
+      'streams and WebSockets are throttled. 0 means unlimited.',
   },
   quotaWaiting: {
     ...numericSetting('number', 0, 1_000_000),
@@ -417,9 +417,9 @@ export const SETTINGS = {
     ...numericSetting('number', 0, 1_000),
     default: 100,
     about:
-      'Number of topics, queues and consumer groups that get their own series in /metrics. The broker picks the ' +
-      'busiest topics and recently used groups, and prefers queues that have dead records. The rest count ' +
-      'only toward the totals. 0 disables these series.',
+      'Maximum number of topics that get their own series in /metrics. The same limit applies separately to queues ' +
+      'and to consumer groups. Priority goes to the busiest topics, queues with dead-lettered records, and recently ' +
+      'used groups. The rest count only toward the totals. 0 disables these series.',
   },
   accessLog: {
     schema: z.enum(['off', 'errors', 'slow', 'all']),

@@ -104,7 +104,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clocks of two brokers differ by more than 5 seconds. The partition leader timestamps each record, so delayed delivery, schedules, retention and reads by time are off by the same amount."
+          summary: "The clocks of two brokers differ by more than 5 seconds. The partition leader timestamps each record, so delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks."
           action: "Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with `timedatectl set-ntp true`."
           runbook: /docs/runbooks/clock-off
       - alert: NaruDamaged
@@ -112,7 +112,7 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations:
-          summary: "Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has them intact, the partition rejects writes."
+          summary: "Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has an intact copy of those batches, the partition rejects writes."
           action: "Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past the corruption, stop the group's consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's name. As a last resort, if no replica has an intact copy, run `naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again. This deletes the corrupt records and all earlier records, so first export any that you need. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
           runbook: /docs/runbooks/damaged
       - alert: NaruDiskRefusing
@@ -128,7 +128,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A broker is low on disk space. It will reject writes if free space drops to the minimum."
+          summary: "A broker is low on disk space. It still accepts writes, but will reject them when its disk is almost full."
           action: "Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their retention (see `naru topic alter --help`)."
           runbook: /docs/runbooks/disk-low
       - alert: NaruDiskFullSoon

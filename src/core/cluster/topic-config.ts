@@ -219,7 +219,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     max: 2 ** 50,
     orNone: true,
     about:
-      'Size that the archive retains per partition. If this size is exceeded, the oldest records are deleted ' +
+      'Maximum size of the archived records of each partition. Above this size, the oldest records are deleted ' +
       'from the archive, but only once they are no longer on local disk. -1 means no size limit.',
   },
   archiveCaching: {
@@ -228,7 +228,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     choices: ['none', 'public'],
     about:
       'HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and ' +
-      'serve them to any client without authorization.',
+      'serve them to any client, without checking its permissions.',
   },
 }
 

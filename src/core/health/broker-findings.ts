@@ -100,7 +100,8 @@ function diskFindings(broker: Broker): Finding[] {
   const what = isLow
     ? `Broker ${nodeId} rejects writes because its disk is almost full (${freeSpaceText}). ` +
       `Writes resume above ${Math.ceil(resumeAtFreeBytes / MIB)} MiB free`
-    : `Broker ${nodeId} is low on disk space (${freeSpaceText}). It will reject writes below ${formatMib(freeBytesMin)} free`
+    : `Broker ${nodeId} is low on disk space (${freeSpaceText}). ` +
+      `It will reject writes if free space falls below ${formatMib(freeBytesMin)}`
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
 }
 
@@ -150,7 +151,7 @@ function hostFindings(nodeId: number, host: HostMeasurements, nowMs: number): Fi
   } else if (connections > connectionsMax * CONNECTIONS_SHARE_MAX) {
     const what =
       `Broker ${nodeId} has ${connections} open connections. Its limit of ${descriptorsMax} file descriptors ` +
-      `allows ${connectionsMax}`
+      `allows at most ${connectionsMax} connections`
     findings.push({ code: 'descriptors-low', subject, what })
   }
   for (const { pool, usedBytes, limitBytes } of budgets) {

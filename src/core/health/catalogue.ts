@@ -121,7 +121,7 @@ export const FINDING_CATALOGUE = {
     severity: 'warning',
     means:
       'The clocks of two brokers differ by more than 5 seconds. The partition leader timestamps each record, so ' +
-      'delayed delivery, schedules, retention and reads by time are off by the same amount.',
+      'delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks.',
     doNext:
       'Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with ' +
       '`timedatectl set-ntp true`.',
@@ -139,8 +139,8 @@ export const FINDING_CATALOGUE = {
     severity: 'critical',
     means:
       'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition ' +
-      'has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has them ' +
-      'intact, the partition rejects writes.',
+      'has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has an ' +
+      'intact copy of those batches, the partition rejects writes.',
     doNext:
       'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the ' +
       'corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group ' +
@@ -162,7 +162,7 @@ export const FINDING_CATALOGUE = {
   },
   'disk-low': {
     severity: 'warning',
-    means: 'A broker is low on disk space. It will reject writes if free space drops to the minimum.',
+    means: 'A broker is low on disk space. It still accepts writes, but will reject them when its disk is almost full.',
     doNext:
       'Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their ' +
       'retention (see `naru topic alter --help`).',
@@ -214,7 +214,8 @@ export const FINDING_CATALOGUE = {
     doNext:
       'Remove `MemoryDenyWriteExecute=yes` from the systemd unit, or any other policy that forbids writable and ' +
       'executable memory. Then restart the broker.',
-    prevent: "Allow writable and executable memory when you harden the broker's service.",
+    prevent:
+      "When you harden the broker's service, allow memory that is both writable and executable. The JIT compiler needs it.",
   },
   'certificate-expires': {
     severity: 'warning',

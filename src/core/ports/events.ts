@@ -124,7 +124,7 @@ export const EVENTS = {
     'seed why',
   ),
   'replacement-required': error(
-    'This broker cannot join yet, because the cluster has its node id registered with a different data ' +
+    'This broker cannot join yet, because the node id of this broker is registered with a different data ' +
       'directory. If the original directory is lost, run the command given in the `command` field. Otherwise, ' +
       'restart the broker with the original directory, or with an unused --node-id.',
     'nodeId command',
@@ -259,7 +259,8 @@ export const EVENTS = {
   // --- Partition logs ---
   'log-damaged': error(
     'Records in a partition log failed their checksum. The `offset` field gives the first corrupt offset, and ' +
-      '`nextReadableOffset` gives the first intact offset after it. See the runbook `damaged`.',
+      '`nextReadableOffset` gives the first intact offset after it. See the runbook `damaged`, which every ' +
+      'broker serves at `/docs/runbooks`.',
     'path offset nextReadableOffset detail',
   ),
   'log-repaired': warn(
@@ -363,7 +364,7 @@ export const EVENTS = {
     'topic partition from waitsFor',
   ),
   'leader-lacks-records': warn(
-    'This broker was elected leader of a partition after a crash or a restore from backup, and found that a ' +
+    'After this broker crashed or was restored from a backup, it was elected leader of a partition and found that a ' +
       'follower has a longer log. Leadership moves to that follower so that no records are lost.',
     'topic partition from longest',
   ),
@@ -391,7 +392,7 @@ export const EVENTS = {
   ),
   'partition-stale-epoch': error(
     'The log of a partition contains a higher leader epoch than the cluster metadata has for that partition, so ' +
-      'this broker does not serve it. Either recent changes to the cluster metadata were lost, or the partition ' +
+      'this broker does not serve the partition. Either recent changes to the cluster metadata were lost, or the partition ' +
       'directory was copied from elsewhere.',
     'folder leaderEpoch latestEpoch',
   ),
@@ -455,7 +456,7 @@ export const EVENTS = {
   ),
   'archive-unreadable': error(
     'The archive metadata of some partitions is unreadable, so their archived records are unavailable. See the ' +
-      'runbook `damaged`.',
+      'runbook `damaged` at `/docs/runbooks` on the broker.',
     'topic partition why',
   ),
   'dead-letters-failed': error(

@@ -205,7 +205,8 @@ export class RequestAuthenticator {
     if (!this.#hashesOf(access, identity, nowMs).some((hash) => isTicketSignatureValid(text, hash))) {
       return invalidPermissions(
         'token-invalid',
-        'The ticket signature is invalid, or the API key that created the ticket has been rotated. Create a new ticket.',
+        'The ticket (a short-lived read token) has an invalid signature, or was created with an API key that has ' +
+          'since been rotated. Create a new ticket.',
       )
     }
     const readable = topics.filter((topic) => issuer.isFree || isTopicActionAllowed(issuer.grants, 'read', topic))

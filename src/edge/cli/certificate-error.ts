@@ -13,7 +13,8 @@ const describeUnknownCa = (): string => `is signed by an unknown CA: ${TRUST_CA_
 /** Maps each error code to a function that describes the certificate problem and its remedy. */
 const CERTIFICATE_ERRORS: Readonly<Record<string, (certificate: Partial<PeerCertificate>) => string>> = {
   CERT_HAS_EXPIRED: ({ valid_to }) =>
-    `expired${formatDateSuffix(valid_to)}: replace the file in the broker's --tls-cert, which the broker reloads within a minute`,
+    `expired${formatDateSuffix(valid_to)}: replace the file in the broker's --tls-cert, and the broker will ` +
+    'load the new certificate within a minute',
   CERT_NOT_YET_VALID: ({ valid_from }) =>
     `becomes valid only${formatDateSuffix(valid_from) || ' in the future'}: check the clocks of both hosts`,
   ERR_TLS_CERT_ALTNAME_INVALID: ({ subjectaltname }) =>

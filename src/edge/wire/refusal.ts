@@ -166,8 +166,8 @@ const rows: Rows = {
   },
   'foreign-producer': ({ producerId }) => {
     const detail =
-      'This producer id was issued to different credentials, or to an earlier secret of this API key that has ' +
-      'since expired. Get a new id from POST /v1/producers.'
+      'This producer id was issued to different credentials, or this API key was rotated and the secret that ' +
+      'obtained the id has expired. Get a new id from POST /v1/producers.'
     return new Problem('not-allowed', detail, { producerId })
   },
   'key-conflict': ({ first }) =>

@@ -57,8 +57,8 @@ export function parseOwnedTransactionId(text: string, holder: ResourceOwner): Tr
   if (token !== null) return { ...given, token }
   return new Problem(
     'unknown-transaction',
-    'This short transaction id can only be used to inspect or abort the transaction. Use the full id returned by ' +
-      'POST /v1/transactions.',
+    'This is a short transaction id, as shown in transaction lists. It can only be used to inspect or abort the ' +
+      'transaction. Use the full id returned by POST /v1/transactions.',
   )
 }
 

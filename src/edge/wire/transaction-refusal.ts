@@ -23,7 +23,7 @@ type Rows = { readonly [Kind in Kinds]: (refusal: Extract<ProduceRefusal, { kind
 
 const HOW_ENDED = {
   holder: 'by the client that owns it',
-  successor: 'by a newer client that took over from its owner',
+  successor: 'by a newer client that replaced the client that began it',
   'time-out': 'because it timed out',
   operator: 'by an operator',
   'broker-gone': 'because the broker that ran it stopped',
@@ -34,8 +34,8 @@ export const transactionProblemBuilders: Rows = {
     new Problem('unknown-transaction', 'The transaction does not exist. The request had no effect.'),
   'transaction-fenced': ({ currentEpoch }) => {
     const detail =
-      'The transaction was aborted because another client took over the transaction name or the partitions ' +
-      'that the transaction was consuming'
+      'The transaction was aborted because another client began a transaction with the same name, or took over ' +
+      'the partitions that this transaction was consuming'
     return new Problem('fenced', detail, { currentEpoch })
   },
   'transaction-ended': ({ isCommitted, by }) => {

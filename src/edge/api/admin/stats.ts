@@ -48,7 +48,8 @@ export const statsOperations: readonly ControlOperation[] = [
       },
       {
         name: 'group',
-        about: 'Return the time series of this consumer group. Only the group coordinator reports them.',
+        about:
+          'Return the time series of this consumer group. Only the broker that coordinates the group has this data.',
         shape: z.string(),
       },
       {

@@ -118,7 +118,7 @@ export const ArchiveRestoreProgressSchema = z
     seenAt: z.iso
       .datetime()
       .nullable()
-      .describe('When the lost cluster last wrote to the archive, accurate to a minute.'),
+      .describe('When the cluster being restored last wrote to the archive, accurate to a minute.'),
     lastRecordAt: z.iso.datetime().nullable().describe('Append time of the newest archived record.'),
   })
   .openapi('Restored')

@@ -31,7 +31,8 @@ const groupProblemMappers: GroupProblemMappers = {
   fenced: ({ group, member, generation, currentGeneration, isReplaced = false }) => {
     if (isReplaced) {
       const detail =
-        `Another process has joined group "${group}" as member "${member}" and replaced generation ${generation}. ` +
+        `Another process has joined group "${group}" as member "${member}" and replaced this consumer ` +
+        `(generation ${generation}). ` +
         'Stop this consumer, or join under another member name.'
       return new Problem('fenced', detail, { group, member, generation, currentGeneration, replaced: true })
     }
@@ -131,7 +132,7 @@ const groupProblemMappers: GroupProblemMappers = {
     const topic = nameOf(topicId)
     const detail =
       `Group "${group}" has no committed offset for partition ${partition} of topic "${topic}" and no default ` +
-      'start position. Set one with PUT /v1/groups/{group}/offsets.'
+      'start position. Set the offset with PUT /v1/groups/{group}/offsets.'
     return new Problem('no-position', detail, { group, topic, partition })
   },
   unreadable: ({ refusal }) => refusalToProblem(refusal),
@@ -170,7 +171,7 @@ const groupProblemMappers: GroupProblemMappers = {
     const detail =
       `Transaction ${transaction} has a pending offset commit for group "${group}" on partition ${partition} ` +
       `of topic "${topic}". Retry after the transaction ends. A restarted consumer can join with "takeOver": ` +
-      'true to abort its previous transaction.'
+      'true to abort the transaction that it left open before the restart.'
     return new Problem('offsets-pending', detail, { group, topic, partition, transaction, producerId, producerEpoch })
   },
   'nothing-to-reset': ({ group }) =>
@@ -215,8 +216,8 @@ const groupProblemMappers: GroupProblemMappers = {
   },
   'held-elsewhere': ({ group, topic }) => {
     const detail =
-      `Group "${group}" cannot use topic "${topic}" because the group coordinator cannot read partitions that ` +
-      'another broker leads'
+      `Group "${group}" cannot use topic "${topic}" because another broker leads partitions of the topic, and the ` +
+      'group coordinator cannot fetch from that broker'
     return new Problem('unsupported', detail, { group, topic })
   },
   'coordinator-loading': refusalToProblem,
@@ -276,8 +277,8 @@ export function memberRefusalToProblem(refusal: GroupsRefusal, member: string, i
 function unknownMemberProblem(group: string, member: string): Problem {
   return new Problem(
     'fenced',
-    `"${member}" is not a member of group "${group}". It never joined, left, timed out or was replaced. Join the ` +
-      'group to continue.',
+    `"${member}" is not a member of group "${group}". It has left, timed out or been replaced, or it never joined. ` +
+      'Join the group to continue.',
     { group, member, currentGeneration: null },
   )
 }
@@ -289,7 +290,7 @@ type PlanErrorFormatters = {
 const planErrorFormatters: PlanErrorFormatters = {
   'unknown-member': ({ member }) => `The plan names "${member}", which is not a member of the group`,
   'unknown-partition': ({ topic, partition }) =>
-    `The plan assigns partition ${partition} of topic "${topic}", which is not one of the group's partitions`,
+    `The submitted assignment includes partition ${partition} of topic "${topic}", which the group does not consume`,
   'not-subscribed': ({ member, topic }) =>
     `The plan assigns topic "${topic}" to member "${member}", which does not subscribe to it`,
   doubled: ({ topic, partition }) => `The plan assigns partition ${partition} of topic "${topic}" twice`,

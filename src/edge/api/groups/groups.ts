@@ -312,7 +312,7 @@ async function putPlan(path: ControlPathDeps, { address, caller, body }: Control
   const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
   if (missing === null || caller.mayOnTopic('describe', missing)) return groupErrorResponse(path, reply)
   const detail =
-    'The assignment plan omits some subscribed topics, which you do not have permission to describe. The ' +
+    'The assignment plan omits subscribed topics for which you lack the "describe" permission. The ' +
     'broker used the sticky strategy instead of this plan.'
   return problemResponse(new Problem('invalid-plan', detail, { group, epoch: given.epoch }))
 }

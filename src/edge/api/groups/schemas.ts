@@ -23,7 +23,7 @@ export const MemberGenerationSchema = z
   .max(Number.MAX_SAFE_INTEGER)
   .describe(
     'Generation of the member. It changes when the assignment of the member changes or another process takes ' +
-      'over its name.',
+      'over the member name.',
   )
 const Epoch = z
   .int()
@@ -154,7 +154,8 @@ export const GroupHeartbeatRequestSchema = z
       .array(TopicPartitionsInputSchema)
       .optional()
       .describe(
-        'Partitions that the member is still processing. Revoked partitions that are not listed count as released.',
+        'Partitions that the member is still processing. If a revoked partition is not listed, the broker can give ' +
+          'it to its new owner.',
       ),
   })
   .openapi('GroupHeartbeat')
@@ -187,14 +188,16 @@ export const GroupRetryRequestSchema = z
       .max(limits.QUEUE_DELAY_MS_MAX)
       .default(0)
       .describe(
-        'Delay in milliseconds before the copy is delivered to the retry topic. Use the same value if you repeat ' +
-          'the request.',
+        'Delay in milliseconds before a copy of the failed record is delivered to the retry topic. Use the same ' +
+          'value if you repeat the request.',
       ),
     reason: z
       .string()
       .max(limits.QUEUE_REASON_CHARS_MAX)
       .optional()
-      .describe('Reason for the failure. It is stored in a header of the copied record.'),
+      .describe(
+        'Reason why processing failed. The broker copies the failed record and stores the reason in a header of the copy.',
+      ),
   })
   .openapi('GroupRetry')
 
@@ -209,7 +212,10 @@ export const GroupRetryResponseSchema = z
           })
           .nullable(),
       )
-      .describe('Result for each record, in request order. An entry is null if the source record no longer exists.'),
+      .describe(
+        'Result for each failed record, in request order. An entry is null if the record could not be copied because ' +
+          'it no longer exists.',
+      ),
   })
   .openapi('GroupRetried')
 
@@ -253,7 +259,7 @@ export const OffsetCommitRequestSchema = z.strictObject({
 export const OffsetCommitOpenApiSchema = z
   .union([
     z.strictObject({
-      cursor: ResponseCursorSchema.describe('Cursor from a fetch or poll response, whose offsets are committed.'),
+      cursor: ResponseCursorSchema.describe('The offsets to commit, as a cursor from a fetch or poll response.'),
       ...committerFields,
     }),
     z.strictObject({
@@ -269,9 +275,9 @@ export const OffsetCommitOpenApiSchema = z
 /** An offset that is committed as part of a transaction. */
 const TransactionalOffsetSchema = OffsetCommitSchema.extend({
   from: Offset.optional().describe(
-    'First offset that the transaction consumed, at most `nextOffset`. The request fails if another consumer ' +
-      'has committed a higher offset than this one. When the transaction commits, all records before this ' +
-      'offset also count as consumed.',
+    'First offset that the transaction consumed. Must not exceed `nextOffset`. The request fails if another ' +
+      'consumer has committed an offset higher than `from`. When the transaction commits, all records before ' +
+      '`from` also count as consumed.',
   ),
 })
 

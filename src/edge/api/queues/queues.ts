@@ -300,7 +300,7 @@ async function validateDeadLetterTopic(path: ControlPathDeps, caller: Caller, na
   if (topic === null || path.broker.metadataRouteOf(topic).config.cleanup === 'delete') return denied
   return Problem.at(
     '/deadLetter',
-    `topic "${name}" is compacted and could discard dead records. Choose another dead-letter topic, or set null.`,
+    `topic "${name}" is compacted and could discard dead records. Set "deadLetter" to another topic or to null.`,
   )
 }
 
@@ -340,7 +340,7 @@ async function settleReceipts(
   if (lost.length === 0) return jsonResponse({ count })
   const detail =
     `${lost.length} of ${texts.length} receipts are no longer valid: their leases expired or the records were ` +
-    'already settled'
+    'already acknowledged, rejected or released'
   return problemResponse(new Problem('lease-lost', detail, { lost, count }, count === 0 ? 'none' : 'partial'))
 }
 

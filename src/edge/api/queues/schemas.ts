@@ -19,7 +19,9 @@ const Attempt = z.int().min(1).describe('Number of this delivery attempt, starti
 export const ReceiptSchema = z
   .string()
   .regex(RECEIPT_PATTERN, 'is not a valid receipt')
-  .describe('Receipt of a received record. It identifies the lease when you acknowledge, reject, release or extend it.')
+  .describe(
+    'Identifies the lease on a record. Use it to acknowledge, reject or release the record, or extend the lease.',
+  )
   .openapi({ example: '0.17.k3w5ybqnuxz2m7ha' })
 const Delay = z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX)
 const Lease = z.int().min(limits.QUEUE_LEASE_MS_MIN).max(limits.QUEUE_LEASE_MS_MAX)
@@ -145,10 +147,10 @@ export const RedriveRequestSchema = z.strictObject({
 export const RedriveOpenApiSchema = z
   .strictObject({
     from: StartPositionTextSchema.optional().describe(
-      'Requeue only records at or after this position in the topic, for example `@-1h` (one hour ago).',
+      'Requeue only the dead records at or after this position in the topic, for example `@-1h` (one hour ago).',
     ),
     until: StartPositionTextSchema.optional().describe(
-      'Requeue only records before this position in the topic, for example `@-1h` (one hour ago).',
+      'Requeue only the dead records before this position in the topic, for example `@-1h` (one hour ago).',
     ),
     ...redrive,
   })
@@ -195,7 +197,9 @@ const counts = {
   ready: Count.describe('Number of records that are ready for redelivery.'),
   leased: Count.describe('Number of records that are leased to receivers.'),
   waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
-  dead: Count.describe('Number of dead records. They stay in the queue until they are redriven or discarded.'),
+  dead: Count.describe(
+    'Number of dead records (no longer retried). They stay in the queue until they are redriven (requeued) or discarded.',
+  ),
 }
 
 export const QueueSchema = z
@@ -209,7 +213,9 @@ export const QueueSchema = z
     attemptsMax: z.int().describe('Number of failed deliveries after which a record is dead. 0 means no limit.'),
     backoffMs: z
       .array(z.int())
-      .describe('Delay before redelivery after each failure, in milliseconds. The last value repeats.'),
+      .describe(
+        'Redelivery delays in milliseconds, one per failed attempt. Further failures use the last delay in the list.',
+      ),
     order: z
       .enum(['none', 'key'])
       .describe('Delivery order. With `key`, records with the same key are delivered one at a time.'),
@@ -247,8 +253,8 @@ export const QueueSchema = z
           isFull: z
             .boolean()
             .describe(
-              'True if the partition has reached the limit of unacknowledged and dead records, so that no new records ' +
-                'are delivered from it.',
+              'True if the queue has stopped delivering new records from this partition, because the partition has ' +
+                'too many unacknowledged and dead records.',
             ),
           ...counts,
         }),
@@ -280,8 +286,8 @@ export const QueueReceiveResponseSchema = z
   .object({
     records: z.array(ReceivedRecordSchema).describe('The records delivered to this receiver.'),
     ready: Count.describe(
-      'Estimated number of records available to receive now. The estimate can be too high, because undelivered ' +
-        'records are counted as the difference between two offsets.',
+      'Estimated number of records available to receive now. The estimate can be too high, because it counts ' +
+        'every offset that the queue has not read yet, even if the offset has no record to deliver.',
     ),
     waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
     full: z

@@ -105,11 +105,11 @@ export const BalanceResultSchema = z
           from: z
             .int()
             .nullable()
-            .describe('Id of the broker that gives up the leadership or replica. Null if there was none.'),
+            .describe('Id of the broker that gives up the leadership or replica. Null if no broker had it before.'),
           to: z.int().describe('Id of the broker that receives the leadership or replica.'),
         }),
       )
-      .describe('The leadership or replica moves.'),
+      .describe('List of moves. Each transfers a replica or the leadership of a partition to another broker.'),
     left: z
       .int()
       .describe(
@@ -193,7 +193,7 @@ export const BrokerRemovalSchema = z
     left: z
       .int()
       .describe(
-        'Number of partitions whose metadata still lists the broker. Repeat the request until this number is 0.',
+        'Number of partitions whose metadata still lists the broker. Repeat the removal request until this number is 0.',
       ),
   })
   .openapi('Forgotten')

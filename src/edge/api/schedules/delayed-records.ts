@@ -177,7 +177,7 @@ class DelayedRecordSink implements RecordSink {
     } else if ((all?.scheduleId ?? null) !== null && index > 0) {
       this.problem = new Problem(
         'invalid',
-        'The scheduleId parameter applies to a single record. To name several records, set scheduleId on each one ' +
+        'The scheduleId parameter applies to a single record. For several records, set scheduleId on each record ' +
           'in the body.',
       )
     } else {

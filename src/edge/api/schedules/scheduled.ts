@@ -138,7 +138,7 @@ async function cancelScheduled({ broker }: ControlPathDeps, { address }: Control
   const { topic, scheduled } = address
   if (isDelayedRetryId(scheduled)) {
     return problemResponse(
-      new Problem('invalid', 'This record is a delayed retry of a consumer group and cannot be cancelled'),
+      new Problem('invalid', 'This record cannot be cancelled, because a consumer group scheduled it as a retry'),
     )
   }
   const image = broker.image.topicNamed(topic)

@@ -30,8 +30,8 @@ const ProducerEpoch = z
 export const BeginTransactionRequestSchema = z
   .strictObject({
     name: ResourceNameSchema.optional().describe(
-      'Stable name of the worker, like the transactional id in Kafka. Beginning a transaction aborts the open ' +
-        'transaction with the same name and fences its owner. Names are scoped to the API key.',
+      'Stable name of the producer, like the transactional id in Kafka. If an open transaction has the same name, ' +
+        'the broker aborts that transaction and fences the producer that began it. Names are scoped to the API key.',
     ),
     timeoutMs: z
       .int()
@@ -90,9 +90,9 @@ export const TransactionSchema = z
       .enum(['holder', 'successor', 'time-out', 'operator', 'broker-gone'])
       .nullable()
       .describe(
-        'What ended the transaction: its owner (`holder`), a client that began a new transaction with the same ' +
-          'name (`successor`), a timeout, an operator, or the loss of the broker that ran an atomic produce ' +
-          'request (`broker-gone`). Null while it is open.',
+        'What ended the transaction, or null while it is open. `holder`: the client that owns it. `successor`: a ' +
+          'client began a new transaction with the same name. `time-out`: it timed out. `operator`: an operator. ' +
+          '`broker-gone`: the broker that ran it for an atomic produce request was lost.',
       ),
     startedAt: z.iso.datetime().describe('Time when the transaction began.'),
     ageMs: z.int().describe('Time since the transaction began, in milliseconds.'),

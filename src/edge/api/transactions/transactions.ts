@@ -56,7 +56,9 @@ const STATES = ['open', 'committing', 'aborting', 'committed', 'aborted'] as con
 
 const WAIT_PARAMETER = {
   name: 'wait',
-  about: 'How long to wait for the outcome to reach every partition and group of the transaction, at most 60s.',
+  about:
+    'How long to wait for the commit or abort to reach every partition and consumer group in the transaction. ' +
+    'The maximum is 60s.',
   shape: durationTextSchema(limits.FETCH_WAIT_MS_MAX).default('5s'),
 }
 const COORDINATOR_PROBLEMS = [
@@ -124,7 +126,8 @@ export const transactionOperations: readonly ControlOperation[] = [
     responses: {
       200: {
         about:
-          'The transaction. If a newer transaction has reused the producer id, only the outcome (committed or aborted) is returned.',
+          'The details of the transaction. If its producer id has since been assigned to a newer transaction, the ' +
+          'response contains only the outcome (committed or aborted).',
         shape: z.union([TransactionSchema, TransactionOutcomeSchema]),
       },
     },

@@ -136,8 +136,8 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
   if (unknownObjects > 0) {
     const count = formatCount(unknownObjects, 'object')
     lines.push(
-      `Did not restore ${count} from the archive (each belongs to an unknown topic, is unreadable, or precedes a gap in ` +
-        'the offsets).',
+      `Did not restore ${count} from the archive. Objects are skipped if they belong to an unknown topic, are ` +
+        'unreadable, or precede a gap in the offsets.',
     )
   }
   lines.push(...skippedObjects.map((object) => `Skipped corrupt or unreadable object ${object}`))

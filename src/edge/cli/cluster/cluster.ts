@@ -82,7 +82,7 @@ async function status(options: ClusterOptions): Promise<void> {
   const { featureLevel, featureLevelNewest } = cluster
   const level =
     featureLevel < featureLevelNewest
-      ? `, feature level ${featureLevel} of ${featureLevelNewest} (naru cluster upgrade)`
+      ? `, feature level ${featureLevel} of ${featureLevelNewest} (raise it with naru cluster upgrade)`
       : ''
   const controller = cluster.controller === null ? 'no controller' : `controller is broker ${cluster.controller}`
   const { clusterId, topics, partitions } = cluster

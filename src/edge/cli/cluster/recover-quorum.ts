@@ -23,8 +23,9 @@ export function addRecoverQuorumCommand(cluster: Command): void {
     .addHelpText(
       'after',
       `
-Stop all remaining brokers, and recover only the data directory with the most
-in-sync partitions. The other brokers must rejoin with empty data directories.
+Stop all remaining brokers. Run this command without --accept-data-loss on each
+data directory, then recover only the one that reports the most in-sync
+partitions. The other brokers must rejoin with empty data directories.
 
 Examples:
   naru cluster recover-quorum --data ./naru-data
@@ -43,7 +44,10 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
     ['Topic', 'In sync', 'Out of sync', 'Lost'],
     topics.map(({ topic, inSync, outOfSync, lost }) => [topic, inSync.length, outOfSync.length, lost.length]),
   )
-  const lines = ['', 'In sync: partitions that keep every record acknowledged while this broker was connected.']
+  const lines = [
+    '',
+    'In sync: partitions that have all records that were acknowledged before this broker stopped or was disconnected.',
+  ]
   if (topics.some(({ outOfSync }) => outOfSync.length > 0))
     lines.push('Out of sync: partitions that may lack their newest records.')
   if (topics.some(({ lost }) => lost.length > 0))

@@ -12,7 +12,7 @@ export function addRejoinCommand(program: Command): void {
     .command('rejoin')
     .description('move an unusable data directory aside, so that the broker can rejoin with an empty one')
     .requiredOption('--data <folder>', 'data directory of a stopped broker')
-    .requiredOption('--as-new', 'rejoin without the current data; the directory is renamed, not deleted')
+    .requiredOption('--as-new', 'rejoin with an empty data directory; the old one is renamed, not deleted')
     .addHelpText('after', '\nExample:\n  naru rejoin --as-new --data three')
     .action(({ data }: { data: string }) => rejoin(data))
 }

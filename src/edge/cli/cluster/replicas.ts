@@ -56,7 +56,7 @@ export function addReplicaCommands(sub: (usage: string, description: string) => 
   sub(
     'balance',
     'move leadership back to the preferred (first) replica of each partition; the cluster also does this automatically ' +
-      'if leaders are very uneven',
+      'if more than 10% of the partitions need such a move',
   )
     .option('--replicas', 'even out the number of replicas per broker, for example after adding a broker')
     .option('--dry-run', 'show the planned moves without performing them')

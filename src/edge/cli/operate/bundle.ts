@@ -110,7 +110,8 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
   const names = `${output}.names.json`
   if (hidden !== null) writeFileSync(names, `${JSON.stringify(hidden.originalsByHash, null, 2)}\n`, { mode: 0o600 })
   await print(`${list}\n${output}: ${formatBytes(Bun.file(output).size)}\n`)
-  if (hidden !== null) await print(`${names}: maps the hashes to the original names; do not share this file\n`)
+  if (hidden !== null)
+    await print(`${names}: maps hashed names in the bundle to the original names; do not share this file\n`)
 }
 
 /** Reads the tail of a log file and returns the complete lines after the last one with a timestamp before `from`. */

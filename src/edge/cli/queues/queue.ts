@@ -145,10 +145,14 @@ export function addQueueCommand(program: Command): void {
   sub('redrive <topic> <queue>', 'return dead-lettered records to the queue and reset their attempt counts')
     .option(
       '--from <position>',
-      'redrive only from this position on: -N (the last N records) or @time (@-1h is an hour ago)',
+      'requeue only dead records from this position on: -N (the last N records) or @time (@-1h is an hour ago)',
     )
-    .option('--until <position>', 'redrive only records appended before this position, such as @-1h (an hour ago)')
-    .option('--limit <number>', 'maximum number of records to redrive', parseNonNegativeIntegerOption)
+    .option('--until <position>', 'requeue only records appended before this position, such as @-1h (an hour ago)')
+    .option(
+      '--limit <number>',
+      'maximum number of dead-lettered records to return to the queue',
+      parseNonNegativeIntegerOption,
+    )
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { from, until, limit } = options
       const path = `${queuePath(topic, queue)}/redrive`

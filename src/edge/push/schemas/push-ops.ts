@@ -102,7 +102,7 @@ const SubscribeOp = z.strictObject({
   credit: z
     .strictObject({
       records: Amount.describe('Number of records that the broker can send.'),
-      bytes: Amount.describe('Number of bytes that the broker can send.'),
+      bytes: Amount.describe('Number of bytes that the broker may send before it waits for more credit.'),
     })
     .optional()
     .describe(
@@ -235,7 +235,7 @@ export const clientOpSchemas = {
     transaction: TransactionIdSchema.describe(
       'Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.',
     ),
-    acks: z.literal('all').default('all').describe('Must be `all` in a transaction.'),
+    acks: z.literal('all').default('all').describe('Acknowledgement level. Must be `all` in a transaction.'),
     idempotencyKey: ProduceOp.shape.idempotencyKey,
   }),
   produceUnawaited: z.strictObject({

@@ -59,9 +59,8 @@ export const delayedDeliveryParameters: readonly QueryParameter[] = [
     name: 'scheduleId',
     about:
       'Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, ' +
-      'the new record replaces it. After delivery, the id is reserved for one day or until ' +
-      `${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered, whichever comes first. ` +
-      'A reserved id cannot be reused.',
+      'the new record replaces it. After delivery, the id cannot be reused for one day. It becomes available ' +
+      `sooner if ${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered.`,
     shape: z.string().regex(/^[A-Za-z0-9._-]{1,249}$/),
   },
 ]
@@ -91,8 +90,8 @@ export const recordFieldParameters: readonly QueryParameter[] = [
   {
     name: 'tag',
     about:
-      'One tag of the record, which may contain commas. Repeat the parameter for more tags. Not allowed with ' +
-      '`application/json`.',
+      'A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed ' +
+      'with an `application/json` body.',
     shape: z.array(Tag).min(1).max(limits.BATCH_TAGS_MAX),
   },
   {
@@ -350,9 +349,9 @@ export const groupPollParameters: readonly QueryParameter[] = [
   {
     name: 'transaction',
     about:
-      'Id of the open transaction in which the client processes the records. If the client has added ' +
-      'consumer offsets to that transaction, the poll starts at those offsets, although they are not ' +
-      'committed yet. Cannot be combined with `commit`.',
+      'Id of the open transaction in which the client processes the records. If that transaction ' +
+      'contains pending offset commits, the poll starts at those offsets. ' +
+      'Cannot be combined with `commit`.',
     shape: z.string(),
   },
   ...recordFetchParameters.filter(({ name }) => ['limit', 'maxBytes', 'wait', 'isolation', 'format'].includes(name)),

@@ -123,11 +123,17 @@ function extractWebSocketCredential(headers: RequestHeaderMap): string | undefin
 }
 
 function readOnlyTicketProblem(): Problem {
-  return new Problem('malformed', 'A ticket can only be used to read records with GET')
+  return new Problem(
+    'malformed',
+    'The credential in the ticket query parameter can only be used to read records with GET',
+  )
 }
 
 function multipleCredentialsProblem(): Problem {
-  return new Problem('malformed', 'The request has more than one credential. Send only one key, token or ticket.')
+  return new Problem(
+    'malformed',
+    'The request has more than one credential. Send only one API key, token or "ticket" query parameter.',
+  )
 }
 
 const TICKET = 'ticket'

@@ -64,7 +64,7 @@ export function readFormBody(
     return createBodyError(
       'unsupported-media',
       '/records',
-      `a body of records (JSON with a "records" array) requires Content-Type: application/json. Use ${line} instead of curl -d.`,
+      `a JSON body with a "records" array requires Content-Type: application/json. Use ${line} instead of curl -d.`,
     )
   }
   const record = new RecordFieldSpans()

@@ -40,7 +40,7 @@ export const problemCodes = {
     retryable: false,
     explanation:
       'The API key, token or ticket (a short-lived credential for browsers) is malformed, unknown or revoked.',
-    remedy: 'Check that you sent the complete value and that it belongs to this cluster.',
+    remedy: 'Check that the credential was copied completely and belongs to this cluster.',
   },
   'token-expired': {
     status: 401,
@@ -218,8 +218,8 @@ export const problemCodes = {
       'The broker rejected the change because it would leave no API key with the `access` permission, which is ' +
       'needed to manage keys.',
     remedy:
-      'Keep at least one key that has the `access` permission and never expires, creating one if necessary. ' +
-      'Then send the request again, authenticated with that key.',
+      'Create a key that has the `access` permission and never expires, unless you already have one. Then use ' +
+      'that key to send the request again.',
   },
   'topic-exists': {
     status: 409,
@@ -254,8 +254,9 @@ export const problemCodes = {
       'The request has an outdated producer epoch or member generation. A newer instance took over, or the member ' +
       'was removed from its group.',
     remedy:
-      'For a producer: stop if a newer instance has replaced it. For a group member: if the error has ' +
-      '`replaced: true`, stop, because another process has taken over the member. Otherwise, join the group again.',
+      'A producer that was replaced by a newer instance must stop. A group member must stop if the error has ' +
+      '`replaced: true`, which means that another process has taken over its membership. Any other fenced member ' +
+      'should join the group again.',
   },
   'not-held': {
     status: 409,
@@ -316,7 +317,8 @@ export const problemCodes = {
     explanation:
       'In a consumer group with client-side assignment, only the member that is the group leader can submit a ' +
       'partition assignment plan.',
-    remedy: 'Submit the plan from the group leader, which is named in the `leader` field of the error.',
+    remedy:
+      'Submit the partition assignment from the group leader, the member named in the `leader` field of the error.',
   },
   'stale-plan': {
     status: 409,
@@ -325,7 +327,7 @@ export const problemCodes = {
     explanation:
       'A client submitted a partition assignment plan for a consumer group, but the members or partitions of the ' +
       'group have changed since the plan was computed.',
-    remedy: 'Compute a new plan for the current group epoch, which is in the `currentEpoch` field of the error.',
+    remedy: 'Compute a new partition assignment for the group epoch given in the `currentEpoch` field of the error.',
   },
   'transaction-ended': {
     status: 409,
@@ -367,7 +369,7 @@ export const problemCodes = {
       'The broker does not recognize this idempotent producer. There are three possible causes: the cluster never ' +
       'issued this producer id and epoch, the state stored for the producer has expired, or its first write to a ' +
       'partition did not use sequence number 0.',
-    remedy: 'Get a new id from `POST /v1/producers` and start again at sequence 0.',
+    remedy: 'Get a new producer id from `POST /v1/producers` and start again at sequence number 0.',
   },
   'below-log-start': {
     status: 410,
@@ -471,7 +473,8 @@ export const problemCodes = {
     title: 'Group does not subscribe to the topic',
     retryable: false,
     explanation: 'The commit has an offset for a topic that the group does not consume.',
-    remedy: 'Remove that offset, or join the group with this topic.',
+    remedy:
+      'Commit only offsets of topics that the group consumes, or join the group with a subscription to the topic.',
   },
   'invalid-plan': {
     status: 422,
@@ -593,8 +596,8 @@ export const problemCodes = {
     title: 'Partition is offline',
     retryable: true,
     explanation:
-      'The broker took a partition of an internal topic offline, because it could not apply a record in that ' +
-      'partition to its coordinator state.',
+      'A partition of an internal topic (such as `__groups`) contains a record that the broker could not process, ' +
+      'so the broker took the partition offline.',
     remedy:
       'Run `naru health` and check the broker log. If a newer version of Naru wrote the record, upgrade the ' +
       'broker.',
@@ -624,7 +627,7 @@ export const problemCodes = {
     title: 'An earlier transaction is still in progress',
     retryable: true,
     explanation: 'A transaction with the same name or `Idempotency-Key` has not ended yet.',
-    remedy: 'Retry shortly. `GET /v1/transactions/{transaction}` shows its state.',
+    remedy: 'Retry shortly. `GET /v1/transactions/{transaction}` shows the state of the earlier transaction.',
   },
   'copies-pending': {
     status: 503,

@@ -159,7 +159,7 @@ export const WhoAmISchema = z
     access: Mode,
     grants: z.array(GrantSchema).describe('The effective permissions of the caller.'),
     expiresAt: ExpiresAt,
-    quota: QuotaSchema.optional().describe('Quota set on the key of the caller, if it has one.'),
+    quota: QuotaSchema.optional().describe('Quota of the API key that made this request, if a quota is set.'),
   })
   .openapi('WhoAmI')
 
@@ -192,14 +192,14 @@ const Topics = z.array(TopicNameSchema).min(1).max(limits.FETCH_TOPICS_MAX)
 
 export const ReadTicketRequestSchema = z
   .strictObject({
-    topics: Topics.describe('Topics that the ticket allows reading.'),
+    topics: Topics.describe('Topics that can be read with the ticket (a short-lived, read-only token).'),
     ttlMs: z
       .int()
       .min(60_000)
       .max(3_600_000)
       .default(600_000)
       .optional()
-      .describe('Lifetime of the ticket in milliseconds.'),
+      .describe('Lifetime of the ticket (a short-lived, read-only credential), in milliseconds.'),
   })
   .openapi('TicketAsk')
 
@@ -207,8 +207,13 @@ export const ReadTicketSchema = z
   .object({
     ticket: z
       .string()
-      .describe('The ticket. Pass it as the `ticket` query parameter of a fetch, an event stream or a WebSocket.'),
-    expiresAt: z.int().describe('Time when the ticket expires, in Unix milliseconds.'),
+      .describe(
+        'A short-lived, read-only credential. Pass it as the `ticket` query parameter of a fetch, an event stream ' +
+          'or a WebSocket.',
+      ),
+    expiresAt: z
+      .int()
+      .describe('Time when the ticket (a temporary read-only credential) expires, in Unix milliseconds.'),
     url: z
       .string()
       .describe('Relative URL of the event stream for the topics, including the ticket. Pass it to EventSource.'),

@@ -255,7 +255,7 @@ export const offsetResetFields = {
     .nullable()
     .describe('Partition whose position was reset. Null if the reset applies to the entire topic.'),
   from: OffsetSchema.nullable().describe(
-    'Offset that the consumer requested. Null if the reset applies to the entire topic.',
+    'Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.',
   ),
   to: OffsetSchema.nullable().describe(
     'Offset at which reading continues. Null if the reset applies to the entire topic.',
@@ -281,8 +281,8 @@ export const FetchResponseSchema = z
       .boolean()
       .describe(
         'True if the response reaches the end of the readable records, or the end position given in the `until` ' +
-          'parameter. Records blocked by an open transaction do not count as readable. If a partition has such records,' +
-          ' its `heldBy` field is set.',
+          'parameter. It can be true while an open transaction blocks further records in a partition. In that case, ' +
+          'the `heldBy` field of that partition is set.',
       ),
     partitions: z
       .array(

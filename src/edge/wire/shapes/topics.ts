@@ -139,8 +139,8 @@ export const PartitionSchema = z
       .describe('State of the partition. A `retiring` partition accepts no new records and will be removed.'),
     logStartOffset: NullableOffset.describe('Offset of the oldest retained record. Null if the leader is unavailable.'),
     localStartOffset: NullableOffset.describe(
-      'Offset of the oldest record on the local disk of the leader. Older records are read from the archive. ' +
-        'Null if the leader is unavailable.',
+      'Offset of the oldest record on the local disk of the leader. Older records are read from the archive ' +
+        '(tiered storage). Null if the leader is unavailable.',
     ),
     highWatermark: NullableOffset.describe(
       'Offset after the last committed record. Null if the leader is unavailable or has not yet confirmed which ' +

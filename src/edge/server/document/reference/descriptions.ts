@@ -111,13 +111,14 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       ' reserved until its session times out.',
     heartbeat:
       'Keeps the session of a member alive while it processes records, and returns its current assignment. ' +
-      'In the `owned` field, list the partitions that the member still processes. Omitting a revoked ' +
-      'partition from that list confirms its release. If `wait` is set, the broker delays the response until ' +
-      'the state or assignment of the member changes, for at most that long.',
+      'In the `owned` field, list the partitions that the member still processes. To confirm that the member ' +
+      'has released a revoked partition, omit the partition from `owned`. If `wait` is set, the broker responds ' +
+      'when the state or assignment of the member changes, or when `wait` expires.',
     poll:
       'Keeps the session of the member alive, commits the cursor given in the `commit` parameter, and ' +
       'returns the next records from the partitions assigned to the member. With at-least-once delivery, a ' +
-      'poll without `commit` returns the same records again, so a lost response loses no records.\n\nA ' +
+      'poll without `commit` returns the records of the previous poll again, so a lost response loses no ' +
+      'records.\n\nA ' +
       'waiting poll returns immediately if the state or assignment of the member changes. An NDJSON response ' +
       'reports the state of the member in the `Naru-Member-State` header and its generation in ' +
       '`Naru-Generation`.',
@@ -162,8 +163,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long ' +
       'polling.',
     getQueueRecords:
-      'Returns records in the given state with their attempt counts and last failure reasons. It does not lease ' +
-      'or change them. Records that have never been delivered are not included.',
+      'Returns records in the given state with their attempt counts and last failure reasons. The request does not ' +
+      'lease or change the records. Records that have never been delivered are not included.',
     ackRecords:
       'Marks leased records as processed, so that the queue does not deliver them again. The request is safe to ' +
       'retry. If some leases are no longer valid, the other records are still acknowledged and the error ' +
@@ -201,7 +202,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     listSchedules:
       'Returns the recurring schedules whose topics the caller is allowed to read, with the next run times of ' +
       'each.',
-    getSchedule: 'Returns the timing, record and state of a recurring schedule, and its next five run times.',
+    getSchedule:
+      'Returns a recurring schedule: its timing, the record that it produces, its state and its next five run times.',
     putSchedule:
       'Creates or replaces a schedule that produces a record to a topic according to a cron expression or at a ' +
       'fixed interval. The caller needs the `write` permission on the topic. The request is idempotent.',
@@ -271,8 +273,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Generates a new secret for an API key and returns it once. Set `overlapMs` to keep the previous secret ' +
       'valid while clients switch to the new one.',
     removeKey:
-      'Deletes an API key. After a successful response, no live broker accepts the key or the tickets created ' +
-      'with it.',
+      'Deletes an API key. After a successful response, no live broker accepts the key or any ticket ' +
+      '(short-lived browser credential) created with the key.',
 
     // Monitoring
     getHealth:
@@ -333,8 +335,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
       'chosen replica does not have are lost. Force such an election only if no in-sync replica can be ' +
       'restarted.\n\nAt feature level 6 or higher, this operation also applies to an under-replicated ' +
-      'partition that still has a leader. Choose the current leader to make the other replicas adopt its ' +
-      'log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate ' +
+      'partition that still has a leader. If you choose the current leader as the replica to elect, the other ' +
+      'replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate ' +
       'from the leader. Before a replica truncates committed records, it copies those records to a directory ' +
       'named `set-aside`.',
     balanceCluster:

@@ -10,7 +10,8 @@ You can send any request to any broker of a cluster, and the broker forwards it 
 operation says otherwise. Unknown query parameters and unknown body fields are rejected.
 
 In query parameters, durations and sizes need a unit, such as \`30s\`, \`5m\` or \`64KiB\`. In JSON, the name of a field
-gives its unit, such as \`leaseMs\`. A time in a position starts with \`@\`, such as \`@2026-01-31T09:00:00Z\` or \`@-24h\`.
+gives its unit, such as \`leaseMs\`. To give a read position as a time, prefix the time with \`@\`,
+such as \`@2026-01-31T09:00:00Z\` or \`@-24h\`.
 
 A **cursor** is a string that stores a position in one or more partitions. Fetch responses include a cursor; pass it in
 the next request to continue from there.

@@ -42,8 +42,9 @@ export function clientMessageDocs(): MessageDocsByName {
     resumePartition: {
       summary: 'Resume one topic from given offsets',
       description:
-        'Opens a subscription to a single topic or partition. The cursor can be written as `<partition>.<offset>` ' +
-        'pairs. For example, `0.42_1.17` starts partition 0 at offset 42 and partition 1 at offset 17.',
+        'Opens a subscription to a single topic or partition. To choose the start offsets, set the `cursor` field ' +
+        'to `<partition>.<offset>` pairs joined by underscores. For example, `0.42_1.17` starts partition 0 at ' +
+        'offset 42 and partition 1 at offset 17.',
       example: { op: 'subscribe', id: 'orders', topics: ['orders'], partition: 0, cursor: '0.1' },
     },
     join: {
@@ -272,7 +273,8 @@ export function brokerMessageDocs(): MessageDocsByName {
     },
     ok: {
       summary: 'Confirm a request',
-      description: 'The response to a successful message that has no result, such as `commit` or `ack`.',
+      description:
+        'Confirms that a request succeeded. Sent for requests that return no data, such as `commit` or `ack`.',
       example: { op: 'ok', id: '5' },
     },
     error: {
