@@ -8,7 +8,7 @@ test.each([
   ['naru-0', 1],
   ['naru-2', 3],
   ['my-naru-10.naru.default.svc', 11],
-])('--node-id hostname maps host %s to broker id %d', (hostname, nodeId) => {
+])('with "--node-id hostname", the host name %s yields broker id %d', (hostname, nodeId) => {
   expect(resolveNodeId({ nodeId: 'hostname' }, hostname)).toBe(nodeId)
 })
 
@@ -28,7 +28,7 @@ test('a broker on all interfaces advertises the seed that has its host name and 
   expect(() => advertisedAddress(config, 'http://0.0.0.0:7070', 'naru-3')).toThrow('--advertise')
 })
 
-test('--seeds requires a secret and excludes --join', () => {
+test('--seeds is rejected without --cluster-secret-file or together with --join', () => {
   expect(resolveConfig({ seeds: 'a:1', nodeId: 'hostname' }, {}, {})).toEqual({
     kind: 'invalid',
     problems: ['--seeds requires --cluster-secret-file'],

@@ -36,7 +36,7 @@ describe('configuration sources', () => {
     })
   })
 
-  test('derives flag and environment variable names from the setting name', () => {
+  test('the configuration parser derives flag and environment variable names from the setting name', () => {
     expect(settingFlagName('autoCreateTopics')).toBe('--auto-create-topics')
     expect(settingEnvVarName('http2')).toBe('NARU_HTTP2')
     expect(settingEnvVarName('requestBytesMax')).toBe('NARU_REQUEST_BYTES_MAX')
@@ -48,7 +48,7 @@ describe('configuration sources', () => {
 })
 
 describe('configuration validation', () => {
-  test('reports all invalid values at once, each under the flag, variable or file key that set it', () => {
+  test('the configuration parser reports all invalid values at once, each under the flag, variable or file key that set it', () => {
     const problems = configErrors({ port: '65536', http2: 'maybe' }, { NARU_DRAIN_MS: 'soon' }, { uploadIdleMs: 1 })
     expect(problems).toEqual([
       expect.stringContaining('--port'),
@@ -58,15 +58,18 @@ describe('configuration validation', () => {
     ])
   })
 
-  test.each(['', ' ', '0x10', '1e3', '-1', '1.5', 'x', true, null])('rejects %j as a port', (port) => {
-    expect(configErrors({}, {}, { port })).toEqual([expect.stringContaining('port')])
-  })
+  test.each(['', ' ', '0x10', '1e3', '-1', '1.5', 'x', true, null])(
+    'the configuration parser rejects %j as a port',
+    (port) => {
+      expect(configErrors({}, {}, { port })).toEqual([expect.stringContaining('port')])
+    },
+  )
 
-  test('rejects an unknown setting in the config file', () => {
+  test('the configuration parser rejects an unknown setting in the config file', () => {
     expect(configErrors({}, {}, { prot: 1 })).toEqual([expect.stringContaining('"prot"')])
   })
 
-  test('rejects --tls-cert without --tls-key', () => {
+  test('the configuration parser rejects --tls-cert without --tls-key', () => {
     expect(configErrors({ tlsCert: 'a.pem' })).toEqual([expect.stringContaining('--tls-key')])
   })
 })

@@ -96,23 +96,26 @@ const cases: readonly (Case & { what: string })[] = [
   },
 ]
 
-test.each(cases)('$what', async ({ known = null, topics = 0, hasKey, flags = {}, becomes, warns }) => {
-  const resolved = resolveConfig(flags, {}, {})
-  if (resolved.kind === 'invalid') throw new Error(resolved.problems.join())
-  const decided: (AccessMode | undefined)[] = []
-  const warned: string[] = []
-  const member = {
-    changeAccess: async (command: AccessCommand) => {
-      if (command.kind !== 'set-access') throw new Error(command.kind)
-      decided.push(command.mode)
-      return { kind: 'access', mode: command.mode, anonymous: [] }
-    },
-  }
-  const broker = { image: { access: { mode: known }, topicCount: topics }, member } as unknown as Broker
-  const events = { info() {}, warn: (event: string) => void warned.push(event), error() {} }
-  const settled = initializeAccessMode(broker, resolved.config, hasKey === true ? ADMIN_KEY : null, events)
-  if (becomes instanceof RegExp) await expect(settled).rejects.toThrow(becomes)
-  else await settled
-  expect(decided).toEqual(typeof becomes === 'string' ? [becomes] : [])
-  expect(warned).toEqual(warns === undefined ? [] : [warns])
-})
+test.each(cases)(
+  'access mode at broker startup: $what',
+  async ({ known = null, topics = 0, hasKey, flags = {}, becomes, warns }) => {
+    const resolved = resolveConfig(flags, {}, {})
+    if (resolved.kind === 'invalid') throw new Error(resolved.problems.join())
+    const decided: (AccessMode | undefined)[] = []
+    const warned: string[] = []
+    const member = {
+      changeAccess: async (command: AccessCommand) => {
+        if (command.kind !== 'set-access') throw new Error(command.kind)
+        decided.push(command.mode)
+        return { kind: 'access', mode: command.mode, anonymous: [] }
+      },
+    }
+    const broker = { image: { access: { mode: known }, topicCount: topics }, member } as unknown as Broker
+    const events = { info() {}, warn: (event: string) => void warned.push(event), error() {} }
+    const settled = initializeAccessMode(broker, resolved.config, hasKey === true ? ADMIN_KEY : null, events)
+    if (becomes instanceof RegExp) await expect(settled).rejects.toThrow(becomes)
+    else await settled
+    expect(decided).toEqual(typeof becomes === 'string' ? [becomes] : [])
+    expect(warned).toEqual(warns === undefined ? [] : [warns])
+  },
+)

@@ -114,7 +114,7 @@ afterAll(async () => {
 const ALERTS = Object.keys(ALERT_RULES) as Alert[]
 
 test(
-  'only clock-off triggers on an idle cluster with skewed clocks',
+  'only the clock skew alert fires on an idle cluster whose brokers have different clocks',
   async () => {
     await expectAlertsTriggered(['clock-off'])
     expect(await findActiveAlerts(ALERTS.filter((alert) => !LOAD_SENSITIVE_ALERTS.includes(alert)))).toEqual([
@@ -125,7 +125,7 @@ test(
 )
 
 test(
-  'queue-dead and queue-full trigger if a queue has a dead record and reaches its capacity',
+  'the queue-dead and queue-full alerts fire if a queue has a dead record and reaches its capacity',
   async () => {
     const records = Array.from({ length: 2_000 }, (_, value) => ({ value }))
     for (let i = 0; i < 5; i++) await call('POST', '/v1/topics/jobs/records', { records })
@@ -366,6 +366,6 @@ test(
   TEST_TIMEOUT_MS,
 )
 
-test('the preceding tests triggered every alert rule', () => {
+test('every alert rule fired at least once during the tests in this file', () => {
   expect(ALERTS.filter((alert) => !seen.has(alert))).toEqual([])
 })

@@ -55,7 +55,7 @@ test('cluster health exits with code 0 if the cluster is healthy and 3 if it has
   expect(await naru('cluster', 'health')).toMatchObject({ code: 0 })
 })
 
-test('queue records preserves the exact digits of JSON numbers', async () => {
+test('the "queue records" command prints JSON numbers with their exact digits', async () => {
   const value = '{"id":12345678901234567890,"price":2.50}'
   const sent = await fetch(`${broker.url}/v1/topics/exact/records`, {
     method: 'POST',

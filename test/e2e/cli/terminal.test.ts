@@ -204,7 +204,7 @@ test.each([
   ['NO_COLOR=1 "$naru" serve', false],
   ['TERM=dumb "$naru" serve', false],
 ])(
-  'the terminal log of %s is coloured: %p',
+  'the command %s prints a coloured log on a terminal only if colour is enabled (expected colour: %p)',
   async (line, isColoured) => {
     // The broker exits right after it starts logging, because the port is in use.
     const serving = new Terminal(`unset NO_COLOR; ${line} --data "$HOME/coloured" --port ${broker.port}`)

@@ -90,7 +90,7 @@ test('the advised command lets a broker that lost its disk rejoin', async () => 
   })
 }, 120_000)
 
-test('a lost quorum is reported once, and starting the voters resolves it', async () => {
+test('health reports a lost quorum as a single cause, and recovers when the stopped voters restart', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     await createTopics(broker)
@@ -129,7 +129,7 @@ test('the advised commands remove a broker that has the last copy of a partition
 }, 120_000)
 
 // These findings appear only after several minutes, so the test builds their advice for resources that it creates.
-test('the commands advised for a stuck group, hot partition, full queue, low disk and upgrade run as printed', async () => {
+test('the commands that health advises for a stuck group, hot partition, full queue, low disk and mixed versions succeed', async () => {
   const data = createScratchFolder('advice')
   const broker = await BrokerProcess.start({ data: data.folder })
   const follow = (code: Finding['code'], subject: Finding['subject']): Promise<void> =>

@@ -38,7 +38,7 @@ test.each([
 )
 
 test(
-  'a member still starts if an unauthenticated server at a seed address sends fatal close codes',
+  'a broker of an existing cluster still starts if an unauthenticated seed server sends fatal WebSocket close codes',
   async () => {
     const first = await BrokerProcess.start({ data: join(scratch.folder, 'data'), flags })
     expect(await first.stop()).toBe(0)

@@ -106,7 +106,7 @@ test('health and metrics report a broken link between two running brokers', asyn
 }, 180_000)
 
 test.skipIf(!CAN_SET_CLOCK)(
-  'both brokers report clock-off if their clocks differ by three hours',
+  'two brokers each report a clock skew warning if their clocks differ by three hours',
   async () => {
     const cluster = new ClusterProcesses()
     try {

@@ -115,7 +115,7 @@ const REGISTER_COMMAND = {
   featureLevel: NEWEST_FEATURE_LEVEL,
 }
 
-test('an invalid peer address is rejected in the handshake and does not prevent startup if it is in the peers file', async () => {
+test('a broker rejects an invalid peer address in a handshake, and still starts if its peers file contains one', async () => {
   const self = { clusterId: null, nodeId: 9, directoryId: null, address: 'not a url' }
   expect((await performPeerIntroduction(peerDeps, self, broker.url)).kind).toBe('refused')
   await expectBrokerWorks('one')
@@ -155,7 +155,7 @@ test('an invalid forwarded command closes the peer channel, and the broker keeps
   await expectBrokerWorks('two')
 }, 60_000)
 
-test('the controller rejects a broker registration whose epochAtLeast could exhaust the epoch range', async () => {
+test('the controller rejects a broker registration that requests an excessively high broker epoch', async () => {
   for (const [i, epochAtLeast] of [2 ** 53 - 2, 2 ** 53 - 1, 2 ** 32, 50_000_000].entries()) {
     const peer = await ScriptedPeer.connect()
     peer.send('forward', { id: i, command: { ...REGISTER_COMMAND, epochAtLeast } })
@@ -198,7 +198,7 @@ test('a replica fetch with an unregistered broker epoch gets no data, and a trun
   await expectBrokerWorks('two')
 }, 30_000)
 
-test('random peer messages on every subject do not crash the broker', async () => {
+test('random peer messages of every type do not crash the broker', async () => {
   let peer = await ScriptedPeer.connect()
   const subjects = fc.constantFrom<PeerSubject>('raft', 'snapshot', 'forward', 'heartbeat', 'replication')
   const kinds = [

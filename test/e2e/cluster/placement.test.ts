@@ -8,7 +8,7 @@ interface TopicView {
   partitions: { leader: number | null; isr: number[] }[]
 }
 
-test('a topic gets three replicas although two of three brokers are drained of leaders', async () => {
+test('a new topic gets three replicas even if leadership has been drained from two of the three brokers', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(3)
     for (const id of [1, 2]) await broker.call('POST', `/v1/brokers/${id}/drain`, {})

@@ -261,7 +261,7 @@ test(
 )
 
 test(
-  'if one leader is paused, other partitions are served promptly and its own return errors with an outcome',
+  'if a leader is paused, requests for its partitions fail with 503 or 504 and other partitions stay available',
   async () => {
     const topic = await freshTopic(1)
     for (let i = 0; i < 30; i++) expect((await post(1, topic, `k${i}`, `v${i}`)).status).toBe(200)

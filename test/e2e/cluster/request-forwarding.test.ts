@@ -38,7 +38,7 @@ async function timeResponse(asked: Promise<Response>): Promise<{ status: number;
   return { status: answer.status, told: (await answer.json()) as ProblemBody, ms: performance.now() - startMs }
 }
 
-test("requests forwarded to a paused leader time out as requested and do not delay the forwarding broker's shutdown", async () => {
+test("requests forwarded to a paused leader fail at their timeout and do not delay the forwarding broker's shutdown", async () => {
   await ClusterProcesses.run(
     2,
     async (cluster) => {

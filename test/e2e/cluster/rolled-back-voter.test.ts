@@ -61,7 +61,7 @@ test.each<Backup>(['file copy', 'block snapshot'])(
 )
 
 test(
-  'a voter restored from a file copy and a lagging voter elect no controller until the up-to-date voter returns',
+  'a voter restored from backup and a lagging voter elect no controller until the up-to-date voter returns',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.kill(2)
@@ -77,7 +77,7 @@ test(
 )
 
 test(
-  'a lagging voter detects that a peer was restored from a block snapshot older than the state it last saw',
+  'no topic is lost if a voter is restored from an old disk snapshot and restarts with only a lagging voter',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const restore = backUp(cluster, 3, 'block snapshot')
@@ -94,7 +94,7 @@ test(
 )
 
 test(
-  'a cluster starts after all its folders were copied, and later restarts with two voters',
+  'a cluster starts from copies of all its data folders, and can later restart with two of its three voters',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/moved', {})

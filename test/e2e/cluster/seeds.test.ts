@@ -143,7 +143,7 @@ test(
 )
 
 test(
-  'a first broker that restarts with an empty folder accepts no writes and names the command that replaces it',
+  'a founding broker that restarts with an empty data folder rejects writes until "cluster replace" is run',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const { clusterId } = await clusterOf(cluster.broker(1))

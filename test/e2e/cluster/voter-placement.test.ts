@@ -23,7 +23,7 @@ function retryUntilSuccess(run: () => Promise<unknown>): Promise<void> {
   return pollUntilTrue(Date.now() + 20_000, attempt, 100)
 }
 
-test('brokers in racks a, a, b and c accept writes after rack a is lost', async () => {
+test('a cluster of four brokers in three racks accepts writes after it loses the rack that has two brokers', async () => {
   const cluster = new ClusterProcesses()
   try {
     for (const [i, rack] of ['a', 'a', 'b'].entries()) await cluster.startBroker(i + 1, ['--rack', rack])

@@ -182,7 +182,7 @@ test(
 )
 
 test(
-  'the live view shows new records, pauses while scrolled and falls back to EventSource without WebSockets',
+  "the console's live view shows new records, pauses while the user scrolls, and uses EventSource if WebSockets fail",
   async () => {
     await broker.call('PUT', '/v1/topics/busy', {})
     const produce = (from: number, to: number): Promise<unknown> => {

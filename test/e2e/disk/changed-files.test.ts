@@ -97,7 +97,7 @@ const TRUNCATIONS: Record<string, (bytes: number) => number> = {
 }
 
 for (const [name, sizeOf] of Object.entries(TRUNCATIONS))
-  test(`returns no wrong record and reuses no offset if a running broker's segment is ${name}`, async () => {
+  test(`a running broker returns no wrong record and reuses no offset if its segment file is ${name}`, async () => {
     const path = findSegmentFile(await partitionFolderOf('hurt'))
     truncateSync(path, sizeOf(statSync(path).size))
     // Write concurrently to the truncated topic and to another one, so that the writes go through the journal.
@@ -129,7 +129,7 @@ function swapFolders(a: string, b: string): void {
   renameSync(aside, b)
 }
 
-test('takes two partitions offline if their folders are swapped, and serves them once the folders are restored', async () => {
+test('a broker takes two partitions offline if their folders are swapped, and serves them once the folders are restored', async () => {
   const [hurt, other] = [await partitionFolderOf('hurt'), await partitionFolderOf('other')]
   for (const end of ['stop', 'kill'] as const) {
     await broker[end]()
@@ -144,7 +144,7 @@ test('takes two partitions offline if their folders are swapped, and serves them
   }
 }, 60_000)
 
-test('takes a partition offline if its folder was copied from another broker', async () => {
+test('a broker takes a partition offline if its folder was copied from another broker', async () => {
   const elsewhere = createScratchFolder('elsewhere')
   try {
     const hurt = await partitionFolderOf('hurt')

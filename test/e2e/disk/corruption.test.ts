@@ -92,7 +92,7 @@ const CORRUPTION_SITES = [
 
 describe('corruption in a sealed segment', () => {
   for (const { name, into } of CORRUPTION_SITES) {
-    test(`reports a flipped bit in ${name} and serves the records before and after the corruption`, async () => {
+    test(`a broker reports a flipped bit in ${name} and serves the records before and after the corruption`, async () => {
       let damaged!: CorruptRange
       await whileStopped((files) => {
         const segments = segmentsOf(files)
@@ -113,7 +113,7 @@ describe('corruption in a sealed segment', () => {
 
 describe('corruption in the synced part of the active segment', () => {
   for (const { name, into } of CORRUPTION_SITES) {
-    test(`reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`, async () => {
+    test(`a broker reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`, async () => {
       let damaged!: CorruptRange
       await whileStopped((files) => {
         damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, into)
@@ -156,7 +156,7 @@ test('health reports the corrupt offsets, and its suggested commands restore rea
   expect((await health()).findings).toEqual([])
 }, 60_000)
 
-test('loses no records if bits are flipped in the offset and time indexes', async () => {
+test('a broker loses no records if bits are flipped in the offset and time indexes', async () => {
   await whileStopped((files) => {
     const derived = files.filter((path) => /\.(index|timeindex)$/.test(path))
     expect(derived.length).toBeGreaterThan(0)

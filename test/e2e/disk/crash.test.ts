@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { TEST_SEED } from '../../sim/seeds.ts'
 import { runCrashSoak } from '../soak/crash-run.ts'
 
-test('loses and duplicates no acknowledged record if the broker is killed at random times under load', async () => {
+test('a broker that is killed at random times under load neither loses nor duplicates an acknowledged record', async () => {
   const seed = TEST_SEED + 1
   const lines = [`seed ${seed}`]
   const figures = await runCrashSoak({ rounds: 8, seed, upMsMax: 1_000, report: (line) => lines.push(line) }).catch(

@@ -58,7 +58,7 @@ const CONNECTION_COUNT = 700
 const isPosix = process.platform !== 'win32'
 
 test.skipIf(!isPosix)(
-  'writes, reads and recovers more partitions than the file descriptor limit',
+  'a broker writes, reads and recovers more partitions than the file descriptor limit',
   async () => {
     const { url } = await startWithDescriptorLimit(200)
     for (let topic = 0; topic < 20; topic++) {
@@ -90,7 +90,7 @@ test.skipIf(!isPosix)(
 )
 
 test.skipIf(!isPosix)(
-  'rejects excess connections with 503 and can still create a topic when descriptors are low',
+  'a broker rejects excess connections with 503 and can still create a topic when descriptors are low',
   async () => {
     const { port } = await startWithDescriptorLimit(200)
     await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -163,7 +163,7 @@ const INCOMPLETE_REQUESTS: Readonly<Record<string, string>> = {
 describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUESTS))(
   'more idle connections than file descriptors, each sending %s',
   (sent) => {
-    test('closes the idle connections and keeps serving requests although the clients reconnect', async () => {
+    test('the broker closes idle connections and keeps serving requests even if the idle clients keep reconnecting', async () => {
       const { port, url } = await startWithDescriptorLimit(200)
       await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
       const crowd = new Set<Bun.Socket>()
@@ -206,7 +206,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUES
 )
 
 test.skipIf(process.platform !== 'linux')(
-  'reports process statistics while idle connections exhaust the file descriptors',
+  'a broker reports process statistics while idle connections exhaust the file descriptors',
   async () => {
     const { port } = await startWithDescriptorLimit(200)
     const said = new Map<Bun.Socket, string>()
@@ -237,7 +237,7 @@ test.skipIf(process.platform !== 'linux')(
 )
 
 test.skipIf(!isPosix)(
-  'rejects new partitions beyond the partition limit that the descriptor limit allows',
+  'a broker rejects new partitions above the maximum that it derives from its file descriptor limit',
   async () => {
     const { url } = await startWithDescriptorLimit(128)
     const limits = await broker!.call<Limits>('GET', '/v1/limits')
@@ -269,7 +269,7 @@ test.skipIf(!isPosix)(
 )
 
 test.skipIf(!isPosix)(
-  'accepts concurrent uploads that span more partitions than the file descriptor limit',
+  'a broker accepts concurrent uploads that span more partitions than the file descriptor limit',
   async () => {
     const { url } = await startWithDescriptorLimit(200)
     const topics = ['a', 'b', 'c']

@@ -64,7 +64,7 @@ const { isMounted } = (() => {
 
 for (const [name, mend] of Object.entries(REMEDIES))
   test.skipIf(!isMounted)(
-    `accepts writes again on a full volume after ${name}`,
+    `a broker accepts writes again on a full volume after ${name}`,
     async () => {
       const count = await produceUntilFull()
       const full = volume.freeBlocks
@@ -77,7 +77,7 @@ for (const [name, mend] of Object.entries(REMEDIES))
   )
 
 test.skipIf(!isMounted)(
-  'deletes the active segment on a full volume once all of its records have expired',
+  'a broker deletes the active segment on a full volume once all of its records have expired',
   async () => {
     const count = 500
     for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)

@@ -69,7 +69,7 @@ async function waitUntilProduceSucceeds(): Promise<void> {
 }
 
 test.skipIf(!volume.isMounted)(
-  'rejects writes but serves reads on a full volume, and recovers automatically when space is freed',
+  'a broker rejects writes but serves reads on a full volume, and recovers automatically when space is freed',
   async () => {
     broker = await BrokerProcess.start({ data })
     await broker.call('PUT', '/v1/topics/t', { partitions: 1, config: { segmentBytes: 1 << 20 } })

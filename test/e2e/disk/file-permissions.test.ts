@@ -42,12 +42,12 @@ async function expectStartupFailure(flags: readonly string[] = [], code = 1): Pr
   return broker.output
 }
 
-test('creates all files and folders with owner-only permissions', async () => {
+test('a broker creates all files and folders with owner-only permissions', async () => {
   await startAndProduce()
   expect(findPathsOpenToOthers()).toEqual([])
 })
 
-test('removes group and world permissions from the data folder at startup', async () => {
+test('a broker removes group and world permissions from the data folder at startup', async () => {
   await startAndProduce()
   expect(await broker!.stop()).toBe(0)
   const names = ['.', ...(readdirSync(data, { recursive: true }) as string[])]
@@ -61,7 +61,7 @@ test('removes group and world permissions from the data folder at startup', asyn
 })
 
 for (const name of ['lock', 'lock.holder', 'identity', 'journal', 'partitions'])
-  test(`fails to start if ${name} is a symlink, and leaves the link's target unchanged`, async () => {
+  test(`a broker fails to start if ${name} is a symlink, and leaves the link's target unchanged`, async () => {
     await startAndProduce()
     expect(await broker!.stop()).toBe(0)
     const target = join(scratch.folder, 'target')
@@ -72,7 +72,7 @@ for (const name of ['lock', 'lock.holder', 'identity', 'journal', 'partitions'])
     expect(readFileSync(target, 'utf8')).toBe('precious\n')
   })
 
-test('rejects a world-readable admin key file and accepts a group-readable one', async () => {
+test('a broker rejects a world-readable admin key file and accepts a group-readable one', async () => {
   mkdirSync(data)
   const secret = join(scratch.folder, 'secret')
   writeFileSync(secret, await Bun.$`${binaryPath()} key new`.text())

@@ -43,7 +43,7 @@ async function expectRetriesDeduplicated(broker: BrokerProcess): Promise<void> {
 
 for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
   test.skipIf(!CAN_SET_CLOCK)(
-    `${archive}: serves the recorded data, deduplicates retries and appends at the next offset`,
+    `a broker on an earlier release's data (${archive}) serves the same records, deduplicates retries and continues the offsets`,
     async () => {
       const { seen: expected, start } = await unpackArchive<Record<string, unknown>>(archive)
       const first = await BrokerProcess.start(start)
@@ -75,7 +75,7 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
 
 for (const archive of [...new Glob('transactions/*.tar.gz').scanSync(GOLDEN)].sort()) {
   test.skipIf(!CAN_SET_CLOCK)(
-    `${archive}: finished transactions keep their outcome, and the open transaction can be committed`,
+    `a broker on an earlier release's data (${archive}) keeps transaction outcomes and can commit the open transaction`,
     async () => {
       const { seen: begun, start } = await unpackArchive<Begun>(archive)
       const broker = await BrokerProcess.start(start)

@@ -99,7 +99,7 @@ function offsetOfPath(): number {
 }
 
 for (const { name, place } of CORRUPTION_SITES) {
-  test(`loses only one record and reports corruption if a bit is flipped in ${name} of a journal entry`, async () => {
+  test(`a broker loses only one record and reports corruption if a bit is flipped in ${name} of a write-ahead journal entry`, async () => {
     await powerLossAfter(async () => {
       for (let i = 0; i < RECORDS; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
     })
@@ -122,7 +122,7 @@ for (const { name, place } of CORRUPTION_SITES) {
   }, 60_000)
 }
 
-test('rejects writes, also after a restart, if journal corruption destroyed the last record of a log', async () => {
+test('a partition rejects writes, also after a restart, if its last record is corrupt in the write-ahead journal', async () => {
   await powerLossAfter(async () => {
     for (let i = 0; i < 10; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
     for (let i = 0; i < 10; i++) expect((await produce('quiet', `other-${i}`)).status).toBe(200)

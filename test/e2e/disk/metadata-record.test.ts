@@ -83,7 +83,7 @@ const invalidRecords: [string, object, string][] = [
 ]
 
 test.each(invalidRecords)(
-  'fails to start and reports the offset and reason if the metadata log has a record %s',
+  'a broker fails to start and reports the offset and reason if the metadata log has a record %s',
   async (_, record, why) => {
     const before = join(scratch.folder, '..', `${scratch.folder.split('/').at(-1)}-before`)
     cpSync(scratch.folder, before, { recursive: true })

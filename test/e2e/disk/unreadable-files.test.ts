@@ -91,7 +91,7 @@ const DATA_FILE_FAULTS: Record<string, () => void> = {
 }
 
 for (const [name, lose] of Object.entries(DATA_FILE_FAULTS))
-  test(`keeps only the affected partition offline, across restarts, if ${name}`, async () => {
+  test(`a broker keeps only the affected partition offline, across restarts, if ${name}`, async () => {
     lose()
     for (let starts = 0; starts < 2; starts++) {
       broker = await BrokerProcess.start({ data: scratch.folder })
@@ -115,7 +115,7 @@ const DERIVED_FILE_FAULTS: Record<string, () => void> = {
 }
 
 for (const [name, lose] of Object.entries(DERIVED_FILE_FAULTS))
-  test(`loses no records if ${name}, because that file is derived from the log`, async () => {
+  test(`a broker loses no records if ${name}, because that file is derived from the log`, async () => {
     lose()
     broker = await BrokerProcess.start({ data: scratch.folder })
     await expectTopicIntact('hurt')

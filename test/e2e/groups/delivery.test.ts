@@ -189,5 +189,6 @@ describe.each(PRODUCERS.map((kind) => [kind]))('records produced with %s', (prod
   })
 
   if (producer === 'acks=0')
-    test('are sent only once, even if a request or response is lost', () => expect(produceRequestCount).toBe(INPUTS))
+    test('an acks=0 producer does not retry a record if the request or its response is lost', () =>
+      expect(produceRequestCount).toBe(INPUTS))
 })

@@ -22,7 +22,7 @@ async function startBroker(prepare: (folder: string) => Promise<unknown>): Promi
   return broker
 }
 
-test('opens the folder of a broker that halted on a from=latest poll, and delivers the first record to the group', async () => {
+test('a data folder from a release that crashed on a from=latest poll opens, and the group receives the next record', async () => {
   const archive = join(import.meta.dir, 'halted/fcada91-latest.tar.gz')
   const broker = await startBroker((folder) => $`tar -C ${folder} -xzf ${archive}`)
   const poll = (): Promise<{ records: unknown[] }> => broker.call('POST', '/v1/groups/g/members/m/poll')

@@ -94,7 +94,7 @@ test('metrics count group members, rebalances, commits and fenced requests', asy
   await expectSeriesEventually('naru_group_members', { '{group="billing"}': 0 })
 })
 
-test('only --metrics-top groups get their own series, the rest are counted, and deleting a group frees a slot', async () => {
+test('the --metrics-top flag limits how many groups get their own metric series, and deleting a group frees a slot', async () => {
   await broker.call('PUT', '/v1/topics/orders', { partitions: 1 })
   await produceRecords('orders', 0, 10)
   for (let i = 0; i < TRACKED_GROUPS_MAX + 2; i++) await commit(`g${i}`, 'orders', 0, i)

@@ -57,7 +57,7 @@ test('the documented API key example creates a key that can access only its gran
   expect((await fetch(`${again.url}/v1/topics`, { headers: shop })).status).toBe(200)
 }, 60_000)
 
-test('fails to start with a world-readable, invalid or missing admin key file, or with a FIFO as the audit file', async () => {
+test('a broker fails to start with a world-readable, invalid or missing admin key file, or with a FIFO as the audit file', async () => {
   await runShellScript(
     'echo secret > none.key; chmod 600 none.key; naru key new > all.key; chmod 644 all.key',
     scratch.folder,

@@ -20,7 +20,7 @@ interface AuditEntry {
   code?: string
 }
 
-test('audits changes and denied requests without logging secrets, and enforces produce and fetch quotas', async () => {
+test('a broker audits changes and denied requests without logging secrets, and enforces produce and fetch quotas', async () => {
   const { folder, remove } = createScratchFolder('audit')
   const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')

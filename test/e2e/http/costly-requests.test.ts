@@ -53,12 +53,12 @@ test.each([
   expect([status, errors.length]).toEqual([422, 20])
 })
 
-test('stops validating a large body at its first invalid entry', async () => {
+test('a broker stops validating a large body at its first invalid entry', async () => {
   const { errors } = await send('PUT', '/v1/groups/g/offsets', { offsets: repeatItem(9_000, {}) })
   expect(errors.map(({ pointer }) => pointer)).toEqual(['/offsets/0/topic'])
 })
 
-test('rejects a WebSocket message with too many entries and keeps the connection', async () => {
+test('a broker rejects a WebSocket message with too many entries and keeps the connection', async () => {
   const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
   const messages: { op: string; problem?: ProblemBody }[] = []
   socket.addEventListener('message', ({ data }) => messages.push(JSON.parse(String(data)) as (typeof messages)[0]))
@@ -72,7 +72,7 @@ test('rejects a WebSocket message with too many entries and keeps the connection
   ])
 })
 
-test('rejects a record at its 65th header without reading later ones', async () => {
+test('a broker rejects a record at its 65th header without reading later ones', async () => {
   const record = (headers: object) => send('POST', '/v1/topics/t/records', { value: 1, headers })
   expect((await record(objectWithFields(64))).status).toBe(200)
   // If the broker read the header after the 65th, it would report that its value is not a string.
@@ -84,7 +84,7 @@ test('rejects a record at its 65th header without reading later ones', async () 
 test.each([
   ['tags', 413],
   ['timestamp', 422],
-])('rejects a record whose %s is a huge array', async (field, status) => {
+])('a broker rejects a record whose %s is a huge array', async (field, status) => {
   expect(await send('POST', '/v1/topics/t/records', { value: 1, [field]: repeatItem(300_000, {}) })).toMatchObject({
     status,
   })

@@ -66,7 +66,7 @@ async function lagOf(name: string): Promise<number | null> {
 }
 
 describe('introductory curl examples of the API contract', () => {
-  test('example 1: produces a record with curl and fetches it', async () => {
+  test('the quickstart curl example produces a record and fetches it', async () => {
     const [produced, fetched] = (await run(QUICKSTART_SCRIPT)).split(/(?<=\})(?=\{)/)
     expect(JSON.parse(produced)).toMatchObject({ topic: 'hi', count: 1, as: 'raw', created: true })
     expect(JSON.parse(fetched)).toMatchObject({
@@ -75,7 +75,7 @@ describe('introductory curl examples of the API contract', () => {
     })
   })
 
-  test('example 2: stores the lines of a piped log file as they are written', async () => {
+  test('the curl example for piped logs stores the lines of a log file as they are written', async () => {
     writeFileSync(appLog, '')
     pipe = start(PIPE)
     for (const until_ of [4, LINES.length]) {
@@ -91,7 +91,7 @@ describe('introductory curl examples of the API contract', () => {
     expect(await logLines()).toEqual(LINES)
   }, 30_000)
 
-  test('example 6: a retry with the same Idempotency-Key returns the first result and appends nothing', async () => {
+  test('the curl example for retries returns the first result and appends nothing if the Idempotency-Key is repeated', async () => {
     writeFileSync(join(scratch.folder, 'report.json'), '{"records":[{"value":{"total":12.50}},{"value":2}]}')
     const first = await run(RETRY_SAFE)
     expect(JSON.parse(first)).toMatchObject({
@@ -106,18 +106,18 @@ describe('introductory curl examples of the API contract', () => {
     expect(await run('curl -sS $T/reports/records | jq ".records | length"')).toBe('2\n')
   }, 20_000)
 
-  test('example 7: fetches the records of the last 24 hours', async () => {
+  test('the curl example for time ranges fetches the records of the last 24 hours', async () => {
     const lines = (await run(YESTERDAY)).trimEnd().split('\n')
     expect(lines.map((line) => JSON.parse(line) as unknown)).toEqual(LINES)
   })
 
-  test('example 8: a tag filter returns only the records with that tag', async () => {
+  test('the curl example for tag filters returns only the records with the requested tag', async () => {
     await run(`curl -fsS --json '[{"value":{"id":1}},{"value":{"id":2},"tags":["vip"]}]' $T/orders/records`)
     const { records } = JSON.parse(await run(TAGGED)) as { records: unknown[] }
     expect(records).toMatchObject([{ offset: 1, value: { id: 2 }, tags: ['vip'] }])
   })
 
-  test('example 4: a group consumer commits records only after it has processed them', async () => {
+  test('the curl example for consumer groups commits records only after it has processed them', async () => {
     // The script fails on its first run, so the same records must be delivered again.
     writeFileSync(
       join(scratch.folder, 'work'),
@@ -136,7 +136,7 @@ describe('introductory curl examples of the API contract', () => {
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await lagOf('bill')) === 0)
   }, 30_000)
 
-  test('example 10: describes a group and adds partitions, which the group then consumes', async () => {
+  test('the curl example for administration describes a group and adds partitions, which the group then consumes', async () => {
     const [described, grown] = (await run(OPERATE)).split(/(?<=\})(?=\{)/)
     expect(JSON.parse(described)).toMatchObject({
       group: 'bill',
@@ -151,7 +151,7 @@ describe('introductory curl examples of the API contract', () => {
     expect(new Set(grownInto.map(({ partition }) => partition))).toEqual(new Set([1, 7]))
   }, 30_000)
 
-  test('example 3: follows a topic live until the broker shuts down', async () => {
+  test('the curl example for live reads follows a topic until the broker shuts down', async () => {
     tail = start(TAIL)
     const fresh = 'written while somebody watches'
     // The fourth column of curl's progress meter is the number of bytes received.

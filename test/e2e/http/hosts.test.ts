@@ -60,7 +60,7 @@ async function withBroker(
   }
 }
 
-test('rejects a foreign Host header while the broker is still starting', async () => {
+test('a broker that is still starting rejects a request whose Host header is not an allowed host', async () => {
   // The broker stays in startup because it cannot join its cluster: nothing listens on port 1.
   await withBroker(['--cluster-secret-file', 'SECRET', '--join', '127.0.0.1:1'], '/healthz', async (url) => {
     for (const path of ['/v1/topics', '/v1/peer', '/v1/ws']) {
@@ -74,14 +74,14 @@ test('rejects a foreign Host header while the broker is still starting', async (
   })
 })
 
-test('checks the :authority header of HTTP/2 requests against the allowed hosts', async () => {
+test('a broker checks the :authority header of HTTP/2 requests against the allowed hosts', async () => {
   await withBroker([], '/readyz', async (url) => {
     expect(await getStatusOverHttp2(url, '/v1/topics', FOREIGN_HOST)).toBe(403)
     expect(await getStatusOverHttp2(url, '/v1/topics', `localhost:${new URL(url).port}`)).toBe(200)
   })
 })
 
-test('accepts the host names given by --hosts and --advertise, and rejects others', async () => {
+test('a broker accepts the host names given by --hosts and --advertise, and rejects others', async () => {
   await withBroker(
     ['--hosts', 'naru.lan,*.queue.lan', '--advertise', 'http://broker-1.lan:7070'],
     '/readyz',

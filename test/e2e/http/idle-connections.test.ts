@@ -57,7 +57,7 @@ function isResponseComplete(answer: string): boolean {
   return answer.length - answer.indexOf('\r\n\r\n') - 4 === length
 }
 
-test('closes an idle connection after its long poll or streaming request has finished', async () => {
+test('a broker closes an idle connection after its long poll or streaming request has finished', async () => {
   const answers = new Map<string, string>()
   const closed = new Set<string>()
   for (const name of Object.keys(REQUESTS)) {

@@ -44,7 +44,7 @@ test('a second broker on the same data folder exits with an error, and the first
   expect(response.status).toBe(200)
 }, 30_000)
 
-test('exits with code 1 if an environment variable enables the debugger', async () => {
+test('a broker exits with code 1 if an environment variable enables the debugger', async () => {
   for (const [name, value] of [
     ['BUN_INSPECT', '127.0.0.1:0'],
     ['BUN_INSPECT_NOTIFY', 'unix:///nowhere'],
@@ -57,7 +57,7 @@ test('exits with code 1 if an environment variable enables the debugger', async 
   }
 }, 30_000)
 
-test('keeps serving and shuts down cleanly after the reader of its log output exits', async () => {
+test('a broker keeps serving and shuts down cleanly after the reader of its log output exits', async () => {
   const command = [binaryPath(), 'serve', '--data', scratch.folder, '--port', '0']
   // `grep` reads the log up to the line with the port and then exits, which closes the pipe.
   const script = '"$@" 2> >(grep -m1 listening) & broker=$!; wait $broker; echo "exit $?"'
@@ -80,7 +80,7 @@ test('listening on a non-loopback address requires an access setting, and open a
   expect((await start(['--data', `${scratch.folder}/alone`])).output).not.toContain('open-to-everyone')
 }, 30_000)
 
-test('restarts on the same data folder after kill -9 and serves its records', async () => {
+test('a broker restarts on the same data folder after kill -9 and serves its records', async () => {
   const first = await start()
   await first.call('POST', '/v1/topics/t/records', { value: 1 })
   await first.kill()
@@ -160,7 +160,7 @@ test('on SIGTERM, does not wait for a connection with incomplete request headers
   await closed
 })
 
-test('retains every acknowledged record if SIGTERM arrives during concurrent produce requests', async () => {
+test('a broker retains every acknowledged record if SIGTERM arrives during concurrent produce requests', async () => {
   const broker = await start()
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const acked: number[] = []
@@ -187,7 +187,7 @@ test('retains every acknowledged record if SIGTERM arrives during concurrent pro
   expect(acked.filter((value) => !stored.has(value))).toEqual([])
 }, 60_000)
 
-test('does not log record values, keys or header values', async () => {
+test('a broker does not log record values, keys or header values', async () => {
   const broker = await start()
   const url = `${broker.url}/v1/topics/t/records?key=${SECRET}`
   await fetch(url, { method: 'POST', body: SECRET, headers: { 'naru-header-token': SECRET, authorization: SECRET } })

@@ -37,7 +37,7 @@ async function runPromtoolCheck(text: string): Promise<string> {
   return code === 0 ? out + err : `exit ${code}\n${out}${err}`
 }
 
-test('/metrics exports every catalogued family, passes promtool and counts requests and records correctly', async () => {
+test('/metrics exports every declared metric, passes promtool and counts requests and records correctly', async () => {
   const { folder, remove } = createScratchFolder('metrics')
   const broker = await BrokerProcess.start({ data: folder })
   try {

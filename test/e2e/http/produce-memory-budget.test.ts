@@ -47,7 +47,7 @@ function sendAllButLastByte(): Promise<void> {
   return new Promise((resolve) => socket.write(Buffer.alloc(BODY_BYTES - 1), () => resolve()))
 }
 
-test('rejects large bodies but accepts small ones while the body budget is full, and recovers when an upload disconnects', async () => {
+test('a broker low on request body memory rejects large bodies, accepts small ones and recovers when an upload disconnects', async () => {
   expect((await post(LARGE_BYTES)).status).toBe(200)
   await Promise.all(Array.from({ length: UPLOADS }, sendAllButLastByte))
   let refusal!: Response

@@ -62,7 +62,7 @@ async function createTopic(broker: BrokerProcess): Promise<void> {
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
 }
 
-test('rejects a producer id that was issued before the data folder was wiped', async () => {
+test('a broker rejects a producer id that was issued before the data folder was wiped', async () => {
   let broker = await start()
   await createTopic(broker)
   const old = await IdempotentProducer.at(broker)
@@ -98,7 +98,7 @@ test('after a restore from backup, does not reissue a producer id that was issue
   expect(await fetchValues(broker)).toEqual(['kept', 'a', 'b', 'c', 'd', 'still its own'])
 }, 60_000)
 
-test("rejects a producer id that has not been issued yet, and accepts the next producer's writes", async () => {
+test('a broker rejects a producer id that it has not issued yet, and accepts writes from the next real producer', async () => {
   const broker = await start()
   await createTopic(broker)
   const owner: { producerId: number; producerEpoch: number } = await broker.call('POST', '/v1/producers')

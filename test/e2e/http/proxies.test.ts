@@ -192,11 +192,11 @@ async function expectStreamingAcksOverHttp2(url: string): Promise<void> {
 for (const proxy of PROXIES) {
   const program = Bun.which(proxy.name, { PATH: `${process.env['PATH'] ?? ''}:/usr/sbin` })
   describe.skipIf(program === null)(proxy.name, () => {
-    test('delivers streaming responses through the proxy with a minimal configuration', async () => {
+    test('streaming responses reach the client through a reverse proxy with a minimal configuration', async () => {
       await withReverseProxy(proxy, program!, proxy.stock, expectStreamsDelivered)
     }, 60_000)
 
-    test('supports streams, WebSockets, streaming uploads and same-origin writes with the documented proxy configuration', async () => {
+    test('streams, WebSockets, uploads and same-origin writes work through a reverse proxy configured as documented', async () => {
       await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url) => {
         await expectStreamsDelivered(url)
         await expectSameOriginWriteAllowed(url)

@@ -32,7 +32,7 @@ async function collectAccessLog(
   return lines.map((line) => JSON.parse(line) as AccessLogEntry).filter(({ event }) => event === 'request')
 }
 
-test("logs each request under the client's request id, or under a generated id if that is missing or invalid", async () => {
+test("a broker logs each request under the client's request id, or under a generated id if that is missing or invalid", async () => {
   const names: (string | null)[] = []
   const lines = await collectAccessLog(['--access-log', 'all'], async ({ url }) => {
     for (const [path, given] of [

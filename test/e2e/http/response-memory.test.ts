@@ -77,7 +77,7 @@ async function expectSmallReadSucceeds(): Promise<void> {
 }
 
 for (const path of [RECORDS_PATH, BATCHES_PATH]) {
-  test(`bounds response memory and returns 503 if many clients request ${path} and do not read`, async () => {
+  test(`a broker bounds response memory and returns 503 if many clients request ${path} and do not read`, async () => {
     await expectSmallReadSucceeds()
     const before = await residentBytes()
     const refusedBefore = await refusedCount()
@@ -167,7 +167,7 @@ test('an HTTP/2 connection with zero flow-control windows uses no more than the 
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
 }, 60_000)
 
-test('reports the response memory limits in /v1/limits and in the metrics', async () => {
+test('a broker reports the response memory limits in /v1/limits and in the metrics', async () => {
   expect(await broker.call('GET', '/v1/limits')).toMatchObject({
     answerBytesMax: limits.ANSWER_BYTES_MAX,
     connectionAnswerBytesMax: limits.CONNECTION_ANSWER_BYTES_MAX,

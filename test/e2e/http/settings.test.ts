@@ -43,7 +43,7 @@ test("GET /v1/settings returns another broker's settings with their sources and 
   }
 }, 60_000)
 
-test('redacts the password and query of the trace collector URL in the log, also when traces are lost', async () => {
+test('a broker redacts the password and query of the trace collector URL in the log, also when traces are lost', async () => {
   const { folder, remove } = createScratchFolder('settings')
   const flags = ['--otlp-endpoint', 'http://ann:hunter2@127.0.0.1:1/in?key=hunter3', '--trace-ratio', '1']
   const broker = await BrokerProcess.start({ data: folder, flags })

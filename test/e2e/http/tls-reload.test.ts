@@ -57,7 +57,7 @@ function post(broker: BrokerProcess, agent: Agent, value: string): Promise<numbe
   })
 }
 
-test('serves a new certificate after SIGHUP without failing requests or closing WebSockets', async () => {
+test('a broker serves a new certificate after SIGHUP without failing requests or closing WebSockets', async () => {
   const { folder, remove } = createScratchFolder('tls-renewed')
   const authority = await TestCertificateAuthority.make(folder, 'ca')
   const ca = readFileSync(authority.path, 'utf8')

@@ -89,7 +89,7 @@ function post(topic: string, headers: Record<string, string>): Promise<Response>
   return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', headers, body: '{"value":1}' })
 }
 
-test("traces a request only if its traceparent is sampled, and links the span to the caller's span", async () => {
+test("a broker traces a request only if its traceparent is sampled, and links the span to the caller's span", async () => {
   const beganMs = Date.now()
   expect((await post('unsampled', traceHeaders('00'))).status).toBe(200)
   expect((await post('untraced', { 'content-type': 'application/json' })).status).toBe(200)
@@ -124,7 +124,7 @@ test("traces a request only if its traceparent is sampled, and links the span to
   expect(await fetchLostSpanCount(broker)).toBe(0)
 }, 60_000)
 
-test('drops and counts spans without failing requests if the collector rejects, hangs or is unreachable', async () => {
+test('a broker drops and counts trace spans without failing requests if the collector rejects them, hangs or is unreachable', async () => {
   collector.answer = () => new Response('full', { status: 503 })
   expect((await post('orders', traceHeaders('01'))).status).toBe(200)
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchLostSpanCount(broker)) === 1)

@@ -148,7 +148,7 @@ test(
 )
 
 test(
-  'the console renews a ticket that becomes invalid during a live view, and loses or repeats no record',
+  "if its read ticket is revoked, the console's live view gets a new one without losing or repeating records",
   async () => {
     const topic = 'renewed'
     await requestAsAdmin('PUT', `/v1/topics/${topic}`)

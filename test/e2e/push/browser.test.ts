@@ -137,7 +137,7 @@ async function expectAllRecordsInOrder(topic: Topic, seen: () => Promise<Browser
 }
 
 describe('browser subscriptions', () => {
-  test('deliver every record once and in order across a disconnect, a crash, a restart and an offline tab', async () => {
+  test('browser tabs receive every record once and in order despite a disconnect, a broker crash, a restart and going offline', async () => {
     const topic = await Topic.create('through-it-all', 3)
     const context = await newBrowserContext()
     const [socket, stream, own] = await Promise.all([
@@ -188,7 +188,7 @@ describe('browser subscriptions', () => {
   }, 120_000)
 
   test.each(['WebSocket', 'EventSource'] as const)(
-    'deliver every record to six concurrent tabs over %s',
+    'six concurrent browser tabs each receive every record over %s',
     async (by) => {
       const topic = await Topic.create(`six-by-${by}`, 2)
       const context = await newBrowserContext()
@@ -201,7 +201,7 @@ describe('browser subscriptions', () => {
   )
 
   test(
-    'allow six concurrent console tabs to follow a topic and publish to it',
+    'six concurrent console tabs can follow a topic and publish to it',
     async () => {
       const topic = await Topic.create('six-pages', 2)
       const context = await newBrowserContext()

@@ -59,7 +59,7 @@ async function expectHealthy(): Promise<void> {
   )
 }
 
-test('rejects a WebSocket message with an unknown op, no op or no id', async () => {
+test('a broker rejects a WebSocket message with an unknown op, no op or no id', async () => {
   expect(await sendAndAwaitResponse({ op: 'shout', id: 'a' })).toMatchObject({
     op: 'error',
     problem: { code: 'invalid' },
@@ -103,7 +103,7 @@ test('rejects credit that is too large, negative, fractional or for an unknown s
   expect(raw.messages.filter(({ op, sub }) => op === 'records' && sub === 'credited')).toHaveLength(1)
 })
 
-test('accepts 100 subscriptions per socket and rejects each further one with limit-reached', async () => {
+test('a broker accepts 100 subscriptions per socket and rejects each further one with limit-reached', async () => {
   const from = raw.messages.length
   for (let i = 0; i < 1_000; i++) raw.say({ op: 'subscribe', id: `many ${i}`, topics: ['t'], from: 'latest' })
   await sendAndAwaitResponse({ op: 'ping', id: 'thousand' })
@@ -117,7 +117,7 @@ test('accepts 100 subscriptions per socket and rejects each further one with lim
   await expectHealthy()
 })
 
-test('delivers a record that exceeds the credit, and returns an error with a resume cursor for one that exceeds a frame', async () => {
+test('a subscriber receives a record larger than its byte credit, but an error and a resume cursor for one above the frame limit', async () => {
   const value = 'x'.repeat(100_000)
   await broker.call('POST', '/v1/topics/large/records', { records: [{ value }] })
   // Each of these stored bytes takes six bytes when escaped in JSON.
@@ -143,7 +143,7 @@ test('delivers a record that exceeds the credit, and returns an error with a res
   await expectHealthy()
 })
 
-test('rejects an invalid token or ticket, and a token in an unsupported field or query parameter', async () => {
+test('a broker rejects an invalid token or ticket, and a token in an unsupported field or query parameter', async () => {
   expect(await sendAndAwaitResponse({ op: 'hello', id: 'hello', token: 'x' })).toMatchObject({
     problem: { code: 'token-invalid' },
   })

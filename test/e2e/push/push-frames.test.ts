@@ -41,7 +41,7 @@ async function expectAlive(raw?: RawWebSocketClient): Promise<void> {
   await other.until(() => other.frames.some(({ payload }) => payload.includes(`"id":"${id}"`)))
 }
 
-test('reassembles a fragmented message that has a ping between its fragments', async () => {
+test('the WebSocket server reassembles a fragmented message that has a ping between its fragments', async () => {
   const raw = await connectRawSocket()
   raw.send(WebSocketOpcode.text, '{"op":"pi', { isFinal: false })
   raw.send(WebSocketOpcode.continuation, 'ng","id"', { isFinal: false })
@@ -51,7 +51,7 @@ test('reassembles a fragmented message that has a ping between its fragments', a
   expect(raw.frames.find(({ opcode }) => opcode === WebSocketOpcode.pong)?.payload.toString()).toBe('hello')
 })
 
-test('reassembles a UTF-8 character that is split across fragments', async () => {
+test('the WebSocket server reassembles a UTF-8 character that is split across fragments', async () => {
   const raw = await connectRawSocket()
   const text = Buffer.from('{"op":"produce","id":"p","topic":"t","records":[{"value":"나루"}]}')
   const cut = text.indexOf(Buffer.from('루')) + 1
@@ -60,7 +60,7 @@ test('reassembles a UTF-8 character that is split across fragments', async () =>
   await raw.until(() => raw.messages.some(({ op }) => op === 'produced'))
 })
 
-test('parses a frame that arrives byte by byte, and 500 frames that arrive in one write', async () => {
+test('the WebSocket server parses a frame that arrives byte by byte, and 500 frames that arrive in one write', async () => {
   const raw = await connectRawSocket()
   for (const byte of encodeWebSocketFrame(WebSocketOpcode.text, '{"op":"ping","id":"slow"}'))
     raw.socket.write(Buffer.from([byte]))
@@ -111,7 +111,7 @@ const invalidFrameCases: readonly [what: string, code: number, send: (raw: RawWe
 ]
 
 for (const [what, code, send] of invalidFrameCases) {
-  test(`closes only the offending socket, with code ${code}, after receiving ${what}`, async () => {
+  test(`the WebSocket server closes only the offending socket, with code ${code}, after receiving ${what}`, async () => {
     const raw = await connectRawSocket()
     const bystander = await connectRawSocket()
     send(raw)
@@ -120,7 +120,7 @@ for (const [what, code, send] of invalidFrameCases) {
   })
 }
 
-test('keeps the socket open for a frame of the maximum size, and rejects only its oversized record', async () => {
+test('the WebSocket server keeps the socket open for a frame of the maximum size, and rejects only its oversized record', async () => {
   const raw = await connectRawSocket()
   const head = '{"op":"produce","id":"big","topic":"t","records":[{"value":"'
   const tail = '"}]}'
@@ -130,13 +130,13 @@ test('keeps the socket open for a frame of the maximum size, and rejects only it
   expect(raw.messages.at(-1)).toMatchObject({ op: 'error', problem: { code: 'record-too-large' } })
 })
 
-test('responds to a close frame with a close frame', async () => {
+test('the WebSocket server responds to a close frame with a close frame', async () => {
   const raw = await connectRawSocket()
   raw.send(WebSocketOpcode.close, Buffer.from([0x03, 0xe8]))
   expect(await raw.closeCode()).toBe(1000)
 })
 
-test('responds to every ping in a flood without blocking other clients', async () => {
+test('the WebSocket server responds to every ping in a flood without blocking other clients', async () => {
   const raw = await connectRawSocket()
   const bystander = await connectRawSocket()
   const pings = Buffer.concat(
@@ -153,7 +153,7 @@ for (const [what, flood] of [
   ['ping operations', encodeWebSocketFrame(WebSocketOpcode.text, JSON.stringify({ op: 'ping', id: 'p'.repeat(64) }))],
   ['wrong operations', encodeWebSocketFrame(WebSocketOpcode.text, '{"op":"x"}')],
 ] as const) {
-  test(`bounds memory and disconnects a client that sends a flood of ${what} and never reads`, async () => {
+  test(`the WebSocket server bounds memory and disconnects a client that sends a flood of ${what} and never reads`, async () => {
     const raw = await connectRawSocket()
     const bystander = await connectRawSocket()
     raw.socket.pause()

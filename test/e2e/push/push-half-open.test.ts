@@ -57,7 +57,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test('pings an idle WebSocket, closes it if no pong arrives, and keeps a responsive one open', async () => {
+test('the WebSocket server pings an idle WebSocket, closes it if no pong arrives, and keeps a responsive one open', async () => {
   await broker.submit({ kind: 'create-topic', name: 't', isAuto: false })
   const [dead, alive] = await Promise.all([
     RawWebSocketClient.open(server.port!),

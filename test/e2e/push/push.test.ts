@@ -103,7 +103,7 @@ describe('a subscriber receives every record once and in order across a disconne
     test(name, () => runResumeScenario((port, topics) => new WebSocketSubscriber(open, port, topics)), 60_000)
   }
   test(
-    'resumes with the standard EventSource client',
+    'the standard EventSource client resumes after interruptions and receives every record once and in order',
     () => runResumeScenario((port, topics) => new EventSourceSubscriber(port, topics)),
     60_000,
   )
@@ -146,7 +146,7 @@ async function openSocketSession(open: WebSocketFactory, url: string): Promise<S
   return { socket, messages, closed }
 }
 
-test('closes a slow subscriber with code 1013 without delaying others, and lets it resume from its cursor', async () => {
+test('the WebSocket server closes a slow subscriber with code 1013 without delaying others, and lets it resume from its cursor', async () => {
   await broker.kill()
   broker = await start(['--slow-ms', '500'])
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
@@ -184,7 +184,7 @@ async function metrics(): Promise<string> {
   return (await fetch(`${broker.url}/metrics`)).text()
 }
 
-test('rejects a WebSocket upgrade from a foreign origin, and sends it no CORS header on event streams', async () => {
+test("a broker rejects WebSocket upgrades from a disallowed origin, and omits CORS headers from that origin's SSE streams", async () => {
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
   const upgrade = { connection: 'Upgrade', upgrade: 'websocket', 'sec-websocket-version': '13' }
   const ask = async (headers: Record<string, string>, path = '/v1/ws'): Promise<number> => {

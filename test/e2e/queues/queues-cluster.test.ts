@@ -111,7 +111,7 @@ test('queues are usable through any broker, and all jobs complete if the queue c
   })
 }, 120_000)
 
-test('every broker rejects redrive and delete with copies-pending while dead-letter copies cannot be written', async () => {
+test("every broker refuses to redrive or delete a queue's dead records while they cannot be copied to the dead-letter topic", async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const one = cluster.broker(1)
     await one.call('PUT', '/v1/topics/letters', { config: { minInSyncReplicas: 3 } })

@@ -32,7 +32,7 @@ async function produce(cluster: ClusterProcesses, value: string, headers: Record
 }
 
 test(
-  'a replica added after a trim deduplicates earlier Idempotency-Key requests when it becomes leader',
+  'a replica added after old records were deleted still deduplicates their Idempotency-Key retries as leader',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const first = cluster.broker(1)

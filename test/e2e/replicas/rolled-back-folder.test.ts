@@ -76,7 +76,7 @@ async function startAll(cluster: ClusterProcesses, ids: readonly number[]): Prom
 }
 
 test.each(['stop', 'kill'] as const)(
-  'a broker restored from a stopped copy catches up and logs a warning after all brokers %s',
+  'a broker restored from an old backup catches up and logs a warning when all brokers restart after a %s',
   (end) =>
     ClusterProcesses.run(3, async (cluster) => {
       await createTopic(cluster)
@@ -116,7 +116,7 @@ async function electStaleReplica(cluster: ClusterProcesses): Promise<void> {
 }
 
 test(
-  'a leader restored from a live snapshot waits for the other eligible replica, which then takes over',
+  'a leader restored from an old snapshot serves no reads until a replica with all committed records takes over',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await electStaleReplica(cluster)
@@ -129,7 +129,7 @@ test(
 )
 
 test(
-  'after an operator accepts the loss, a returning replica sets its committed records aside and follows the leader',
+  'after an operator accepts data loss, a returning replica saves the discarded records to a file and rejoins the ISR',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await electStaleReplica(cluster)
@@ -148,7 +148,7 @@ test(
 )
 
 test(
-  'a leader that restarts without its follower serves the committed records, and 503 beyond a commit point it cannot confirm',
+  'a leader restarted without its follower serves committed records, but returns 503 for offsets that may be uncommitted',
   () =>
     ClusterProcesses.run(2, async (cluster) => {
       await createTopic(cluster)

@@ -32,7 +32,7 @@ test('every broker lists schedules with their record values byte for byte as the
   })
 }, 60_000)
 
-test('every broker accepts delayed records over HTTP, WebSocket and group retry, and omits expired records', async () => {
+test('every broker accepts delayed records from HTTP, WebSocket and group retries, and does not serve expired records', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const at = (id: number) => cluster.broker(id)
     const valuesAt = async (id: number, topic: string): Promise<string[]> =>

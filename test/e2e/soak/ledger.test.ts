@@ -41,11 +41,11 @@ describe('the soak checker compares stored records with producer acknowledgement
     })
   }
 
-  test('throws if a reader skips an offset', () => {
+  test('the soak test checker throws if a reader skips an offset', () => {
     expect(() => new LogView(1).add(0, 1, 0, 0)).toThrow('offset 1 was read where 0 was next')
   })
 
-  test('reports a record that a consumer read but that is now missing or different', () => {
+  test('the soak test checker reports a consumed record that is later missing from the log or different', () => {
     expect(findConsumerMismatches(buildLogView(0, 1), buildLogView(0, 1, 3))).toEqual([])
     expect(findConsumerMismatches(buildLogView(0, 1), buildLogView(0)).length).toBe(1)
     expect(findConsumerMismatches(buildLogView(0, 3), buildLogView(0, 1)).length).toBe(1)
@@ -122,14 +122,14 @@ describe('the soak checker detects a single corruption in a long history', () =>
 })
 
 describe('the soak checker accepts permitted outcomes', () => {
-  test('accepts the loss of an acks=1 record, but not a duplicate', () => {
+  test('the soak test checker allows an acks=1 record to be lost but not duplicated', () => {
     const weak = new ProducerLedger(0, 'acks=1', true)
     weak.acked(weak.take(2), 2, [{ partition: 0, baseOffset: 0, lastOffset: 1 }])
     expect(findLedgerViolations([weak], buildLogView(0))).toEqual([])
     expect(findLedgerViolations([weak], buildLogView(0, 1, 1)).join()).toMatch(/twice/)
   })
 
-  test('accepts an unacknowledged record that is stored after a later one', () => {
+  test('the soak test checker allows an unacknowledged record to be stored after a record that was sent later', () => {
     const one = new ProducerLedger(0, 'test')
     one.take(1)
     one.acked(one.take(1), 1, [{ partition: 0, baseOffset: 0, lastOffset: 0 }])

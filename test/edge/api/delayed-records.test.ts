@@ -8,7 +8,7 @@ import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts
 import { BrokerRig, buildProduceRequest, buildIdempotencyKey } from '../../support/broker-rig.ts'
 
 test.each([0, 120_000])(
-  'stores a delayed record once if its idempotency transaction aborts and the request is retried after %p ms',
+  'a delayed record is stored once if the transaction for its Idempotency-Key aborts and the client retries after %p ms',
   (laterMs) => {
     const rig = new BrokerRig().start().create('t')
     const { transactions } = rig.broker

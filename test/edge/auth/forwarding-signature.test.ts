@@ -4,7 +4,7 @@ import { ForwardingSigner } from '../../../src/edge/auth/index.ts'
 const request = { method: 'GET', target: '/v1/topics/orders?x=%20' }
 const PRINCIPAL = 'key:abcdefghijkl'
 
-test('a forwarding signature is valid only for its principal, method, target and cluster secret', () => {
+test('the signature of a forwarded request is invalid if the principal, method, URL or cluster secret differs', () => {
   const marks = new ForwardingSigner(() => ['cluster-secret-2026'])
   const mark = marks.sign(PRINCIPAL, request)
   expect(marks.verify(mark, request)).toBe(PRINCIPAL)

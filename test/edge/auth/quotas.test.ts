@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { QuotaRegistry, AuthFailureThrottle } from '../../../src/edge/auth/index.ts'
 
-test("limits each principal to its rate and allows bursts of two seconds' worth", () => {
+test('request quotas limit each principal to its rate and allow a burst of two seconds of requests', () => {
   let nowMs = 0
   const quotas = new QuotaRegistry(
     { requestsPerS: 10, produceBytesPerS: 0, fetchBytesPerS: 100, waiting: 0 },

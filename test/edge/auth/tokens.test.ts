@@ -48,7 +48,7 @@ async function authenticate(token: string | Promise<string>): Promise<string> {
   return verified instanceof Problem ? verified.code : verified.principal
 }
 
-test('the identity of a token with a fractional expiry survives encoding for other brokers', async () => {
+test('the identity from a JWT with a fractional expiry time is unchanged after serializing and parsing', async () => {
   const identity = await tokens.verify(await signToken({ ...VALID_CLAIMS, exp: NOW_S + 600.1234567 }), NOW_MS)
   if (identity instanceof Problem) throw new Error(identity.detail)
   expect(parseTokenIdentity(serializeTokenIdentity(identity))).toEqual(identity)

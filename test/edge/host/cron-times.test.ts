@@ -19,7 +19,7 @@ const formatNextTimes = (rule: Partial<CronRule>, after: string, count: number):
     new Date(ms).toISOString().slice(5, 16),
   )
 
-test('a cron time skipped by daylight saving fires right after the gap, and a repeated time fires once', () => {
+test('a cron schedule fires when daylight saving starts if its time is skipped, and only once if its time occurs twice', () => {
   const berlin = { timeZone: 'Europe/Berlin' }
   const daily = { ...berlin, cron: '30 2 * * *' }
   expect(formatNextTimes(daily, '2026-03-27T12:00:00Z', 3)).toEqual(['03-28T01:30', '03-29T01:00', '03-30T00:30'])
@@ -41,7 +41,7 @@ test('interval schedules are aligned to the Unix epoch and fire only between fro
   expect(formatNextTimes(rule, '2026-05-01T08:07:00Z', 5)).toEqual(['05-01T10:00', '05-01T10:15'])
 })
 
-test('the skip, once and all policies fire none, the latest or up to 100 of the missed times', () => {
+test('after downtime, a schedule fires no missed run with "skip", the latest with "once" and up to 100 with "all"', () => {
   const day = parseTime('2026-05-01T00:00:00Z')
   for (const rule of [buildRule({ everyMs: 60_000 }), buildRule({ cron: '* * * * *' })]) {
     const due = (missed: 'skip' | 'once' | 'all', lateMs: number): unknown => {

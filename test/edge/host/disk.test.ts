@@ -22,7 +22,7 @@ function catchDiskErrorCode(run: () => void): string {
 }
 
 describe('host disk files', () => {
-  test('reads back written bytes, fills holes with zeros and tracks the file size', () => {
+  test('the disk adapter reads back written bytes, fills holes with zeros and tracks the file size', () => {
     const file = disk.open('a', 'create')
     file.write(new Uint8Array([1, 2, 3]), 2)
     expect(file.size()).toBe(5)
@@ -57,7 +57,7 @@ describe('host disk files', () => {
     }
   })
 
-  test('readCold returns the written bytes even if the file is closed during the read', async () => {
+  test('an asynchronous file read returns the written bytes even if the file is closed during the read', async () => {
     const file = disk.open('cold', 'create')
     file.write(new Uint8Array(100).fill(7), 0)
     const into = new Uint8Array(10)
@@ -67,7 +67,7 @@ describe('host disk files', () => {
     expect([...into.subarray(0, 6)]).toEqual([7, 7, 7, 7, 7, 0])
   })
 
-  test('reports not-found for a missing file and io for other failures', () => {
+  test('the disk adapter reports the error "not-found" for a missing file and "io" for other failures', () => {
     expect(catchDiskErrorCode(() => disk.open('missing', 'read'))).toBe('not-found')
     expect(catchDiskErrorCode(() => disk.open('missing', 'write'))).toBe('not-found')
     expect(catchDiskErrorCode(() => disk.rename('missing', 'other'))).toBe('not-found')
@@ -94,7 +94,7 @@ describe('host disk files', () => {
 })
 
 describe('host disk directory entries', () => {
-  test('lists entries in sorted order, renames over an existing file and removes folders recursively', () => {
+  test('the disk adapter lists entries in sorted order, renames over an existing file and removes folders recursively', () => {
     disk.createFolder('names/below')
     for (const name of ['c', 'a', 'b']) disk.open(`names/${name}`, 'create').close()
     expect(disk.list('names')).toEqual(['a', 'b', 'below', 'c'])
@@ -109,7 +109,7 @@ describe('host disk directory entries', () => {
 })
 
 describe('host disk sync', () => {
-  test('syncs a set of files that is larger than the concurrency limit', async () => {
+  test('the disk adapter syncs a set of files that is larger than the concurrency limit', async () => {
     const files = Array.from({ length: 11 }, (_, i) => disk.open(`set-${i}`, 'create'))
     for (const file of files) file.write(new Uint8Array(10), 0)
     await disk.sync(files)

@@ -159,7 +159,7 @@ async function promtool(...args: string[]): Promise<string> {
   return code === 0 ? 'good' : out + err
 }
 
-test('every finding and trend has an alert rule that uses known metrics, and the rules file is current and valid', async () => {
+test('every health check has an alert rule that uses existing metrics, and the Prometheus rules file is current and valid', async () => {
   expect(Object.keys(ALERT_RULES).sort()).toEqual(
     [...Object.keys(FINDING_CATALOGUE), ...Object.keys(TREND_CATALOGUE)].sort(),
   )

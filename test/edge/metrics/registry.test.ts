@@ -5,7 +5,7 @@ async function scrape(registry: MetricsRegistry, accept?: string): Promise<strin
   return (await registry.scrape(accept)).text
 }
 
-test('exports counters, gauges and histograms in the Prometheus and OpenMetrics formats', async () => {
+test('the metrics registry exports counters, gauges and histograms in the Prometheus and OpenMetrics formats', async () => {
   const registry = new MetricsRegistry()
   registry.counter('naru_log_synced_files_total').add(42)
   registry.counter('naru_log_synced_files_total').add(1)
@@ -46,7 +46,7 @@ test('scrapes within one second share a cached metrics page', async () => {
   expect(pages[1]).toBe(pages[0])
 })
 
-test('runs each pre-scrape hook in a separate event-loop tick', async () => {
+test('the metrics registry runs each pre-scrape hook in a separate event-loop tick', async () => {
   const registry = new MetricsRegistry()
   let inThisTurn = 0
   let longest = 0
@@ -60,7 +60,7 @@ test('runs each pre-scrape hook in a separate event-loop tick', async () => {
   expect(longest).toBe(1)
 })
 
-test('throws if a metric is not in the catalogue or has the wrong type or labels', () => {
+test('the metrics registry throws if a metric is not in the catalogue or has the wrong type or labels', () => {
   const registry = new MetricsRegistry()
   expect(() => registry.counter('naru_made_up_total')).toThrow('not in the catalogue')
   expect(() => registry.counter('naru_push_sockets')).toThrow('is a gauge')

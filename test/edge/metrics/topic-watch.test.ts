@@ -14,7 +14,7 @@ function selectBusiestTopics(
   return [...found.topics()].sort()
 }
 
-test('tracks the busiest topics and replaces one only if another is twice as busy', () => {
+test('per-topic metrics track the busiest topics, and replace a tracked topic only if another is twice as busy', () => {
   const first = new Set(selectBusiestTopics({ a: 5, b: 9, c: 7, silent: 0 }, new Set(), 2))
   expect([...first]).toEqual(['b', 'c'])
   expect(selectBusiestTopics({ a: 13, b: 9, c: 7 }, first, 2)).toEqual(['b', 'c'])

@@ -54,7 +54,7 @@ function sentText(step: HandshakeStep): string {
 }
 
 describe('peer handshake', () => {
-  test('completes without sending the secret, and each side sends a different proof', () => {
+  test('a peer handshake completes without sending the cluster secret, and the two brokers send different proofs of it', () => {
     const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = createAcceptor()
     const challenge = sentText(acceptor.receive(dialing.hello))
@@ -69,7 +69,7 @@ describe('peer handshake', () => {
     expect(other).not.toBe(proof)
   })
 
-  test('reveals nothing derived from the secret to a dialer with the wrong secret', () => {
+  test('a peer handshake reveals nothing derived from the cluster secret to a connecting broker with the wrong secret', () => {
     const dialing = new DialerHandshake(identity(1), ['another secret, a guess'], 'bulk', NONCES[0])
     const acceptor = createAcceptor()
     const challenge = sentText(acceptor.receive(dialing.hello))
@@ -83,7 +83,7 @@ describe('peer handshake', () => {
     expect(createAcceptor().receive(old)).toMatchObject({ kind: 'refuse', refused: { code: 4426 } })
   })
 
-  test('accepts protocol version 1 while the cluster may still contain older brokers', () => {
+  test('a peer handshake accepts protocol version 1 while the cluster may still contain older brokers', () => {
     const old = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0]).hello.replace(
       '"versions":[2,1]',
       '"versions":[1]',
@@ -92,7 +92,7 @@ describe('peer handshake', () => {
     expect([proof.length, JSON.parse(plain)]).toMatchObject([64, { kind: 'challenge', nodeId: 2 }])
   })
 
-  test('rejects a proof replayed from an earlier handshake', () => {
+  test('a peer handshake fails if the proof of the cluster secret is replayed from an earlier handshake', () => {
     const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
     const proof = sentText(dialing.receive(sentText(createAcceptor().receive(dialing.hello))))
     const later = createAcceptor(SECRET, 'c'.repeat(64))
@@ -100,7 +100,7 @@ describe('peer handshake', () => {
     expect(later.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
-  test("rejects an acceptor's proof that is reflected as the dialer's proof", () => {
+  test("a peer handshake fails if the connecting broker echoes the accepting broker's proof of the cluster secret", () => {
     const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
     const acceptor = createAcceptor()
     const honest = createAcceptor()
@@ -109,7 +109,7 @@ describe('peer handshake', () => {
     expect(acceptor.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
-  test('fails if one character of the hello or the challenge is altered in transit', () => {
+  test('a peer handshake fails if one character of its hello or challenge message is altered in transit', () => {
     fc.assert(
       fc.property(fc.nat(), fc.boolean(), (at, isHello) => {
         const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
@@ -128,7 +128,7 @@ describe('peer handshake', () => {
     )
   })
 
-  test('never completes or throws on arbitrary text', () => {
+  test('a peer handshake neither completes nor throws if it receives arbitrary text', () => {
     fc.assert(
       fc.property(fc.array(fc.oneof(fc.string(), fc.json()), { maxLength: 4 }), (texts) => {
         const acceptor = createAcceptor()
@@ -145,7 +145,7 @@ function splitIntoParts(message: Uint8Array): Uint8Array[] {
 }
 
 describe('peer message framing', () => {
-  test('reassembles frames into the original messages', () => {
+  test('the peer message assembler restores the original messages from their frames', () => {
     const size = fc.oneof(fc.nat(64), fc.integer({ min: PEER_FRAME_BYTES_MAX - 4, max: PEER_FRAME_BYTES_MAX + 4 }))
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.constantFrom(...peerSubjects), size), { maxLength: 6 }), (messages) => {
@@ -167,7 +167,7 @@ describe('peer message framing', () => {
     )
   })
 
-  test('classifies arbitrary bytes as a message, a partial message or garbage without throwing', () => {
+  test('the peer message assembler classifies arbitrary bytes as a complete, partial or invalid message without throwing', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 8 }), { maxLength: 8 }), (frames) => {
         const assembly = new PeerMessageAssembler()
@@ -176,7 +176,7 @@ describe('peer message framing', () => {
     )
   })
 
-  test('rejects a message that grows beyond the maximum size', () => {
+  test('the peer message assembler rejects a message whose frames exceed the maximum message size', () => {
     const assembly = new PeerMessageAssembler()
     const part = new Uint8Array(PEER_FRAME_BYTES_MAX)
     let taken = assembly.addFrame(part)
@@ -228,7 +228,7 @@ function createEstablishedSocket(raw: FakeRawSocket): { socket: PeerSocket; clos
 }
 
 describe('peer socket', () => {
-  test('rejects sends while its buffer is full and accepts them again after it drains', () => {
+  test('a peer socket rejects messages while its send buffer is full and accepts them again after it drains', () => {
     const raw = new FakeRawSocket()
     const { socket, closes } = createEstablishedSocket(raw)
     raw.buffered = 6 << 20
@@ -239,7 +239,7 @@ describe('peer socket', () => {
     expect(closes).toEqual([])
   })
 
-  test('closes with code 1013 if the underlying socket drops a frame', () => {
+  test('a peer socket closes with code 1013 if the underlying WebSocket drops an outgoing frame', () => {
     const raw = new FakeRawSocket()
     const { socket, closes } = createEstablishedSocket(raw)
     raw.takes = false
@@ -249,7 +249,7 @@ describe('peer socket', () => {
     expect(socket.send('raft', [new Uint8Array(10)], 0)).toBe(false)
   })
 
-  test('sends heartbeats and closes if the peer is silent for eight seconds', () => {
+  test('a peer socket sends heartbeats, and closes if it receives nothing for eight seconds', () => {
     const raw = new FakeRawSocket()
     const { socket, closes } = createEstablishedSocket(raw)
     for (let now = 1_000; now < 8_000; now += 1_000) socket.checkTimeouts(now)
@@ -262,7 +262,7 @@ describe('peer socket', () => {
     expect(closes).toMatchObject([{ code: 4408 }])
   })
 
-  test('closes if the handshake does not finish within two seconds', () => {
+  test('a peer socket closes if its handshake does not finish within two seconds', () => {
     const raw = new FakeRawSocket()
     const closes: PeerCloseReason[] = []
     const owner = {
@@ -282,7 +282,7 @@ describe('peer socket', () => {
 describe('limits on pending handshakes', () => {
   const nobody = (): boolean => false
 
-  test('a ninth socket from one address evicts the oldest socket of that address', () => {
+  test('a ninth pending peer handshake from one address evicts the oldest pending handshake from that address', () => {
     const pending = new PendingHandshakes<number>()
     for (let i = 0; i < 8; i++) expect(pending.put(i, 'a', nobody)).toBeNull()
     expect(pending.put(8, 'b', nobody)).toBeNull()
@@ -292,7 +292,7 @@ describe('limits on pending handshakes', () => {
     expect(pending.put(11, 'a', nobody)).toBeNull()
   })
 
-  test('if all slots are taken, a socket from a known address evicts one from an unknown address', () => {
+  test('at the limit of pending peer handshakes, one from a known address evicts one from an unknown address', () => {
     const pending = new PendingHandshakes<number>()
     const isKnown = (address: string): boolean => address === 'broker'
     expect(pending.put(-1, 'broker', isKnown)).toBeNull()

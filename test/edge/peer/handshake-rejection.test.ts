@@ -92,7 +92,7 @@ describe('accepting broker', () => {
     ['a hello with an invalid node id', hello({ nodeId: 0 }), 4400, 'hello is malformed'],
     ['an oversized hello', `{"kind":"hello","nonce":"${'x'.repeat(300_000)}"}`, 4400, 'handshake only'],
   ]
-  test.each(first)('closes the connection if the first message is %s', (_, said, code, reason) =>
+  test.each(first)('a broker closes an incoming peer connection if the first message is %s', (_, said, code, reason) =>
     withPeerNodes(async (make) => {
       const closed = await runScriptedClient(make(1).start(), said, () => null)
       expect(closed.code).toBe(code)
@@ -101,7 +101,7 @@ describe('accepting broker', () => {
     }),
   )
 
-  test('rejects a dialer with the wrong secret before it reveals a cluster id mismatch', () =>
+  test("a broker rejects a peer with the wrong secret without revealing that the peer's cluster id also differs", () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
       const wrong = runScriptedClient(node, hello({ clusterId: 'other' }), () => 'a'.repeat(64))
@@ -117,7 +117,7 @@ describe('accepting broker', () => {
     ['a broker whose node id is registered to another data folder', { nodeId: 5 }, 4412, 'naru cluster replace 5'],
     ['the broker itself', { nodeId: 1, directoryId: 'folder-1' }, 4411, 'itself'],
   ]
-  test.each(identities)('rejects a handshake from %s', (_, identity, code, reason) =>
+  test.each(identities)('a broker rejects a peer handshake from %s', (_, identity, code, reason) =>
     withPeerNodes(async (make) => {
       const node = make(1, { directoryOf: (nodeId) => (nodeId === 5 ? 'folder-5' : null) }).start()
       const text = hello(identity)
@@ -130,7 +130,7 @@ describe('accepting broker', () => {
     }),
   )
 
-  test('rejects a node id that is already connected with a different data folder', () =>
+  test('a broker rejects a peer whose node id is already in use by a connected peer with a different data folder', () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
       const two = make(2, { seeds: [node.address] }).start()
@@ -150,12 +150,14 @@ describe('accepting broker', () => {
     ['an unknown subject', new Uint8Array([77, 1, 0]), 'run the same version'],
     ['unknown flags', new Uint8Array([0, 2, 0]), 'frame header is invalid'],
   ]
-  test.each(frames)('closes an established channel with 4400 if it receives %s', (_, frame, reason) =>
-    withPeerNodes(async (make) => {
-      const said = await sendAfterHandshake(make(1).start(), frame)
-      expect(said.code).toBe(4400)
-      expect(said.reason).toContain(reason)
-    }),
+  test.each(frames)(
+    'a broker closes an established peer channel with code 4400 if it receives %s',
+    (_, frame, reason) =>
+      withPeerNodes(async (make) => {
+        const said = await sendAfterHandshake(make(1).start(), frame)
+        expect(said.code).toBe(4400)
+        expect(said.reason).toContain(reason)
+      }),
   )
 })
 
@@ -163,14 +165,14 @@ describe('dialing broker', () => {
   const world = { clock: hostClock, random: hostRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
   const joiner: PeerIdentity = { clusterId: null, nodeId: 7, directoryId: null, address: 'http://127.0.0.1:1' }
 
-  test('fails with 4401 if the acceptor has a different secret', () =>
+  test('connecting to a peer fails with close code 4401 if the peer has a different cluster secret', () =>
     withPeerNodes(async (make) => {
       const node = make(1, { currentSecrets: () => ['another secret than theirs'] }).start()
       const met = await performPeerIntroduction(world, joiner, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4401 } })
     }))
 
-  test("fails with 4409 if the acceptor belongs to a different cluster than the dialer's data folder", () =>
+  test('connecting to a peer fails with close code 4409 if the peer belongs to a different cluster', () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
       const met = await performPeerIntroduction(
@@ -181,12 +183,12 @@ describe('dialing broker', () => {
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4409 } })
     }))
 
-  test('reports a connection failure if no broker listens at the address', async () => {
+  test('a connecting broker reports a connection failure if no broker listens at the address', async () => {
     const met = await performPeerIntroduction(world, joiner, 'http://127.0.0.1:1')
     expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('connection failed') } })
   })
 
-  test('receives the cluster id and the peer list before it has joined', () =>
+  test('a connecting broker receives the cluster id and the peer list before it has joined the cluster', () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
       const other = make(2, { seeds: [node.address] }).start()
@@ -206,7 +208,7 @@ describe('dialing broker', () => {
       expect(node.transport.upCount).toBe(1)
     }))
 
-  test('logs peer-refused if its secret is wrong, and connects after a restart with the correct secret', () =>
+  test('a connecting broker logs a rejection if its cluster secret is wrong, and connects after a restart with the right one', () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
       const wrong = make(2, { seeds: [node.address], currentSecrets: () => ['another secret than theirs'] }).start()

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { PeerLink } from '../../../src/edge/peer/link.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 
-test('detects both duplicate processes of a connected broker if they try to connect alternately', () => {
+test("two extra processes that use a connected broker's id are both detected as duplicates if they alternate connection attempts", () => {
   const link = new PeerLink({ nodeId: 2, directoryId: 'folder' }, 'first')
   const lane = { lastReceivedAtMs: 0 }
   link.put('control', lane as PeerSocket)

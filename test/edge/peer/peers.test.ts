@@ -11,7 +11,7 @@ describe('peer discovery', () => {
   test.each([
     ['the seed has the lower id', 1, 2],
     ['the seed has the higher id', 2, 1],
-  ])('two brokers connect and exchange messages on both channels if %s', (_, seedId, joinerId) =>
+  ])('two brokers connect and exchange messages on the control and bulk channels if %s', (_, seedId, joinerId) =>
     withPeerNodes(async (make) => {
       const seed = make(seedId).start()
       const joiner = make(joinerId, { seeds: [seed.address] }).start()
@@ -55,7 +55,7 @@ describe('peer discovery', () => {
 })
 
 describe('peer messages', () => {
-  test('delivers messages intact and in order at every size up to the limit', () =>
+  test('the peer transport delivers messages intact and in order at every size up to the limit', () =>
     withPeerNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
@@ -81,7 +81,7 @@ describe('peer messages', () => {
       expect(seed.news).toEqual(['up 2', 'down 2'])
     }))
 
-  test('delivers control messages promptly while the bulk channel is saturated', () =>
+  test('the peer transport delivers control messages promptly while the bulk channel is saturated', () =>
     withPeerNodes(async (make) => {
       const seed = make(1).start()
       const other = make(2, { seeds: [seed.address] }).start()
@@ -106,7 +106,7 @@ describe('peer messages', () => {
 })
 
 describe('peer reconnection', () => {
-  test('reconnects to a broker that restarts at a different address', () =>
+  test('the peer transport reconnects to a broker that restarts at a different address', () =>
     withPeerNodes(async (make) => {
       const first = make(1).start()
       const second = make(2, { seeds: [first.address] }).start()
@@ -120,20 +120,22 @@ describe('peer reconnection', () => {
       await waitForCondition(() => first.texts.includes('2: back'))
     }))
 
-  test.each([0, 1])('reconnects both channels if one of them closes (channel %i)', (lane) =>
-    withPeerNodes(async (make) => {
-      const two = make(2).start()
-      const one = make(1, { seeds: [two.address] }).start()
-      await waitForCondition(() => one.news.length === 1 && two.news.length === 1)
-      // The message in flight on the other channel is dropped too, because its sender has already treated it as lost.
-      expect(one.text(2, 'control', 'late') && one.text(2, 'bulk', 'late')).toBe(true)
-      two.raws.at(-1 - lane)!.close(1012, 'lost')
-      await waitForCondition(() => one.news.length === 3 && two.news.length === 3)
-      expect(one.news).toEqual(['up 2', 'down 2', 'up 2'])
-      expect(one.text(2, 'control', 'a') && one.text(2, 'bulk', 'b')).toBe(true)
-      await waitForCondition(() => two.texts.length === 2)
-      expect(two.texts.toSorted()).toEqual(['1: a', '1: b'])
-    }),
+  test.each([0, 1])(
+    'the peer transport reconnects both channels to a broker if one of them closes (closed channel: %i)',
+    (lane) =>
+      withPeerNodes(async (make) => {
+        const two = make(2).start()
+        const one = make(1, { seeds: [two.address] }).start()
+        await waitForCondition(() => one.news.length === 1 && two.news.length === 1)
+        // The message in flight on the other channel is dropped too, because its sender has already treated it as lost.
+        expect(one.text(2, 'control', 'late') && one.text(2, 'bulk', 'late')).toBe(true)
+        two.raws.at(-1 - lane)!.close(1012, 'lost')
+        await waitForCondition(() => one.news.length === 3 && two.news.length === 3)
+        expect(one.news).toEqual(['up 2', 'down 2', 'up 2'])
+        expect(one.text(2, 'control', 'a') && one.text(2, 'bulk', 'b')).toBe(true)
+        await waitForCondition(() => two.texts.length === 2)
+        expect(two.texts.toSorted()).toEqual(['1: a', '1: b'])
+      }),
   )
 
   test('a restarted broker reconnects without seeds, using the peer addresses stored in its data folder', () =>

@@ -103,7 +103,7 @@ test('narrowing a key ends the affected subscriptions immediately, and revoking 
   expect(socket.closed).toEqual({ code: 4401, reason: 'token-invalid' })
 })
 
-test('a broker that loses its cluster lease closes authenticated sockets with 1013', () => {
+test('a broker that loses its lease from the controller closes authenticated WebSockets with code 1013', () => {
   const rig = new PushRig()
   const { caller } = createKeyAndCaller(rig)
   let hasLease = true

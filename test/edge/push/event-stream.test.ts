@@ -105,7 +105,7 @@ function cursorStart(rig: PushRig, topic: string, id: string): FetchStart {
   }
 }
 
-test('an event stream sends a position and then records, with a resumable cursor as each event id', () => {
+test('an SSE stream sends its start position and then records, and each event id is a cursor for resuming', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1])

@@ -59,7 +59,7 @@ function createFeeds(rig: PushRig): SharedFeedRegistry {
   return new SharedFeedRegistry(() => new Promise((resolve) => rig.clock.yieldToEventLoop(resolve)))
 }
 
-test('a feed reports no cursor while it is delivering a chunk to its members', () => {
+test('a log reader shared by subscribers reports no cursor while it is delivering records to them', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const cursors: (string | null)[] = []
@@ -75,7 +75,7 @@ test('a feed reports no cursor while it is delivering a chunk to its members', (
   expect([before, feed.cursor].map((cursor) => /_([0-9]+\.[0-9]+)/.exec(cursor!)?.[1])).toEqual(['0.0', '0.1'])
 })
 
-test('a feed serves 1,000 members once each, spread over several event-loop ticks', () => {
+test('a shared log reader delivers a record once to each of 1,000 subscribers, spread over several event-loop ticks', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
@@ -99,7 +99,7 @@ test('a feed serves 1,000 members once each, spread over several event-loop tick
   expect(turnsSeen.size).toBeGreaterThanOrEqual(4)
 })
 
-test('a member that cannot accept a chunk leaves the feed with its own reader at the same position', () => {
+test('a subscriber that cannot accept records leaves the shared log reader and continues alone from the same position', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
@@ -115,7 +115,7 @@ test('a member that cannot accept a chunk leaves the feed with its own reader at
   expect(feeds.join(stuck, stuck.readers[0])).toBeInstanceOf(SharedFeed)
 })
 
-test('a member that is ahead of the feed waits for the feed to catch up and then joins it', () => {
+test('a subscriber that is ahead of the shared log reader waits for that reader to catch up and then joins it', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
@@ -143,7 +143,7 @@ test('a member that is ahead of the feed waits for the feed to catch up and then
   expect(rig.broker.status.waiters).toBe(1)
 })
 
-test('a feed ends when its last member leaves or the broker stops', () => {
+test('a shared log reader closes when its last subscriber leaves or the broker stops', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)

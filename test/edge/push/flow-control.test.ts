@@ -12,7 +12,7 @@ function connectAndSubscribe(rig: PushRig, more: object = {}): FakeSocket {
   return socket
 }
 
-test('sends a complete chunk if any credit remains, and waits until the overdraft is repaid', () => {
+test('a subscriber can receive more records than its flow-control credit, and then none until the credit is positive again', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig, { credit: { records: 2, bytes: 100_000 } })
@@ -104,7 +104,7 @@ test('buffers only one chunk for a slow reader regardless of the backlog', () =>
   expect(socket.bufferedBytes).toBeLessThan(500_000)
 })
 
-test('closes a socket with 1013 if it reads nothing for slowMs, and the client can resume from its cursor', () => {
+test('the WebSocket server closes with code 1013 if a client stops reading for too long, and the client can resume from its cursor', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig)
@@ -121,7 +121,7 @@ test('closes a socket with 1013 if it reads nothing for slowMs, and the client c
   expect(rig.broker.status.waiters).toBe(1)
 })
 
-test('keeps a slow socket open as long as it makes some progress', () => {
+test('the WebSocket server keeps a slow client connected as long as the client reads some data', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig)
@@ -134,7 +134,7 @@ test('keeps a slow socket open as long as it makes some progress', () => {
   expect(socket.closed).toBe(null)
 })
 
-test('closes the socket with 1013 immediately if Bun drops a frame', () => {
+test('the broker closes a WebSocket with code 1013 immediately if a full send buffer drops a frame', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig)
@@ -148,7 +148,7 @@ test('closes the socket with 1013 immediately if Bun drops a frame', () => {
   expect(socket.closed).toMatchObject({ code: 1013 })
 })
 
-test('stops reading from a socket while its unsent responses pile up', () => {
+test('the broker stops reading from a WebSocket while too many responses to it are unsent', () => {
   const rig = new PushRig()
   const socket = rig.connect()
   socket.roomBytes = 0

@@ -128,7 +128,7 @@ test('a member can commit explicit per-partition offsets instead of a cursor', (
   expect(joinGroup(rig, 'bob').values('s')).toEqual(['b'])
 })
 
-test('closing the socket or unsubscribing leaves the group, and uncommitted records are redelivered', () => {
+test('a member that disconnects or unsubscribes leaves the group, and its uncommitted records are redelivered', () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann')
   ann.hangUp()
@@ -153,7 +153,7 @@ test('at-most-once delivery commits sent records, so that no other member receiv
   expect(bob.values('s')).toEqual(['c'])
 })
 
-test('at-most-once delivery continues after offsets that were committed outside the socket, without resending records', () => {
+test('an at-most-once WebSocket consumer receives no record twice if its offsets are also committed outside the socket', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const ann = joinGroup(rig, 'ann', { delivery: 'at-most-once' })
@@ -187,7 +187,7 @@ test('at-most-once delivery commits no unsent records if credit runs out, and re
   expect([...sent, ...bob.values('s')].sort(compareAsStrings)).toEqual(['a', 'b', 'x', 'y'])
 })
 
-test('a socket that joins with the same member name takes over, and the old socket closes with 4409 without removing it', () => {
+test('a WebSocket that joins a group under an existing member name takes over its partitions, and the old one closes with 4409', () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann')
   const again = joinGroup(rig, 'ann')

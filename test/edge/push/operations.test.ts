@@ -119,7 +119,7 @@ const INVALID_OPERATIONS: readonly [what: string, message: object, answer: objec
 ]
 
 for (const [what, message, answer] of INVALID_OPERATIONS) {
-  test(`responds to ${what} with an error and keeps existing subscriptions running`, () => {
+  test(`the WebSocket server responds to ${what} with an error and keeps existing subscriptions running`, () => {
     const rig = new PushRig()
     rig.createTopic('t')
     const socket = rig.connect()
@@ -141,32 +141,32 @@ for (const frame of [
   '{"op":"ping","id":"x"',
   '{"op":"produce","records":[}',
 ]) {
-  test(`closes the socket with 4400 if a frame is not a JSON object: ${frame}`, () => {
+  test(`the WebSocket server closes the socket with code 4400 if a frame is not a JSON object: ${frame}`, () => {
     const socket = new PushRig().connect()
     socket.say(frame)
     expect(socket.closed).toMatchObject({ code: 4400 })
   })
 }
 
-test('closes the socket with 4400 if it receives a binary frame', () => {
+test('the WebSocket server closes the socket with code 4400 if it receives a binary frame', () => {
   const socket = new PushRig().connect()
   socket.sayBinary()
   expect(socket.closed).toMatchObject({ code: 4400 })
 })
 
-test('flushes pending responses before closing a socket', () => {
+test('the WebSocket server flushes pending responses before closing a socket', () => {
   const socket = new PushRig().connect()
   socket.say({ op: 'ping', id: 'p' })
   socket.say('?')
   expect(socket.messages.at(-1)).toEqual({ op: 'pong', id: 'p' })
 })
 
-test('responds to hello with a welcome message', () => {
+test('the WebSocket server responds to hello with a welcome message', () => {
   const socket = new PushRig().connect()
   expect(socket.ask({ op: 'hello' })).toMatchObject([{ op: 'welcome', broker: 7 }])
 })
 
-test('accepts 100 subscriptions per socket and rejects further ones with limit-reached', () => {
+test('the WebSocket server accepts 100 subscriptions per socket and rejects further ones with limit-reached', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -179,7 +179,7 @@ test('accepts 100 subscriptions per socket and rejects further ones with limit-r
   for (let i = 0; i < 100; i++) expect(socket.values(`s${i}`)).toEqual([1])
 })
 
-test('executes operations in arrival order even if an earlier one has to wait', () => {
+test('the WebSocket server executes operations in arrival order even if an earlier one has to wait', () => {
   const rig = new PushRig()
   const socket = rig.connect()
   // The first produce creates the topic, which is asynchronous.
@@ -193,7 +193,7 @@ test('executes operations in arrival order even if an earlier one has to wait', 
   expect(socket.of('produced')[1]).not.toHaveProperty('created')
 })
 
-test('preserves number precision and duplicate keys in produced JSON values', () => {
+test('the WebSocket server preserves number precision and duplicate keys in produced JSON values', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -205,7 +205,7 @@ test('preserves number precision and duplicate keys in produced JSON values', ()
   expect(socket.texts.at(-1)).toContain('"value":{"b":1,"a":2,"b":3}}')
 })
 
-test('accepts produce fields in any order and with escaped names', () => {
+test('the WebSocket server accepts produce fields in any order and with escaped names', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -239,7 +239,7 @@ test('a produce retried with the same idempotency key returns the first result, 
   expect(other).toMatchObject({ op: 'error', id: 'p', problem: { code: 'key-conflict' } })
 })
 
-test('pauses reading from a client that produces faster than the disk can write', () => {
+test('the WebSocket server pauses reading from a client that produces faster than the disk can write', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = rig.connect()
@@ -254,7 +254,7 @@ test('pauses reading from a client that produces faster than the disk can write'
   expect(socket.of('produced').length).toBe(said)
 })
 
-test('rejects a WebSocket upgrade with busy if the connection limit is reached', async () => {
+test('the WebSocket server rejects an upgrade with the error "busy" if the connection limit is reached', async () => {
   const rig = new PushRig(1, 2)
   rig.connect()
   rig.connect()
@@ -263,7 +263,7 @@ test('rejects a WebSocket upgrade with busy if the connection limit is reached',
   expect(refused).toMatchObject({ code: 'busy', numbers: { connectionsMax: 2 } })
 })
 
-test('echoes only the naru.v1.json subprotocol and rejects an upgrade that offers only other subprotocols', () => {
+test('the WebSocket server echoes only the naru.v1.json subprotocol and rejects an upgrade that offers only other subprotocols', () => {
   const rig = new PushRig()
   const ask = (offered: string | undefined): unknown => {
     let headers: unknown = 'no upgrade'

@@ -19,7 +19,7 @@ class FakeSlowReader implements SlowReader {
   }
 }
 
-test('disconnects the readers that have been slow the longest when the total buffer limit is exceeded', () => {
+test('the clients that have been slow the longest are disconnected if all send buffers together exceed the memory limit', () => {
   const all = new SlowReaderTracker(100)
   const readers = Array.from({ length: 4 }, () => new FakeSlowReader(all))
   for (const reader of readers) all.add(reader, 40)
@@ -32,7 +32,7 @@ test('disconnects the readers that have been slow the longest when the total buf
   expect(readers.map(({ looks }) => looks)).toEqual([1, 0, 0, 1])
 })
 
-test('disconnects a reader whose own buffer exceeds the total limit', () => {
+test('a slow client is disconnected if its send buffer alone exceeds the memory limit for all clients', () => {
   const all = new SlowReaderTracker(100)
   const reader = new FakeSlowReader(all)
   all.add(reader, 101)

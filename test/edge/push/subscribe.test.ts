@@ -51,7 +51,7 @@ test('a subscription can read a single partition from a given offset', () => {
   expect(socket.values('s')).toEqual([4, 7, 10])
 })
 
-test('from latest delivers only new records, and from -2 also delivers the last two', () => {
+test('a subscription with from=latest receives only new records, and one with from=-2 also receives the last two', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
@@ -229,7 +229,7 @@ test('subscriptions read added partitions from their first record', () => {
   expect((stalled.values('s') as string[]).toSorted()).toEqual(['new', 'newer', 'old'])
 })
 
-test('sends a reset and continues at the nearest valid offset if the cursor is trimmed, beyond the end or for another topic', () => {
+test('a subscription reports a reset and moves to a valid offset if its cursor is out of range or belongs to another topic', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.createTopic('other')

@@ -31,14 +31,14 @@ test('a cursor round-trips through its text form, which needs no URL escaping', 
   )
 })
 
-test('writeCursor omits positions at offset 0 except the first of each topic', () => {
+test('an encoded cursor omits partitions at offset 0, except for the first partition of each topic', () => {
   const id = topicIdFromRandomBytes(new Uint8Array(20))
   const at = (partition: number, offset: number): CursorPosition => ({ topicId: id, partition, offset, epoch: null })
   expect(writeCursor([at(0, 0), at(1, 0), at(2, 7)])).toBe(`${id}_0.0_2.7`)
   expect(writeCursor([at(0, 0), at(1, 0)])).toBe(`${id}_0.0`)
 })
 
-test('a truncated cursor is rejected or yields only partitions from the original', () => {
+test('parsing a truncated cursor either fails or returns only partitions of the complete cursor', () => {
   fc.assert(
     fc.property(topic, fc.nat(), ([id, places], cut) => {
       const whole = flattenPositions([[id, places]])

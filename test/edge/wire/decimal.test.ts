@@ -27,7 +27,7 @@ test('writeDecimal matches String() for safe integers of every length', () => {
   )
 })
 
-test('overwrites a number in place only if its length stays the same', () => {
+test('InPlaceDecimalCounter overwrites a number in a buffer only if the new number has the same length', () => {
   const number = fc.oneof(fc.maxSafeInteger(), fc.maxSafeNat(), fc.integer({ min: -20, max: 120 }))
   const step = fc.oneof(fc.constant(1), fc.integer({ min: -1000, max: 1000 }), fc.maxSafeInteger())
   fc.assert(
@@ -52,7 +52,7 @@ test('overwrites a number in place only if its length stays the same', () => {
   )
 })
 
-test('increments a number in place until it needs another digit', () => {
+test('InPlaceDecimalCounter increments a number in a buffer until the number needs another digit', () => {
   const bytes = new Uint8Array(6).fill(0x78)
   const placed = new InPlaceDecimalCounter()
   placed.writeAt(bytes, 1, 9_988)
@@ -64,7 +64,7 @@ test('increments a number in place until it needs another digit', () => {
   expect(decoder.decode(bytes)).toBe('x9999x')
 })
 
-test('overwrites timestamps in place for typical clock steps', () => {
+test('InPlaceDecimalCounter overwrites a timestamp in a buffer with another timestamp of the same length', () => {
   const bytes = new Uint8Array(20)
   const placed = new InPlaceDecimalCounter()
   placed.writeAt(bytes, 0, 1_790_000_000_000)

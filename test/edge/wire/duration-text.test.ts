@@ -8,15 +8,18 @@ test.each([
   [315_360_000_000, 1],
   [60_000, 0],
   [5_000, 0],
-])('the duration pattern accepts only durations of at most %d ms and at least %d ms', (maxMs, minMs) => {
-  const shape = durationTextSchema(maxMs, minMs)
-  const wrong: string[] = []
-  for (const unit of ['ms', 's', 'm', 'h', 'd']) {
-    for (let n = 0; n < 1e12; n = n < 1_200 ? n + 1 : Math.ceil(n * 1.07)) {
-      const text = `${n}${unit}`
-      const ms = parseDurationMs(text) ?? Infinity
-      if (shape.safeParse(text).success !== (ms >= minMs && ms <= maxMs)) wrong.push(text)
+])(
+  'a duration schema with a maximum of %d ms and a minimum of %d ms accepts exactly the durations in that range',
+  (maxMs, minMs) => {
+    const shape = durationTextSchema(maxMs, minMs)
+    const wrong: string[] = []
+    for (const unit of ['ms', 's', 'm', 'h', 'd']) {
+      for (let n = 0; n < 1e12; n = n < 1_200 ? n + 1 : Math.ceil(n * 1.07)) {
+        const text = `${n}${unit}`
+        const ms = parseDurationMs(text) ?? Infinity
+        if (shape.safeParse(text).success !== (ms >= minMs && ms <= maxMs)) wrong.push(text)
+      }
     }
-  }
-  expect(wrong).toEqual([])
-})
+    expect(wrong).toEqual([])
+  },
+)

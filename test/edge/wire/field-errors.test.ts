@@ -17,6 +17,6 @@ test.each([
   ['{}', '/topics: this field is required'],
   ['{"topics":[],"rules":[{}]}', '/rules/0/action: this field is required'],
   ['{"topics":null}', '/topics: Invalid input: expected array, received null'],
-])('rejects %s with "%s"', (body, detail) => {
+])('schema validation rejects the JSON body %s with the message "%s"', (body, detail) => {
   expect(parseJsonWithSchema(bodySchema, new TextEncoder().encode(body))).toMatchObject({ code: 'invalid', detail })
 })

@@ -24,7 +24,7 @@ function outline({ causes }: HealthReportView): string[] {
   )
 }
 
-test('lists the topics of a stopped broker under it, with the highest severity, and keeps the flat list', () => {
+test('the health report groups affected topics under a stopped broker with their highest severity, and also lists each finding', () => {
   const found = report(
     topicFinding('under-replicated', 'a', 2),
     topicFinding('partitions-offline', 'b', 2),
@@ -38,13 +38,13 @@ test('lists the topics of a stopped broker under it, with the highest severity, 
   ])
 })
 
-test('lists a topic under each stopped broker that it waits for', () => {
+test('the health report lists an under-replicated topic under every stopped broker that has one of its replicas', () => {
   const down = [brokerFinding('broker-down', 2), brokerFinding('broker-down', 3)]
   const found = report(...down, topicFinding('under-replicated', 'a', 2, 3), topicFinding('under-replicated', 'b', 3))
   expect(outline(found)).toEqual(['warning broker-down 2: a', 'warning broker-down 3: a, b'])
 })
 
-test('reports a topic separately if a running broker is also out of sync, or if no broker can lead it', () => {
+test('the health report does not attribute a topic to a stopped broker if a running replica also lags or no broker can lead it', () => {
   const found = report(
     brokerFinding('broker-down', 2),
     topicFinding('under-min-isr', 'a', 2, 3),
@@ -53,7 +53,7 @@ test('reports a topic separately if a running broker is also out of sync, or if 
   expect(outline(found)).toEqual(['warning broker-down 2: ', 'critical a: ', 'critical b: '])
 })
 
-test('attributes out-of-sync replicas to a full disk, and to corruption only in the same topic', () => {
+test("the health report attributes out-of-sync replicas to their broker's full disk, or to corruption in the same topic", () => {
   const damaged: Finding = { code: 'damaged', subject: { broker: 3, topic: 'b' }, what: 'corrupt' }
   const lagging = [
     topicFinding('under-replicated', 'a', 2),
@@ -67,12 +67,12 @@ test('attributes out-of-sync replicas to a full disk, and to corruption only in 
   ])
 })
 
-test('merges the topics that a restarted broker is catching up on', () => {
+test('the health report combines topics into one cause if their replicas on the same running broker are out of sync', () => {
   const found = report(topicFinding('under-replicated', 'a', 2), topicFinding('under-replicated', 'b', 2))
   expect(outline(found)).toEqual(['warning Several topics have out-of-sync replicas: a, b'])
 })
 
-test('lists stopped and unreachable brokers and their topics under a lost quorum', () => {
+test('the health report lists stopped brokers, unreachable brokers and affected topics as effects of a lost quorum', () => {
   const lost: Finding = { code: 'no-controller', subject: {}, what: 'no controller' }
   const found = report(
     lost,
@@ -83,12 +83,12 @@ test('lists stopped and unreachable brokers and their topics under a lost quorum
   expect(outline(found)).toEqual(['critical no controller: broker-down 2, peer-down 3, a'])
 })
 
-test('a dead record has queue scope and affects status, but not clusterStatus', () => {
+test('a dead record in a queue makes the overall health status "degraded" but leaves the cluster status "ok"', () => {
   const found = report({ code: 'queue-dead', subject: { topic: 'a', queue: 'q' }, what: 'dead' })
   expect(found).toMatchObject({ status: 'degraded', clusterStatus: 'ok', causes: [{ scope: 'queue' }] })
 })
 
-test('omits hidden topics from the causes, but counts them towards the status', () => {
+test('the health report omits topics that the caller may not see, but their problems still affect the status', () => {
   const findings = [brokerFinding('broker-down', 2), topicFinding('partitions-offline', 'secret', 2)].map(findingView)
   const found = healthReport(findings, SOURCE, ({ subject }) => subject.topic === undefined)
   expect([found.status, found.clusterStatus]).toEqual(['failing', 'failing'])

@@ -26,7 +26,7 @@ function formatBodyError(body: string | Uint8Array) {
 }
 
 describe('JSON body parsing', () => {
-  test('accepts a single record, an array of records or an object with a records field', () => {
+  test('the JSON body parser accepts a single record, an array of records or an object with a records field', () => {
     const one = [{ value: '1', isJson: true }] as const
     expect(expectRecords('{"value":1}')).toEqual([...one])
     expect(expectRecords(' [ { "value" : 1 } ] ')).toEqual([...one])
@@ -35,7 +35,7 @@ describe('JSON body parsing', () => {
     expect(expectRecords('[{"value":1},{"value":2},{"value":3}]')).toHaveLength(3)
   })
 
-  test('accepts whitespace between any tokens and fields in any order', () => {
+  test('the JSON body parser accepts whitespace between any tokens and fields in any order', () => {
     const plain = [{ key: 'k', value: '[ 1 ]', isJson: true }] as const
     const pieces = ['{', '"key"', ':', '"k"', ',', '"value"', ':', '[ 1 ]', '}']
     const turned = ['{', '"value"', ':', '[ 1 ]', ',', '"key"', ':', '"k"', '}']
@@ -48,7 +48,7 @@ describe('JSON body parsing', () => {
     }
   })
 
-  test('reports unexpected end of input for a body truncated at any position', () => {
+  test('the JSON body parser reports unexpected end of input for a body truncated at any position', () => {
     const body = '[{"key":"k","value":{"a":"b"}},{"value":1,"key":"\\n"},{"key":"a","tombstone":true}]'
     for (let end = 1; end < body.length; end++) {
       expect([end, formatBodyError(body.slice(0, end))]).toEqual([
@@ -58,12 +58,12 @@ describe('JSON body parsing', () => {
     }
   })
 
-  test('accepts an empty list of records', () => {
+  test('the JSON body parser accepts an empty list of records', () => {
     expect(expectRecords('[]')).toEqual([])
     expect(expectRecords('{"records":[ ]}')).toEqual([])
   })
 
-  test('parses every record field', () => {
+  test('the JSON body parser parses every record field', () => {
     const body = `{"key":"k","value":{"a":1},"headers":{"h":"v","é":"€"},"tags":["a","b"],"timestamp":1700000000000}`
     expect(expectRecords(body)).toEqual([
       {
@@ -89,7 +89,7 @@ describe('JSON body parsing', () => {
     expect(expectRecords('{"value":0,"timestamp":1.7e12}')).toEqual([{ value: '0', isJson: true, timestamp: 1.7e12 }])
   })
 
-  test('does not carry fields over from the previous record', () => {
+  test('the JSON body parser does not carry fields over from the previous record', () => {
     const full = '{"key":"k","valueBase64":"aGk=","headers":{"h":"v"},"tags":["a"],"timestamp":1700000000000}'
     expect(expectRecords(`[${full},{"value":1},{"key":"z","tombstone":true}]`).slice(1)).toEqual([
       { value: '1', isJson: true },
@@ -105,11 +105,11 @@ describe('JSON body parsing', () => {
     '{ "a" : [ 1 , 2 ] }',
     '[]',
     'true',
-  ])('preserves the value %s byte for byte', (value) => {
+  ])('the JSON body parser preserves the value %s byte for byte', (value) => {
     expect(expectRecords(`[{"value":${value}}]`)).toEqual([{ value, isJson: true }])
   })
 
-  test('removes line breaks between the tokens of a value and keeps escaped ones in strings', () => {
+  test('the JSON body parser removes line breaks between the tokens of a value and keeps escaped ones in strings', () => {
     const pretty = '{\r\n  "a": [\n    1,\r2\n  ],\n  "b": "x\\ny"\n}'
     expect(expectRecords(`{"value":\n${pretty}\n}`)).toEqual([
       { value: '{  "a": [    1,2  ],  "b": "x\\ny"}', isJson: true },
@@ -120,13 +120,13 @@ describe('JSON body parsing', () => {
     ])
   })
 
-  test('decodes escape sequences in keys', () => {
+  test('the JSON body parser decodes escape sequences in keys', () => {
     expect(expectRecords('{"key":"a\\u00e9\\n\\ud83d\\ude00","value":1}')).toEqual([
       { key: 'aé\n😀', value: '1', isJson: true },
     ])
   })
 
-  test('treats escaped and duplicate field names as JSON.parse does', () => {
+  test('the JSON body parser treats escaped and duplicate field names as JSON.parse does', () => {
     expect(expectRecords('{"\\u006bey":"a","va\\u006cue":1}')).toEqual([{ key: 'a', value: '1', isJson: true }])
     expect(expectRecords('{"key":"a","value":1,"key":"b","value":2}')).toEqual([{ key: 'b', value: '2', isJson: true }])
     expect(expectRecords('{"key":7,"value":1,"key":"b"}')).toEqual([{ key: 'b', value: '1', isJson: true }])
@@ -140,7 +140,7 @@ describe('JSON body parsing', () => {
     ])
   })
 
-  test('accepts the maximum number of headers and preserves their order', () => {
+  test('the JSON body parser accepts the maximum number of headers and preserves their order', () => {
     const headers = Array.from(
       { length: limits.RECORD_HEADERS_MAX },
       (_, i) => [`h${i}`, 'x'.repeat(i)] as [string, string],
@@ -151,7 +151,7 @@ describe('JSON body parsing', () => {
     expect(expectRecords(JSON.stringify({ value: 1, headers: Object.fromEntries([long]) }))[0].headers).toEqual([long])
   })
 
-  test('parses a Buffer at any byte alignment', () => {
+  test('the JSON body parser parses a Buffer at any byte alignment', () => {
     const text = '[{"key":"k","value":"a rather long text to go by words"}]'
     for (let shift = 0; shift < 5; shift++) {
       const body = Buffer.concat([Buffer.alloc(shift), Buffer.from(text)]).subarray(shift)
@@ -161,7 +161,7 @@ describe('JSON body parsing', () => {
     }
   })
 
-  test('reports the source text of each record', () => {
+  test('the JSON body parser reports the source text of each record', () => {
     expect(parseBody('{"records":[{"value":1} , {"key":"é","value":2}]}').sources).toEqual([
       '{"value":1}',
       '{"key":"é","value":2}',
@@ -169,7 +169,7 @@ describe('JSON body parsing', () => {
     expect(parseBody(' {"value":1} ').sources).toEqual(['{"value":1}'])
   })
 
-  test('emits the records that precede an invalid one', () => {
+  test('the JSON body parser emits the records that precede an invalid one', () => {
     const { fault, records } = parseBody('[{"value":1},{"value":2},{"valeu":3}]')
     expect(records).toHaveLength(2)
     expect(fault).toMatchObject({ record: 2, pointer: '/2/valeu', line: null })
@@ -359,7 +359,7 @@ describe('JSON body validation', () => {
     expect(formatBodyError(body)).toBe(expected)
   })
 
-  test('rejects a body that is not valid UTF-8', () => {
+  test('the JSON body parser rejects a body that is not valid UTF-8', () => {
     expect(formatBodyError(Uint8Array.from([0x22, 0xff, 0x22]))).toBe('malformed : the body is not valid UTF-8')
   })
 })

@@ -48,7 +48,7 @@ function formatBodyError(fault: BodyValidationError | null) {
 }
 
 describe('NDJSON bodies of values', () => {
-  test('parses one value per line and ignores blank lines and surrounding whitespace', () => {
+  test('the NDJSON value parser parses one value per line and ignores blank lines and surrounding whitespace', () => {
     const { fault, records, sources } = parseValues('{"a": 1}\n\n \t\r\n  [1,\r2] \r\n"x"\n null')
     expect(fault).toBeNull()
     expect(records.map((record) => record.value)).toEqual(['{"a": 1}', '[1,2]', '"x"', 'null'])
@@ -56,12 +56,12 @@ describe('NDJSON bodies of values', () => {
     expect(sources[0]).toBe('{"a": 1}')
   })
 
-  test('accepts an empty body or one with only blank lines', () => {
+  test('the NDJSON value parser accepts an empty body or one with only blank lines', () => {
     expect(parseValues().records).toEqual([])
     expect(parseValues('', '\n', '\n').fault).toBeNull()
   })
 
-  test('returns the same records for any chunk size', () => {
+  test('the NDJSON value parser returns the same records for any chunk size', () => {
     const text = '{"a":"é€😀"}\n[1,2,3]\r\n\n"a text that goes on for a while"\n12\n'
     const bytes = encoder.encode(text)
     const whole = parseValues(bytes)
@@ -73,7 +73,7 @@ describe('NDJSON bodies of values', () => {
     }
   })
 
-  test('parses very long lines and a single chunk with many lines', () => {
+  test('the NDJSON value parser parses very long lines and a single chunk with many lines', () => {
     const long = JSON.stringify('y'.repeat(600_000))
     const text = `1\n${long}\n2\n${'{"k":"v"}\n'.repeat(60_000)}${long}`
     const { fault, records } = parseValues(text)
@@ -91,18 +91,18 @@ describe('NDJSON bodies of values', () => {
     ['hello world', 'malformed 1/0 : invalid JSON: unexpected character h at byte 0'],
     ['1\n2\n[3', 'malformed 3/2 : invalid JSON: unexpected end of input'],
     ['\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
-  ])('rejects %j and reports the line number', (text, expected) => {
+  ])('the NDJSON value parser rejects %j and reports the line number', (text, expected) => {
     expect(formatBodyError(parseValues(text).fault)).toBe(expected)
   })
 
-  test('rejects a line that is not valid UTF-8 and keeps the preceding records', () => {
+  test('the NDJSON value parser rejects a line that is not valid UTF-8 and keeps the preceding records', () => {
     const chunk = Buffer.concat([Buffer.from('"é"\n\n"b"\n"'), Buffer.from([0xff]), Buffer.from('"\n"c"\n')])
     const { fault, records } = parseValues(chunk)
     expect(formatBodyError(fault)).toBe('malformed 4/2 : the line is not valid UTF-8')
     expect(records.map((record) => record.value)).toEqual(['"é"', '"b"'])
   })
 
-  test('ignores further input after an error', () => {
+  test('the NDJSON value parser ignores further input after an error', () => {
     const list = new RecordList()
     const body = valuesReader(list)
     const fault = body.push(encoder.encode('1\n}\n2\n'))
@@ -112,7 +112,7 @@ describe('NDJSON bodies of values', () => {
     expect(list.records).toHaveLength(1)
   })
 
-  test('rejects a line as soon as it exceeds the size limit', () => {
+  test('the NDJSON value parser rejects a line as soon as it exceeds the size limit', () => {
     const list = new RecordList()
     const body = valuesReader(list)
     const chunk = encoder.encode('7'.repeat(65_536))
@@ -128,7 +128,7 @@ describe('NDJSON bodies of values', () => {
     expect(formatBodyError(whole.fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
   })
 
-  test("applies the request's key, tags, timestamp and headers to every line", () => {
+  test("the NDJSON value parser applies the request's key, tags, timestamp and headers to every line", () => {
     const parameters = RecordParameters.of({ key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']] })
     const list = new RecordList()
     const body = new NdjsonValueParser(list, hostCodec, parameters as RecordParameters, { key: null, tag: null })
@@ -175,14 +175,14 @@ describe('extracting keys and tags by JSON pointer', () => {
     ['/list/1', '{"list":{"1":"member"}}', 'member'],
     ['/0', '[]', undefined],
     ['/0/0', '[["x"]]', 'x'],
-  ])('pointer %s in %s yields the key %p', (key, value, expected) => {
+  ])('the JSON pointer %s applied to the NDJSON line %s yields the record key %p', (key, value, expected) => {
     const { fault, records } = parseWithPointers({ key }, value)
     expect(fault).toBeNull()
     expect(records[0].key as unknown).toBe(expected)
     expect(records[0].value).toBe(value)
   })
 
-  test('extracts both the key and the tag from the same value', () => {
+  test('JSON pointers extract both the record key and the tag from the same NDJSON line', () => {
     const { records } = parseWithPointers(
       { key: '/user/id', tag: '/type' },
       '{"type":"vip","user":{"id":7}}\n{"type":"vip"}\n{"user":{"id":"a"},"type":3}\n{"type":null}\n{"type":""}',
@@ -227,7 +227,7 @@ describe('extracting keys and tags by JSON pointer', () => {
     expect(formatBodyError(parseWithPointers(pointers, text).fault)).toBe(expected)
   })
 
-  test('enforces the same nesting limit with and without a pointer', () => {
+  test('the NDJSON parser enforces the same nesting limit with and without a JSON pointer for the key', () => {
     const nested = (depth: number) => '{"a":'.repeat(depth) + '1' + '}'.repeat(depth)
     for (const key of [undefined, '/a/a/a', '/b/0']) {
       const pointers = key === undefined ? {} : { key: '/x', tag: key }
@@ -240,7 +240,7 @@ describe('extracting keys and tags by JSON pointer', () => {
     }
   })
 
-  test('extracts the same key as following the pointer through the result of JSON.parse', () => {
+  test('the NDJSON parser extracts the same record key as applying the JSON pointer to the result of JSON.parse', () => {
     const name = fc.constantFrom('a', 'b', '0', '1', 'é', '~', '/', '')
     const leaf = fc.oneof(fc.string(), fc.integer(), fc.constant(null))
     const { tree } = fc.letrec<{ tree: unknown }>((tie) => ({
@@ -310,7 +310,7 @@ test('pointerSteps returns null for an invalid JSON pointer and unescapes a vali
 })
 
 describe('NDJSON bodies of records', () => {
-  test('parses one record per line across chunk boundaries', () => {
+  test('the NDJSON record parser parses one record per line across chunk boundaries', () => {
     const { fault, records, sources } = parseChunks(recordsReader, [
       '{"key":"a","value":{"x":1}}\r\n\n  {"key":"b","tom',
       'bstone":true} \n{"value":[1,\r2],"tags":["t"]}',
@@ -330,11 +330,11 @@ describe('NDJSON bodies of records', () => {
     ['7\n', 'invalid 1/0 : a record must be an object, such as {"value": 1}'],
     ['{"value":1}{"value":2}', 'malformed 1/0 : each line must contain exactly one JSON value'],
     ['{"value":\n1}', 'malformed 1/0 : invalid JSON: unexpected end of input'],
-  ])('rejects %j and reports the line number', (text, expected) => {
+  ])('the NDJSON record parser rejects %j and reports the line number', (text, expected) => {
     expect(formatBodyError(parseChunks(recordsReader, [text]).fault)).toBe(expected)
   })
 
-  test('rejects a record line that is not valid UTF-8', () => {
+  test('the NDJSON record parser rejects a record line that is not valid UTF-8', () => {
     const chunk = Buffer.concat([Buffer.from('{"value":"a"}\n{"value":"'), Buffer.from([0xc0]), Buffer.from('"}\n')])
     expect(formatBodyError(parseChunks(recordsReader, [chunk]).fault)).toBe(
       'malformed 2/1 : the line is not valid UTF-8',

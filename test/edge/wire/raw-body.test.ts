@@ -24,20 +24,20 @@ describe('raw request bodies', () => {
     return { fault, records: list.records, sources: list.sources }
   }
 
-  test('stores the body unchanged as the value of one record', () => {
+  test('the raw body parser stores the body unchanged as the value of one record', () => {
     expect(read('{"a":1}\r\n')).toEqual({ fault: null, records: [{ value: '{"a":1}\r\n' }], sources: ['{"a":1}\r\n'] })
     expect(read('').records).toEqual([{ value: '' }])
     expect(read(Buffer.from([0xff, 0])).records).toEqual([{ value: 'bytes:ff00' }])
   })
 
-  test('applies the key, tags, timestamp and headers from the request parameters', () => {
+  test('the raw body parser applies the key, tags, timestamp and headers from the request parameters', () => {
     const given = { key: 'é', tags: ['a', 'b'], timestamp: 1_700_000_000_000, headers: new Map([['h', 'v']]) }
     expect(read('x', given).records).toEqual([
       { key: 'é', value: 'x', tags: ['a', 'b'], timestamp: 1_700_000_000_000, headers: [['h', 'v']] },
     ])
   })
 
-  test('accepts a tombstone with a key and an empty body, and rejects one with a value', () => {
+  test('a raw produce request accepts a tombstone with a key and an empty body, but rejects one with a non-empty body', () => {
     expect(read('', { key: 'k', isTombstone: true }).records).toEqual([{ key: 'k', tombstone: true }])
     expect(read('x', { key: 'k', isTombstone: true }).fault).toMatchObject({ code: 'invalid', pointer: '/tombstone' })
   })
@@ -66,7 +66,7 @@ describe('form-encoded bodies as sent by curl -d', () => {
   }
 
   test.each(['hello', 'a=b&c=d', '"text"', '42', 'null', '{"a":1', '[1]]', '{a:1}', '', ' ', '{"a":"\\x"}'])(
-    'stores %j as a raw value',
+    'the form-encoded body parser stores %j as a raw value',
     (body) => {
       expect(read(body)).toEqual({ outcome: { as: 'raw' }, records: [{ value: body }] })
     },
@@ -79,18 +79,18 @@ describe('form-encoded bodies as sent by curl -d', () => {
     ['[{"records":[]}]', '[{"records":[]}]'],
     ['{"x":{"records":[]}}', '{"x":{"records":[]}}'],
     ['{"records":[],"records":1}', '{"records":[],"records":1}'],
-  ])('stores %j as a JSON value', (body, value) => {
+  ])('the form-encoded body parser stores %j as a JSON value', (body, value) => {
     expect(read(body)).toEqual({ outcome: { as: 'json' }, records: [{ value, isJson: true }] })
   })
 
-  test('applies the request parameters to both raw and JSON values', () => {
+  test('the form-encoded body parser applies the request parameters to both raw and JSON values', () => {
     expect(read('{}', { key: 'k' }).records).toEqual([{ key: 'k', value: '{}', isJson: true }])
     expect(read('x', { key: 'k' }).records).toEqual([{ key: 'k', value: 'x' }])
     expect(read('', { key: 'k', isTombstone: true }).records).toEqual([{ key: 'k', tombstone: true }])
     expect(read('{}', { key: 'k', isTombstone: true }).outcome).toMatchObject({ pointer: '/tombstone' })
   })
 
-  test('stores a JSON-like body as raw bytes if it is not valid UTF-8', () => {
+  test('the form-encoded body parser stores a JSON-like body as raw bytes if it is not valid UTF-8', () => {
     expect(read(Uint8Array.from([0x5b, 0x22, 0xff, 0x22, 0x5d]))).toEqual({
       outcome: { as: 'raw' },
       records: [{ value: 'bytes:5b22ff225d' }],
@@ -98,7 +98,7 @@ describe('form-encoded bodies as sent by curl -d', () => {
   })
 
   test.each(['{"records":[{"value":1}]}', ' { "x":1, "\\u0072ecords" : [] } ', '{"records":1,"records":[]}'])(
-    'rejects the records envelope %s and suggests curl --json',
+    'a form-encoded produce body with a "records" field (%s) is rejected with advice to use curl --json',
     (body) => {
       const { outcome, records } = read(body)
       expect(outcome).toMatchObject({ code: 'unsupported-media', pointer: '/records' })
@@ -119,7 +119,7 @@ describe('line-delimited text bodies', () => {
     return { values: list.records.map((record) => record.value), list, lines }
   }
 
-  test('stores each line without its line ending and skips empty lines', () => {
+  test('the text line parser stores each line without its line ending and skips empty lines', () => {
     expect(read(['one\n\ntwo\r\n\r\n three \n{"a":1}\nlast']).values).toEqual([
       'one',
       'two',
@@ -132,11 +132,11 @@ describe('line-delimited text bodies', () => {
     expect(read([]).values).toEqual([])
   })
 
-  test('accepts lines that are not valid UTF-8', () => {
+  test('the text line parser accepts lines that are not valid UTF-8', () => {
     expect(read([Uint8Array.from([0xff, 0, 0x0a, 0xc3])]).values).toEqual(['bytes:ff00', 'bytes:c3'])
   })
 
-  test('returns the same lines for any chunk size', () => {
+  test('the text line parser returns the same lines for any chunk size', () => {
     const bytes = encoder.encode('first line\nsecond é line\r\n\nthird')
     for (let size = 1; size < bytes.length; size++) {
       const chunks = []
@@ -147,7 +147,7 @@ describe('line-delimited text bodies', () => {
     }
   })
 
-  test('copies a partial line, so that the caller can reuse the chunk after push', () => {
+  test('the text line parser copies a partial line, so that the caller can reuse the chunk after push', () => {
     const list = new RecordList()
     const lines = new RawLineParser(list, buildParameters())
     const chunk = encoder.encode('begun')
@@ -157,7 +157,7 @@ describe('line-delimited text bodies', () => {
     expect(list.records).toEqual([{ value: 'begun and done' }])
   })
 
-  test("applies the request's key and tags to every line", () => {
+  test("the text line parser applies the request's key and tags to every line", () => {
     const { list } = read(['a\nb\n'], { key: 'k', tags: ['t'] })
     expect(list.records).toEqual([
       { key: 'k', value: 'a', tags: ['t'] },

@@ -90,7 +90,7 @@ const parseRecords = (text: string) => JSON.parse(`[${text}]`) as Record<string,
 const offsetsOf = (text: string) => parseRecords(text).map((record) => record['offset'])
 
 describe('serializing a record as JSON', () => {
-  test('writes fields in a fixed order and omits absent ones', () => {
+  test('the record serializer writes fields in a fixed order and omits absent ones', () => {
     const full: TestRecord = {
       key: 'k',
       value: { json: '{"a":1.0}' },
@@ -109,7 +109,7 @@ describe('serializing a record as JSON', () => {
     )
   })
 
-  test('writes the preceding records and reports corruption if a stored header is not valid UTF-8', () => {
+  test('the record serializer writes the preceding records and reports corruption if a stored header is not valid UTF-8', () => {
     const batch = buildBatch(7, [
       { value: 'good' },
       { value: 'bad', headers: [['city', 'Zurich']] },
@@ -145,7 +145,7 @@ describe('serializing a record as JSON', () => {
     expect(text).toBe(`{"partition":3,"offset":0,"timestamp":1700000000000,"appendedAt":1790000000123,${expected}}`)
   })
 
-  test('round-trips arbitrary text and binary keys and values at any position in a batch', () => {
+  test('the record serializer round-trips arbitrary text and binary keys and values at any position in a batch', () => {
     const value = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.uint8Array({ maxLength: 40 }),
@@ -176,12 +176,12 @@ describe('serializing records as NDJSON', () => {
     { key: 'k', value: '' },
   ])
 
-  test('ndjson-values writes each value as one line of JSON', () => {
+  test('the "ndjson-values" format writes each record value as one line of JSON', () => {
     const { text } = writeRecords(batch, { form: 'ndjson-values' })
     expect(text).toBe('{"a": 1}\n"te\\"xt"\n{"valueBase64":"/w=="}\nnull\n""\n')
   })
 
-  test('ndjson-records writes one record per line without separating commas', () => {
+  test('the "ndjson-records" format writes one record per line without separating commas', () => {
     const { text } = writeRecords(batch, { form: 'ndjson-records', recordsBefore: 5 })
     const lines = text.split('\n')
     expect(lines.pop()).toBe('')
@@ -190,7 +190,7 @@ describe('serializing records as NDJSON', () => {
 })
 
 describe('reusing a RecordsWriter', () => {
-  test('writes offsets and timestamps correctly when their number of digits changes', () => {
+  test('the record serializer writes offsets and timestamps correctly when their number of digits changes', () => {
     const writer = new RecordsJsonWriter(hostCodec)
     const random = [
       1, 0, 9, 10, -1, -5000, 999, 1000, 1_699_999_999_999, 1_700_000_000_000, 9_999_999_999_999, 10_000_000_000_000,
@@ -204,7 +204,7 @@ describe('reusing a RecordsWriter', () => {
     }
   })
 
-  test('writes the correct topic and partition when they change between calls', () => {
+  test('the record serializer writes the correct topic and partition when they change between calls', () => {
     const writer = new RecordsJsonWriter(hostCodec)
     for (const [topic, partition] of [
       ['a', 0],
@@ -231,7 +231,7 @@ describe('reusing a RecordsWriter', () => {
     }
   })
 
-  test('returns no stale data if a new batch reuses the memory of the previous one', () => {
+  test('the record serializer returns no stale data if a new batch reuses the memory of the previous one', () => {
     const writer = new RecordsJsonWriter(hostCodec)
     const place = new Uint8Array(4096)
     for (const value of ['first', 'other']) {
@@ -250,7 +250,7 @@ describe('selecting records by offset range and limits', () => {
     buildBatch(16, [{ value: 'f' }], { appendedAt: APPENDED_AT_MS + 1 }),
   ])
 
-  test('writes all data records and skips control batches', () => {
+  test('the record serializer writes all data records and skips control batches', () => {
     const { text, ...rest } = writeRecords(batches)
     expect(offsetsOf(text)).toEqual([10, 11, 12, 14, 15, 16])
     expect(rest).toMatchObject({ nextOffset: 17, recordCount: 6, isFull: false, corruptUntilOffset: -1 })
@@ -271,7 +271,7 @@ describe('selecting records by offset range and limits', () => {
     [{ recordsMax: 6 }, [10, 11, 12, 14, 15, 16], 17, false],
     [{ recordsMax: 0 }, [], 10, true],
   ] as [Partial<RecordsWriteOptions>, number[], number, boolean][])(
-    'writes the expected offsets and next offset for the options %j',
+    'the record serializer writes only the records selected by the options %j and returns the next offset',
     (options, offsets, nextOffset, isFull) => {
       const { text, ...rest } = writeRecords(batches, options)
       expect(offsetsOf(text)).toEqual(offsets)
@@ -279,7 +279,7 @@ describe('selecting records by offset range and limits', () => {
     },
   )
 
-  test('stops at bytesMax but always writes the first record of a response', () => {
+  test('the record serializer stops at bytesMax but always writes the first record of a response', () => {
     const line = writeRecords(buildBatch(10, [{ value: 'a' }])).text.length
     expect(writeRecords(batches, { bytesMax: 0 })).toMatchObject({ recordCount: 1, nextOffset: 11, isFull: true })
     expect(writeRecords(batches, { bytesMax: 0, recordsBefore: 1 })).toMatchObject({
@@ -300,13 +300,13 @@ describe('selecting records by offset range and limits', () => {
     expect(writeRecords(batches, { bytesMax: 1e6 })).toMatchObject({ recordCount: 6, isFull: false })
   })
 
-  test('the output of two consecutive calls concatenates to the full response', () => {
+  test('serializing records in two consecutive calls produces the same text as serializing them in one call', () => {
     const first = writeRecords(batches, { recordsMax: 2 })
     const second = writeRecords(batches, { fromOffset: first.nextOffset, recordsBefore: first.recordCount })
     expect(first.text + second.text).toBe(writeRecords(batches).text)
   })
 
-  test('advances nextOffset past offset gaps left by compaction', () => {
+  test('the record serializer advances nextOffset past offset gaps left by compaction', () => {
     const batch = buildBatch(20, [{ value: 'a' }, { value: 'b' }])
     // Simulate compaction by making the batch's offset range wider than its record count.
     batch[38] = 9
@@ -315,7 +315,7 @@ describe('selecting records by offset range and limits', () => {
     expect(writeRecords(batch, { fromOffset: 22 })).toMatchObject({ recordCount: 0, nextOffset: 30, text: '' })
   })
 
-  test('stops at a corrupt batch and reports the offset at which it ends', () => {
+  test('the record serializer stops at a corrupt batch and reports the end offset of that batch', () => {
     const bad = buildBatch(14, [{ value: 'd'.repeat(300) }], { compression: 'gzip' })
     bad.fill(0, 90)
     const after = buildBatch(15, [{ value: 'e' }])
@@ -360,20 +360,20 @@ describe('filtering records by tag', () => {
     ],
     [['X'], []],
     [[], []],
-  ])('writes only records that have one of the tags %j', (tags, offsets) => {
+  ])('the record serializer writes only records that have one of the tags %j', (tags, offsets) => {
     const { text, nextOffset } = wanted(...tags)
     expect(offsetsOf(text)).toEqual(offsets)
     expect(nextOffset).toBe(67)
   })
 
-  test('includes all tags of a matching record, not only the requested ones', () => {
+  test('the record serializer includes all tags of a matching record, not only the requested ones', () => {
     expect(parseRecords(wanted('y').text).map((record) => record['tags'])).toEqual([['x', 'y'], ['y']])
     const tags = parseRecords(writeRecords(batches).text).map((record) => record['tags'])
     expect(tags.slice(0, 7)).toEqual([['x'], undefined, ['x', 'y'], undefined, undefined, ['z'], ['y']])
     for (const [i, of] of tags.slice(7).entries()) expect([...(of as string[])].sort()).toEqual(['all', `t${i}`])
   })
 
-  test('a record limit stops at the next matching record, not at a skipped one', () => {
+  test('if a tag-filtered read reaches its record limit, the next offset is that of the next matching record', () => {
     const options = { wantedTags: new Set(['x']), recordsMax: 1 }
     expect(writeRecords(batches, options)).toMatchObject({ nextOffset: 2, recordCount: 1, isFull: true })
     expect(writeRecords(batches, { ...options, wantedTags: new Set(['z']) })).toMatchObject({
@@ -382,7 +382,7 @@ describe('filtering records by tag', () => {
     })
   })
 
-  test('starts no further batch after reaching inflatedBytesMax, and does not count skipped batches', () => {
+  test('a tag-filtered read stops at its limit of decompressed bytes, and skipped batches do not count towards the limit', () => {
     const value = 'v'.repeat(1_000)
     const tagged = (offset: number, tag: string) =>
       buildBatch(offset, [{ value, tags: [tag] }], { compression: 'zstd' })
@@ -396,7 +396,7 @@ describe('filtering records by tag', () => {
     expect(rest).toMatchObject({ nextOffset: 5, recordCount: 1, isFull: false })
   })
 
-  test('does not decompress batches that have none of the requested tags', () => {
+  test('the record serializer does not decompress batches that have none of the requested tags', () => {
     const bad = buildBatch(0, [{ value: 'd'.repeat(300), tags: ['x'] }], { compression: 'gzip' })
     bad.fill(0, bad.length - 20)
     expect(writeRecords(bad, { wantedTags: new Set(['y']) })).toMatchObject({ nextOffset: 1, corruptUntilOffset: -1 })

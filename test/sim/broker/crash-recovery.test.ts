@@ -74,7 +74,7 @@ describe('crash-recovery checker with an injected disk bug', () => {
     ['sync-folder', false],
     ['sync-folder', true],
   ] as const)(
-    'detects lost acknowledged data if %s is a no-op (journal enabled: %p)',
+    'the crash simulation detects lost acknowledged data if the disk call %s does nothing (write-ahead journal enabled: %p)',
     (lies, isJournaled) => {
       const seeds = [1, 2, 3, 4, 5, 6, 7, 8]
       const found = seeds.filter(

@@ -105,7 +105,7 @@ class GroupCrashScenario {
   }
 }
 
-test('the test groups are stored in different partitions of __groups and commit every step', () => {
+test('without faults, the crash scenario stores each consumer group in its own __groups partition and completes every commit', () => {
   const life = new GroupCrashScenario(false)
   life.rig.run(life.live())
   life.rig.crash()

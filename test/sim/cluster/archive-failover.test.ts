@@ -183,7 +183,7 @@ function runRestoreScenario(lost: ReadonlyMap<string, Uint8Array>, values: reado
 /** Distance between the archive calls at which a crash is tested. */
 const CRASH_CALL_STRIDE = Number(process.env['NARU_CALL_STRIDE'] ?? 5)
 
-test('if a broker crashes at an archive call, another broker continues without losing records or leaving orphaned objects', () => {
+test('if a broker crashes during an object storage call, another continues archiving without lost records or orphaned objects', () => {
   const calls = runArchiveScenario(Infinity)
   expect(calls).toBeGreaterThan(12)
   for (let dieAt = 1 + (calls % CRASH_CALL_STRIDE); dieAt <= calls; dieAt += CRASH_CALL_STRIDE)

@@ -81,7 +81,7 @@ test(
 )
 
 test(
-  'the simulation reports P12 if a new leader reports a log end that it has not confirmed',
+  'the simulation detects a read that is wrongly marked as caught up if a new leader reports an unconfirmed log end',
   () => {
     // Start at a seed that is known to detect the bug.
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)

@@ -43,7 +43,7 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
   }
 }, 120_000)
 
-test('a wiped founder that cannot reach the other seeds does not form a cluster', () => {
+test('a founding broker with a wiped disk does not form a new cluster if it cannot reach the other seed brokers', () => {
   const cluster = emptyCluster(1)
   const [founder, ...others] = cluster.brokers
   for (const broker of cluster.brokers) broker.start()

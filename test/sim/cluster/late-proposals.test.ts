@@ -57,7 +57,7 @@ test(
 )
 
 test(
-  'the checker reports P3 if the controller accepts an ISR proposal with a stale partition epoch',
+  'the simulation detects an ISR member without all committed records if the controller accepts a stale ISR change',
   () => {
     injectBug('accept-old-partition-epoch')
     expect(submitStaleProposals).toThrow('P3')

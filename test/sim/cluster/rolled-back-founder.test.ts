@@ -8,7 +8,7 @@ import { generateClusterSwarmConfig } from './swarm.ts'
 /** Slow enough for the other voters to connect before the founder has committed its first entry. */
 const SLOW_SYNC_MS = 1_000
 
-test('a restored founding broker becomes ready if it detects the rollback before it commits its first entry as leader', () => {
+test('a founding broker restored from a snapshot in which it was the only voter becomes ready and learns all three voters', () => {
   const swarm = generateClusterSwarmConfig(1)
   const cluster = new ClusterSimulation({ ...swarm, brokers: 3, racks: [] }, {})
   const { brokers } = cluster

@@ -32,7 +32,7 @@ const EXPECTED_FAULT_KINDS = [
 ].concat(['lost request', 'lost answer', 'repeated request'])
 
 describe('consumer group simulation', () => {
-  test('produces the same trace for the same seed, with or without printing, and a different trace for another seed', () => {
+  test('the consumer group simulation produces the same trace for the same seed, with or without printing, and a different trace for another seed', () => {
     // The first of these seeds uses transactions.
     for (const seed of [8, 17]) {
       const traces = [1, 2].map(() => {

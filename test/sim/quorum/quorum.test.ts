@@ -32,7 +32,7 @@ test(
   TIMEOUT_MS,
 )
 
-test('loading the metadata state waits for a log truncation that a full disk has caused (regression seed)', () => {
+test('the quorum simulation passes for the seed in which a full disk truncates the metadata log while its state is loading', () => {
   expect(runQuorumSim(31_382).failure).toBeNull()
 })
 

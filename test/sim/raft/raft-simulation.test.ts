@@ -32,7 +32,7 @@ const DETECTING_SEEDS: Record<RaftSimInjectedBug, number> = {
 }
 
 describe('Raft cluster simulation', () => {
-  test('produces the same trace and result for the same seed, with or without printing', () => {
+  test('the Raft simulation produces the same trace and result for the same seed, with or without printing', () => {
     for (const seed of [1, 2, 3, 17, 99, 1234]) {
       const traces = [1, 2].map(() => {
         const lines: string[] = []
@@ -45,7 +45,7 @@ describe('Raft cluster simulation', () => {
     }
   })
 
-  test('produces a different history for each of 50 seeds', () => {
+  test('the Raft simulation produces a different history for each of 50 seeds', () => {
     const prints = new Set(Array.from({ length: 50 }, (_, i) => runRaftSim(i + 1).fingerprint))
     expect(prints.size).toBe(50)
   })
