@@ -59,7 +59,7 @@ test.each([
   ['events', 'gzip'],
   ['poll', 'none'],
 ])(
-  'produces and consumes in a browser over %s with compression %s',
+  'a browser client produces and consumes all records in order over the %s transport (compression: %s)',
   async (transport, compression) => {
     const page = await browser.newPage()
     await page.goto(`http://127.0.0.1:${server.port}/`)

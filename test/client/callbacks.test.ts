@@ -90,7 +90,7 @@ describe.each(TRANSPORTS)('consumer callbacks: %s', (_, transport, isGroup) => {
   })
 
   test.each([['throws', false] as const, ['rejects', true] as const])(
-    'an onInterrupted callback that %s ends the consumer loop with its error',
+    'if the onInterrupted callback %s, the consumer loop ends with the error from that callback',
     async (_name, isAsync) => {
       const topic = await createTopicWithValues([1, 2])
       const thrown = new Error('thrown by onInterrupted')

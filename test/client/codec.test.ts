@@ -49,7 +49,7 @@ test('a batch remains valid after it is compressed and stamped with a producer i
   expect(validateClientBatch(batch, 0, batch.length, hostCodec, 1_000)).toBeNull()
 })
 
-test('leaves a batch uncompressed if it is incompressible or its compression ratio is too high', async () => {
+test('the client sends a batch uncompressed if gzip does not shrink it or if the compression ratio exceeds the allowed maximum', async () => {
   const noise = buildBatch(crypto.getRandomValues(new Uint8Array(1_000)), 1)
   expect(await gzipBatch(noise, createClientCodec())).toBe(noise)
   const zeros = buildBatch(new Uint8Array(500_000), 1)

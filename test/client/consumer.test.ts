@@ -233,7 +233,7 @@ test('fetches a record that exceeds the WebSocket frame limit over HTTP, then re
   expect(consumer.connections).toBeGreaterThan(1)
 })
 
-test('the consumer falls back to an event stream if WebSocket is blocked, and to polling if both are blocked', async () => {
+test('the consumer falls back to server-sent events if WebSocket is blocked, and to polling if server-sent events are blocked too', async () => {
   const topic = await newTopic()
   await produceNumbers(topic, 0, 10)
   const proxy = new FaultyProxy(() => fixture.url)

@@ -159,7 +159,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     expect(bob.numbers).toEqual(range(100).slice(11))
   })
 
-  test('does not commit a record whose processing throws, so the next member starts at that record', async () => {
+  test('a group consumer does not commit a record if its handler throws, so the next member starts at that record', async () => {
     const given = await newTopic(1)
     await produceNumbers(given.topic, 0, 10)
     const ann = new RecordingConsumer(given, { transports }, (n) => {
@@ -172,7 +172,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     expect(bob.numbers).toEqual([4, 5, 6, 7, 8, 9])
   })
 
-  test('if a partition is revoked mid-batch, commits the processed records and leaves the rest to the new owner', async () => {
+  test('if a partition is revoked in the middle of a batch, the consumer commits the processed records and the new owner reads the rest', async () => {
     const given = await newTopic(2)
     await produceNumbers(given.topic, 0, 200)
     const gate = Promise.withResolvers<void>()
@@ -282,7 +282,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     await Promise.all([again.close(), bob.close()])
   })
 
-  test('batches() commits each batch when the next one is requested', async () => {
+  test('consumer.batches() commits the offsets of a batch when the caller requests the next batch', async () => {
     const given = await newTopic(1)
     await produceNumbers(given.topic, 0, 10)
     const consumer = new Consumer({ brokers: fixture.url, topics: given.topic, group: given.group, transports })
@@ -317,7 +317,7 @@ test.each([
   ['websocket', 'poll'],
   ['poll', 'websocket'],
 ] as const)(
-  'a consumer over %s is fenced when another joins with the same member name over %s',
+  'a consumer on the %s transport is fenced when a consumer on the %s transport joins with the same member name',
   async (before, after) => {
     const given = await newTopic(1)
     const ann = new RecordingConsumer(given, { member: 'one', transports: [before] })
@@ -337,7 +337,7 @@ test.each([
   ['websocket', 'poll'],
   ['poll', 'websocket'],
 ] as const)(
-  'a disconnected consumer over %s does not reclaim its member name from a replacement over %s',
+  'a disconnected consumer on the %s transport does not take its member name back from a replacement on the %s transport',
   async (before, after) => {
     const given = await newTopic(1)
     const broker = Number(new URL(fixture.url).port)
@@ -377,7 +377,7 @@ test('a group member still receives a record that exceeds the WebSocket frame li
   expect(new Set(offsets)).toEqual(new Set([0, 1, 2]))
 })
 
-test('the Consumer constructor rejects a group combined with a cursor, a partition or only the events transport', () => {
+test('the Consumer constructor throws if the group option is combined with a cursor, a partition, or server-sent events as the only transport', () => {
   const options = { brokers: 'http://localhost:1', topics: 't', group: 'g' }
   expect(() => new Consumer({ ...options, cursor: '0.1' })).toThrow('group')
   expect(() => new Consumer({ ...options, partition: 1 })).toThrow('group')

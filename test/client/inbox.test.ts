@@ -10,7 +10,7 @@ function buildReceivedBatch(count: number, bytes: number): PrefetchItem {
   return { kind: 'batch', batch, bytes, stamp: 0 }
 }
 
-test('the inbox reports its free capacity in records and bytes, and never a negative value', async () => {
+test('the consumer prefetch buffer reports its free capacity in records and bytes, and never a negative value', async () => {
   const inbox = new PrefetchBuffer({ records: 10, bytes: 100 }, null)
   const taken: [number, number][] = []
   inbox.onTaken = (records, bytes) => void taken.push([records, bytes])
@@ -23,7 +23,7 @@ test('the inbox reports its free capacity in records and bytes, and never a nega
   expect(taken).toEqual([[4, 50]])
 })
 
-test('a wait for inbox capacity resolves when a batch is taken or the signal is aborted', async () => {
+test('a wait for space in the prefetch buffer ends when a batch is removed or the abort signal fires', async () => {
   const inbox = new PrefetchBuffer({ records: 2, bytes: 100 }, null)
   const stopping = new AbortController()
   await inbox.waitForCapacity(stopping.signal)
@@ -40,7 +40,7 @@ test('a wait for inbox capacity resolves when a batch is taken or the signal is 
   await stopped
 })
 
-test('an inbox that ends with an error delivers its buffered batches before it throws', async () => {
+test('a prefetch buffer that is ended with an error delivers its buffered batches before it throws', async () => {
   const inbox = new PrefetchBuffer({ records: 2, bytes: 100 }, null)
   inbox.push(buildReceivedBatch(1, 1))
   inbox.end(new Error('over'))

@@ -137,7 +137,7 @@ describe('producing records', () => {
     expect(await fixture.stored(topic)).toMatchObject(range(20).map((n) => ({ value: { n, filling } })))
   })
 
-  test('creates a missing topic unless createTopics is false', async () => {
+  test('the producer creates a missing topic unless the createTopics option is false', async () => {
     await withProducer({}, (producer) => producer.send('made-by-use', { value: 1 }))
     expect(await fixture.stored('made-by-use')).toHaveLength(1)
     const error = await withProducer({ createTopics: false }, (producer) =>
@@ -252,7 +252,7 @@ describe('producer under request failures', () => {
     expect(await fixture.stored(topic)).toHaveLength(2)
   })
 
-  test("bounds its buffer and reports the cause while the broker's disk is full, then recovers", async () => {
+  test('while the broker disk is full, the producer limits its buffer size and reports an error, and it sends again once space is free', async () => {
     const topic = await newTopic()
     await withProducer({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
       proxy.fault = (request) => (isBatchesRequest(request) ? { kind: 'refuse', response: diskLowResponse() } : null)
@@ -272,7 +272,7 @@ describe('producer under request failures', () => {
     expect((await fixture.stored(topic)).at(-1)!.value).toBe('space again')
   })
 
-  test('add yields to the event loop, so that acknowledgements arrive before the buffer fills', async () => {
+  test('producer.add yields to the event loop, so a tight loop of calls receives acknowledgements before the send buffer fills', async () => {
     const topic = await newTopic()
     const bufferBytes = 64 << 20
     await withProducer({ brokers: fixture.url, batchBytes: 1_000, bufferBytes }, async (producer) => {
@@ -298,7 +298,7 @@ describe('producer under request failures', () => {
     })
   })
 
-  test('fails with unreachable and a remedy if no broker is listening', async () => {
+  test('if no broker is listening, send fails with the error code "unreachable" and a message that suggests checking the broker URL', async () => {
     const error = await withProducer({ brokers: 'http://127.0.0.1:1', deliveryTimeoutMs: 300 }, (producer) =>
       expectNaruError(producer.send('any', { value: 1 })),
     )
@@ -341,7 +341,7 @@ describe('producer under broker failures', () => {
   }, 20_000)
 })
 
-test('when a partition is retired, the producer fails the batch in flight to it and routes later records to other partitions', async () => {
+test('when a partition stops accepting writes before its removal, the producer fails the in-flight batch and sends later records to other partitions', async () => {
   const topic = await newTopic(3)
   await withProducer({}, async (producer) => {
     expect(await sendNumbers(producer, topic, 50)).toHaveLength(50)

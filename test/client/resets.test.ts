@@ -88,7 +88,7 @@ async function corruptSecondBatch(topic: string): Promise<void> {
 describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('offset resets over %s', (transport) => {
   const transports = [transport]
 
-  test('reports a reset and reads from the first record if the topic was recreated', async () => {
+  test('if its topic was deleted and recreated, a consumer reports an offset reset and reads from the first record', async () => {
     const topic = await newTopic(1)
     await produceNumbers(topic, 1, 0, 10)
     const cursor = await cursorAfter(topic, 5)
@@ -100,7 +100,7 @@ describe.each([['websocket'], ['events'], ['poll']] as [Transport][])('offset re
     expect(summarizeResets(resets)).toEqual([{ partition: null, from: null, to: null, reason: 'topic-recreated' }])
   })
 
-  test('reports a separate reset for each trimmed partition', async () => {
+  test('a consumer reports one offset reset for each partition in which its position is below the log start offset', async () => {
     const topic = await newTopic(2)
     await produceNumbers(topic, 2, 0, 20)
     for (const partition of [0, 1]) {
@@ -135,7 +135,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('offset resets in a gr
     return group
   }
 
-  test('reports a reset and resumes at the log start if the committed offset was trimmed', async () => {
+  test('if the committed offset is below the log start offset, a group consumer reports an offset reset and resumes at the log start', async () => {
     const topic = await newTopic(2)
     await produceNumbers(topic, 2, 0, 20)
     const group = await groupAt(topic, [0, 1], 2)
@@ -160,7 +160,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('offset resets in a gr
     expect(summarizeResets(resets)).toEqual([{ partition: 0, from: 10, to: 20, reason: 'damaged' }])
   })
 
-  test('with from: none, fails with below-log-start and leaves the group if the committed offset was trimmed', async () => {
+  test('a consumer with from=none fails with below-log-start and leaves its group if the records at its committed offset were deleted', async () => {
     const topic = await newTopic(2)
     await produceNumbers(topic, 2, 0, 20)
     const group = await groupAt(topic, [0, 1], 20)

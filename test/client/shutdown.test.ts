@@ -58,7 +58,7 @@ test.each(CLIENT_RUNTIMES)(
 )
 
 test.each(CLIENT_RUNTIMES)(
-  'sending batches to many partitions at once emits no runtime warning (%s)',
+  'a producer that sends batches to many partitions at once causes no runtime warning (runtime: %s)',
   async (runtime) => {
     expect(await runWorker(runtime, 'produce-wide', await newTopic(24))).toEqual({ kept: 480, warnings: [] })
   },

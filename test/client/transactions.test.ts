@@ -181,7 +181,7 @@ async function expectEachOnce(to: string, count: number): Promise<void> {
   expect(numbers).toEqual(Array.from({ length: count }, (_, n) => 2 * n))
 }
 
-test('transact processes each input once despite lost responses and a rebalance', async () => {
+test('consumer.transact writes exactly one output per input record despite lost responses and a group rebalance', async () => {
   const [from, to] = await createInputAndOutput(200, 4)
   const unlucky = createFaultyProducer((nth) => (nth % 2 === 0 ? { kind: 'lose-answer' } : null))
   const first = startDoubler(from, to, unlucky)
@@ -226,7 +226,7 @@ test('transact rereads its input if the transaction is rejected because the memb
   await expectEachOnce(to, 30)
 }, 30_000)
 
-test('transact continues with the other input topics if one is deleted, and does not recreate it', async () => {
+test('consumer.transact continues with the remaining input topics if one is deleted, and does not recreate the deleted topic', async () => {
   const [gone, to] = await createInputAndOutput(5, 1)
   const [from] = await createInputAndOutput(5, 1)
   let isDeleted = false

@@ -128,7 +128,7 @@ test('run rejects with unknown-queue if the queue does not exist', async () => {
   expect(await running.catch((error: unknown) => (error as NaruError).code)).toBe('unknown-queue')
 })
 
-test('a finished job is acknowledged and not failed if the broker is down for longer than the lease', async () => {
+test('a worker acknowledges a finished job and reports no failure, even if the broker was down for longer than the job lease', async () => {
   const proxy = new FaultyProxy(() => fixture.url)
   const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
   let acks = 0

@@ -71,50 +71,57 @@ test.each([
 )
 
 test.each(['Basic dTpw', 'Negotiate YQ==', 'Bearer opaque', 'Bearer a.b.c', ''])(
-  'the Authorization header "%s" is ignored by an open broker and rejected by a broker that requires keys',
+  'the Authorization header "%s" is ignored if authentication is disabled and rejected with 401 if it is required',
   async (foreign) => {
     expect(await status(open, '/v1/topics', { authorization: foreign })).toBe(200)
     expect(await status(closed, '/v1/topics', { authorization: foreign })).toBe(401)
   },
 )
 
-test('an open broker rejects an unknown key', async () => {
+test('a broker with authentication disabled still rejects an unknown API key', async () => {
   expect(await status(open, '/v1/topics', { authorization })).toBe(401)
 })
 
-test('an open broker accepts single-label names and its own host name, and any name for probes', async () => {
+test('a broker without authentication accepts a Host header that has no dots or is its own host name, and any Host for health checks', async () => {
   for (const host of ['naru:7070', hostname()]) expect(await status(open, '/v1/topics', { host })).toBe(200)
   for (const path of ['/healthz', '/readyz']) expect(await status(open, path, { host: 'naru.example' })).toBe(200)
   for (const host of ['naru.example', 'example.']) expect(await status(open, '/v1/topics', { host })).toBe(403)
 })
 
-test('a broker that requires keys accepts any host name', async () => {
+test('a broker that requires API keys accepts any Host header', async () => {
   expect(await status(closed, '/v1/topics', { host: 'naru.example', authorization })).toBe(200)
   expect(await status(closed, '/v1/topics', { host: 'naru.example' })).toBe(401)
 })
 
-test.each(['open', 'closed'])('a producer that raises its epoch fences the earlier epoch (%s broker)', async (mode) => {
-  const [{ url }, key] = mode === 'open' ? [open, {}] : [closed, { authorization }]
-  await fetch(`${url}/v1/topics/epochs`, { method: 'PUT', headers: key })
-  const granted = await fetch(`${url}/v1/producers`, { method: 'POST', headers: key })
-  const { producerId, producerEpoch } = (await granted.json()) as { producerId: number; producerEpoch: number }
-  const send = async (epoch: number, sequence: number): Promise<string> => {
-    const headers = {
-      ...key,
-      'producer-id': `${producerId}`,
-      'producer-epoch': `${epoch}`,
-      'producer-seq': `${sequence}`,
+test.each(['open', 'closed'])(
+  'a producer that raises its epoch fences its earlier epoch (broker access mode: %s)',
+  async (mode) => {
+    const [{ url }, key] = mode === 'open' ? [open, {}] : [closed, { authorization }]
+    await fetch(`${url}/v1/topics/epochs`, { method: 'PUT', headers: key })
+    const granted = await fetch(`${url}/v1/producers`, { method: 'POST', headers: key })
+    const { producerId, producerEpoch } = (await granted.json()) as { producerId: number; producerEpoch: number }
+    const send = async (epoch: number, sequence: number): Promise<string> => {
+      const headers = {
+        ...key,
+        'producer-id': `${producerId}`,
+        'producer-epoch': `${epoch}`,
+        'producer-seq': `${sequence}`,
+      }
+      const response = await fetch(`${url}/v1/topics/epochs/partitions/0/records`, {
+        method: 'POST',
+        body: 'x',
+        headers,
+      })
+      return ((await response.json()) as { code?: string }).code ?? 'stored'
     }
-    const response = await fetch(`${url}/v1/topics/epochs/partitions/0/records`, { method: 'POST', body: 'x', headers })
-    return ((await response.json()) as { code?: string }).code ?? 'stored'
-  }
-  expect(await send(producerEpoch, 0)).toBe('stored')
-  expect(await send(producerEpoch + 1, 0)).toBe('stored')
-  expect(await send(producerEpoch, 1)).toBe('fenced')
-  if (mode === 'closed') expect(await send((producerEpoch + 2 ** 31) % 2 ** 32, 0)).toBe('not-allowed')
-})
+    expect(await send(producerEpoch, 0)).toBe('stored')
+    expect(await send(producerEpoch + 1, 0)).toBe('stored')
+    expect(await send(producerEpoch, 1)).toBe('fenced')
+    if (mode === 'closed') expect(await send((producerEpoch + 2 ** 31) % 2 ** 32, 0)).toBe('not-allowed')
+  },
+)
 
-test('a raised epoch under the producer id of an open transaction does not block readers', async () => {
+test('a produce that uses the producer id of an open transaction with a higher epoch does not block read-committed consumers', async () => {
   await open.call('PUT', '/v1/topics/mixed', { partitions: 1 })
   const { transaction, producerId, producerEpoch } = await open.call<Record<string, string>>('POST', '/v1/transactions')
   await open.call('POST', `/v1/topics/mixed/records?transaction=${transaction}`, { value: 'inside' })

@@ -38,7 +38,7 @@ async function openAndCheck(size: string, end: string, ageMs: number): Promise<v
 }
 
 test.each(SHAPES)(
-  'opens the data folders of release 0bb7eb0c with all contents intact (brokers: %s, %s)',
+  'the broker opens data directories written by release 0bb7eb0c with all contents intact (brokers: %s, shutdown: %s)',
   (size, end) => openAndCheck(size, end, HOUR_MS),
   TEST_MS,
 )

@@ -86,7 +86,7 @@ async function isRefused(method: string, response: Response): Promise<boolean> {
   return code === 'token-missing' || code === 'not-allowed'
 }
 
-test('the expected-permissions table lists exactly the routes of the broker', () => {
+test('the table of expected route permissions in this test lists every broker route and no others', () => {
   // Skip the runbooks and the manual, which have one route per page.
   const known = routes.filter(({ path, needs }) => !(/^\/docs\/(runbooks|manual)/.test(path) && needs === 'open'))
   expect(known.map(({ method, path }) => `${method} ${path}`).sort()).toEqual(
@@ -203,7 +203,7 @@ test('creating a dead-letter or retry topic requires the create permission', asy
   expectProblem(await as(key, 'POST', `${member}/retry`, again), 422, 'invalid')
 })
 
-test('a multi-topic fetch requires read permission on every topic, including percent-encoded names', async () => {
+test('a multi-topic fetch requires read permission on every topic, even if a topic name is percent-encoded', async () => {
   const key = await keyFor([{ actions: ['read'], topics: ['there'] }])
   await createTestTopic()
   expect((await as(key, 'GET', '/v1/records?topics=there')).status).toBe(200)
@@ -232,7 +232,7 @@ test('rejects a single-request transaction if the key cannot write to one of its
   expect((await as(key, 'POST', '/v1/records', { records: [record('there')] })).status).toBe(200)
 })
 
-test('a transaction is accessible to its owner, and by its listed id to monitors (describe) and operators (abort)', async () => {
+test('a transaction can be used only by the API key that began it, but monitor keys can describe it and operator keys can abort it', async () => {
   const writer = await keyFor([{ actions: ['write'], topics: ['there'] }])
   const [looker, operator] = [await keyFor(grantAction('monitor', [])), await keyFor(grantAction('operate', []))]
   const { transaction } = (await as(writer, 'POST', '/v1/transactions')).json as { transaction: string }
@@ -325,7 +325,7 @@ test('a waiting group heartbeat fails with 401 when its key is revoked', async (
   expectProblem(await heartbeat, 401, 'token-invalid')
 })
 
-test('only the key that joined a group member can act as that member', async () => {
+test('requests on behalf of a group member are accepted only with the API key that the member joined with', async () => {
   const grants: readonly Grant[] = [
     { actions: ['read', 'consume'], topics: ['orders'], groups: ['shared'] },
     { actions: ['write'], topics: ['shared.retry', 'shared.dead'] },

@@ -9,7 +9,7 @@ const FOREIGN_ORIGIN = 'https://evil.example'
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
 
-  test('rejects writes from a foreign origin and omits CORS headers on its reads', async () => {
+  test('the broker rejects write requests from a disallowed Origin and omits CORS headers from read responses to that Origin', async () => {
     const topic = uniqueTopicName()
     await sendPost(target(), records(topic), 'mine')
     const changes: [method: string, path: string][] = [
@@ -81,7 +81,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('rejects cross-site embeds and writes without an Origin, whether or not the resource exists', async () => {
+  test('the broker rejects cross-site browser embeds and writes that have no Origin header, whether or not the resource exists', async () => {
     const topic = uniqueTopicName()
     await sendPost(target(), records(topic), 'mine')
     const embedded = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'image' }
@@ -102,7 +102,7 @@ forEachTarget((target) => {
     expect((await sendPost(target(), records(topic), 'x', { 'sec-fetch-site': 'none' })).status).toBe(200)
   })
 
-  test('an open broker rejects a malformed key and does not echo it', async () => {
+  test('a broker with authentication disabled rejects a malformed API key and does not repeat the key in the response', async () => {
     const topic = uniqueTopicName()
     const headers = { authorization: 'Bearer naru_verysecret' }
     const path = records(topic)

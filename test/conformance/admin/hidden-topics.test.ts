@@ -59,7 +59,7 @@ test('group offset and schedule endpoints do not reveal topics that the key cann
   expect(taken.json['resource']).toEqual({ schedule: 'there' })
 })
 
-test('group, assignment plan and queue responses omit topics that the key cannot describe, and an offset reset skips them', async () => {
+test('group and queue responses omit topics that the API key may not describe, and a group offset reset skips those topics', async () => {
   const theirs = await keyFor([{ actions: ['read', 'consume'], topics: ['mine', 'there'], groups: ['*'] }])
   const key = await keyFor([
     { actions: ['read', 'write'], topics: ['mine'] },

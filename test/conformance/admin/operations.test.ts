@@ -59,7 +59,7 @@ forEachTarget((target) => {
     expect((await sendRequest(target(), 'POST', '/v1/producers')).json['producerEpoch']).toBe(0)
   })
 
-  test('serves the committed AsyncAPI document, including WebSocket messages and stream events', async () => {
+  test('the broker serves the AsyncAPI document from the repository, including WebSocket messages and stream events', async () => {
     const { text } = await sendGet(target(), '/asyncapi.json')
     expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/asyncapi.json`).text())
     const { channels } = JSON.parse(text) as { channels: Record<string, { messages: object }> }
@@ -68,7 +68,7 @@ forEachTarget((target) => {
     expect(Object.keys(channels['topicEvents'].messages)).toContain('reset')
   })
 
-  test('serves the committed OpenAPI document and has a route for each of its operations', async () => {
+  test('the broker serves the OpenAPI document from the repository and has a route for each documented operation', async () => {
     const { text } = await sendGet(target(), '/openapi.json')
     expect(text).toBe(await Bun.file(`${import.meta.dir}/../../../openapi/openapi.json`).text())
     const document = JSON.parse(text) as Document

@@ -155,7 +155,7 @@ describe('OpenAPI document', () => {
     expect(errors).toEqual([])
   })
 
-  test('every description and example belongs to an operation', () => {
+  test('the API reference has a description and an example for every OpenAPI operation, and none for unknown operations', () => {
     const ids = operations.map(({ operationId }) => operationId).sort()
     expect(Object.keys(operationDescriptions()).sort()).toEqual(ids)
     expect([...Object.keys(standaloneExamples()), ...Object.keys(clusterExamples())].sort()).toEqual(ids)

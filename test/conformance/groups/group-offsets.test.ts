@@ -99,7 +99,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${topic}/0`]: 0, [`${topic}/1`]: 0 })
   })
 
-  test('an empty commit creates a group without offsets, and resetting it without a topic is rejected', async () => {
+  test('committing an empty offset list creates a group, and an offset reset of that group is rejected unless it names a topic', async () => {
     const group = new GroupTestClient(target, uniqueGroupName())
     expectOk(await group.putOffsets({ offsets: [] }))
     expectProblem(await group.reset({ to: 'earliest' }), 422, 'invalid')

@@ -50,7 +50,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('repeated retry requests with a delay deliver one copy, and not before the delay has passed', async () => {
+  test('repeated requests to retry a record after a delay write one copy to the retry topic, and only after the delay', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -77,7 +77,7 @@ forEachTarget((target) => {
     expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
   })
 
-  test('retries a record only once regardless of the delay, and does not let clients cancel or replace the scheduled copy', async () => {
+  test('repeated retry requests with different delays copy a record only once, and clients cannot cancel or replace the delayed copy', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -108,7 +108,7 @@ forEachTarget((target) => {
     expect(await waiting()).toMatchObject([{ id, value: 1 }])
   })
 
-  test('a rejected retry copy has outcome unknown in a multi-record request and outcome none on its own', async () => {
+  test('if the retry topic rejects a record, the error outcome is "unknown" when earlier records of the request were copied, and otherwise "none"', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -126,7 +126,7 @@ forEachTarget((target) => {
     expect([one.status, one.json['code'], one.json['outcome']]).toEqual([422, 'key-required', 'none'])
   })
 
-  test("a record can be retried again after the group's offsets are reset or the group is deleted", async () => {
+  test('a group can send the same record to its retry topic again after an offset reset or after the group is deleted', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`

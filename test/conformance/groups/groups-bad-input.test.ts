@@ -383,7 +383,7 @@ forEachTarget((target) => {
 
     const all = (member: string): unknown[] => [{ member, partitions: [{ topic, partitions: [0, 1] }] }]
 
-    test('rejects a plan from a non-leader or with a stale epoch, and the group stays in the assigning state', async () => {
+    test('an assignment plan is rejected if its sender is not the group leader or its epoch is stale, and the group keeps waiting for a plan', async () => {
       const before = await led.describe()
       const others = await led.putPlan({ member: 'led', epoch, plan: all('led') })
       expectProblem(others, 409, 'not-leader-member')
@@ -397,7 +397,7 @@ forEachTarget((target) => {
       expect(before['state']).toBe('assigning')
     })
 
-    test('rejects a plan with missing, duplicate or unknown entries and falls back to broker-side assignment', async () => {
+    test('if the assignment plan from the group leader has missing, duplicate or unknown entries, the broker rejects it and assigns the partitions itself', async () => {
       const faults: [unknown[], string][] = [
         [[{ member: 'led', partitions: [{ topic, partitions: [0] }] }], 'missing'],
         [[...all('led'), { member: 'leader', partitions: [{ topic, partitions: [1] }] }], 'doubled'],

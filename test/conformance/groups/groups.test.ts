@@ -146,7 +146,7 @@ forEachTarget((target) => {
     expectProblem(await group.tryPoll('a'), 409, 'fenced')
   })
 
-  test('a replaced member that leaves with its old generation does not remove its successor', async () => {
+  test('a leave request with the old generation of a replaced group member is fenced and does not remove the replacement', async () => {
     const { topic, group } = await grouped(1)
     const earlier = await group.join('a', { topics: [topic], takeOver: true })
     const later = await group.join('a', { topics: [topic], takeOver: true })
@@ -196,7 +196,7 @@ forEachTarget((target) => {
     expect(polled.records).toMatchObject([{ topic, partition: 1, offset: 0 }])
   })
 
-  test('from=latest starts at the end offset as of the first assignment and stays there until a commit', async () => {
+  test('a group member with from=latest starts at the end offset of its first assignment and rereads from there until it commits', async () => {
     const { topic, group } = await grouped(1)
     await fillPartition(target(), topic, 0, 3)
     await group.join('me', { topics: [topic], from: 'latest' })
@@ -315,7 +315,7 @@ forEachTarget((target) => {
     expect(seen).toEqual(['a', 'b', 'c', 'd', 'e'].map((letter) => prefix + letter))
   })
 
-  test('sets group offsets forward or backward by number or cursor, with optional metadata', async () => {
+  test('the committed offsets of a group can be moved forward or backward with explicit offsets or a cursor, and can carry metadata', async () => {
     const { topic, group } = await grouped(2)
     await fillPartition(target(), topic, 0, 5)
     const offsets = [{ topic, partition: 0, nextOffset: 4, metadata: 'up to noon' }]

@@ -61,7 +61,7 @@ forEachTarget((target) => {
     }
   }
 
-  test('leases each record, exactly as stored, to one receiver until it is acknowledged', async () => {
+  test('a queue delivers each record unchanged and leases it to a single receiver until it is acknowledged', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"key":"k","value":12.50,"tags":["t"],"headers":{"h":"v"}},{"value":9007199254740993}]')
     const answer = await sendRequest(target(), 'POST', `${queue.path}/receive`)
@@ -149,7 +149,7 @@ forEachTarget((target) => {
     expect((await sendJson(target(), 'PUT', long, {})).json).toMatchObject({ deadLetter: `${queue.topic}.dead` })
   })
 
-  test('redrives dead records within a position range and up to a limit', async () => {
+  test('a queue redrive redelivers only the dead-lettered records in the requested range, up to the requested limit', async () => {
     const queue = await new QueueCaller().put({ attemptsMax: 1 })
     for (const value of ['a', 'b', 'c', 'd']) await queue.produce(JSON.stringify({ value }))
     await queue.say(
@@ -168,7 +168,7 @@ forEachTarget((target) => {
     expect((await queue.receive('limit=9')).map(({ value }) => value)).toEqual(['b', 'c'])
   })
 
-  test('an empty receive reports the number of records waiting for redelivery', async () => {
+  test('a queue receive that returns no records reports how many records are waiting for redelivery', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"value":1},{"value":2}]')
     const [one] = await queue.receive('limit=2')
@@ -224,7 +224,7 @@ forEachTarget((target) => {
     expect((await sendJson(target(), 'PUT', queue.path, { leaseMs: 5_000 })).json).toMatchObject({ order: 'key' })
   })
 
-  test('an unacknowledged record blocks no others until the window is full, which the receive response reports', async () => {
+  test('a queue delivers past an unacknowledged record until a partition reaches its limit of unacknowledged records, then reports that partition as full', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 600_000 })
     const lines = `/v1/topics/${queue.topic}/records?split=lines`
     expect((await sendPost(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
@@ -262,7 +262,7 @@ forEachTarget((target) => {
     expect((await sendGet(target(), `/v1/topics/${queue.topic}/records`)).json['records']).toHaveLength(1)
   })
 
-  test('rejects foreign, stale or too many receipts, and fails a waiting receive when the queue is deleted', async () => {
+  test('a queue rejects receipts that are stale, too numerous or from another queue, and deleting the queue fails a waiting receive', async () => {
     const [queue, other] = [await new QueueCaller().put(), await new QueueCaller().put()]
     for (const one of [queue, other]) await one.produce('[{"value":1},{"value":2}]')
     const [first, second] = await queue.receive()

@@ -105,7 +105,7 @@ forEachTarget((target) => {
     expect(seen).toEqual(Array.from({ length: 25 }, (_, i) => i))
   })
 
-  test('accepts a handwritten cursor for a single topic and starts unlisted partitions at the beginning', async () => {
+  test('a single-topic fetch accepts a plain partition.offset cursor and reads the partitions that it omits from the beginning', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
     for (const partition of [0, 1]) {
@@ -151,7 +151,7 @@ forEachTarget((target) => {
     expect(clamped).toMatchObject([{ offset: 0, value: 'new' }])
   })
 
-  test('rejects an out-of-range offset with the valid bounds, or adjusts it if clamp is set', async () => {
+  test('a fetch at an out-of-range offset fails and reports the valid range, or starts at the nearest valid offset if clamp=true', async () => {
     const topic = await topicOf(3)
     const path = `/v1/topics/${topic}/partitions/0/records`
     const beyond = await sendGet(target(), `${path}?from=4`)
@@ -191,7 +191,7 @@ forEachTarget((target) => {
     expect(await values(`${records(topic)}?maxBytes=12KiB`)).toHaveLength(2)
   })
 
-  test('filters records by tag and advances the offset even if none match', async () => {
+  test('a fetch with a tag filter returns only matching records and advances its offset even if no record matches', async () => {
     const topic = uniqueTopicName()
     const tagged = ['a', 'b', undefined, 'a,b', 'c'].map((tags, i) => ({
       value: i,

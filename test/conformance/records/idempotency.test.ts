@@ -44,7 +44,7 @@ forEachTarget((target) => {
     expect(await fetchRecords(target(), records(topic))).toHaveLength(2)
   })
 
-  test('retrying an interrupted upload stores the remaining records without duplicates in any partition', async () => {
+  test('retrying an interrupted upload with the same Idempotency-Key stores the remaining records and duplicates none', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 3)
     const lines = Array.from({ length: 300 }, (_, i) => `{"id":${i % 50},"seq":${i}}\n`)

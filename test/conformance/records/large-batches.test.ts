@@ -56,7 +56,7 @@ async function allValues(target: ConformanceTarget, path: string, query: string)
 }
 
 forEachTarget((target) => {
-  test('returns the records of large compressed batches in order through full, paged, filtered, single and streamed reads', async () => {
+  test('records of large compressed batches are returned in order by full, paged, filtered, single-record and streaming fetches', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
     const sent: string[][] = []

@@ -37,7 +37,7 @@ forEachTarget((target) => {
     expect(seen.size).toBe(3)
   })
 
-  test('a member with more partitions than fit in a cursor consumes and commits all of them', async () => {
+  test('a group member consumes and commits all its partitions even if there are too many to list in one cursor', async () => {
     const topic = uniqueTopicName()
     const group = new GroupTestClient(target, uniqueGroupName())
     await createTopic(target(), topic, 900)

@@ -66,7 +66,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test('stores a form-encoded body as one raw or JSON value, but rejects a records envelope with 415', async () => {
+  test('a form-encoded produce body is stored as one raw or JSON value, but is rejected with 415 if it is a JSON object with a "records" list', async () => {
     const topic = uniqueTopicName()
     expect((await sendPost(target(), records(topic), 'a=b', FORM_TYPE)).json['as']).toBe('raw')
     expect((await sendPost(target(), records(topic), '{"a":1.50}', FORM_TYPE)).json['as']).toBe('json')
@@ -103,7 +103,7 @@ forEachTarget((target) => {
     expect(headers.get('naru-key')).toBe('%EF%BB%BFk')
   })
 
-  test('produces NDJSON as values or records, extracts keys and tags by pointer and skips blank lines', async () => {
+  test('an NDJSON produce accepts one value or one full record per line, extracts keys and tags by JSON pointer and skips blank lines', async () => {
     const topic = uniqueTopicName()
     const lines = '{"user":{"id":7},"type":"a"}\n\r\n  \n{"user":{"id":"x"}}\n{"user":{"id":null}}'
     const path = `${records(topic)}?keyPointer=/user/id&tagPointer=/type`
@@ -188,7 +188,7 @@ forEachTarget((target) => {
     expect(await fetchRecords(target(), records(topic))).toMatchObject([{ key: '/v1/peer', value: 'a' }])
   })
 
-  test('an idempotent producer gets the original offsets for a duplicate and the expected sequence for a gap', async () => {
+  test('an idempotent producer gets the original offsets for a duplicate batch, and an error with the expected sequence number if it skips one', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const { json } = await sendRequest(target(), 'POST', '/v1/producers')

@@ -62,7 +62,7 @@ forEachTarget(
       }
     })
 
-    test('routes an absolute-form request target by its path and ignores its host', async () => {
+    test('if the HTTP request line contains a full URL, the broker routes by the path and ignores the host in that URL', async () => {
       const topic = uniqueTopicName()
       const socket = await open()
       const target = `http://other.example/v1/topics/${topic}/records`
@@ -83,7 +83,7 @@ forEachTarget(
       }
     })
 
-    test('ignores chunk extensions and keeps the connection reusable', async () => {
+    test('the broker ignores HTTP chunk extensions and accepts another request on the same connection', async () => {
       const topic = uniqueTopicName()
       const socket = await open()
       const path = `/v1/topics/${topic}/records`

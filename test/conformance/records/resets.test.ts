@@ -44,7 +44,7 @@ forEachTarget((target) => {
     return group
   }
 
-  test('a fetch with clamp reports the requested and actual start offset of each trimmed partition', async () => {
+  test('a fetch with clamp=true reports the requested and the actual start offset for each partition whose requested records were deleted', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
     for (const partition of [0, 1]) await fillPartition(target(), topic, partition, RECORDS)
@@ -62,7 +62,7 @@ forEachTarget((target) => {
     expect(onward['resets']).toBeUndefined()
   })
 
-  test('a fetch with clamp reports a topic-recreated reset for a cursor from a deleted topic', async () => {
+  test('a fetch with clamp=true reports an offset reset if its cursor predates the deletion and recreation of the topic', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     await fillPartition(target(), topic, 0, 1)

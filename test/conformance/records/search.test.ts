@@ -66,7 +66,7 @@ forEachTarget((target) => {
     expectProblem(await sendGet(target(), `/v1/topics/none/search?key=a`), 404, 'unknown-topic')
   })
 
-  test('a preview reports the full value length and does not split a UTF-8 character', async () => {
+  test('a truncated value preview reports the full value length and does not split a UTF-8 character', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const long = 'é'.repeat(600)

@@ -79,7 +79,7 @@ forEachTarget((target) => {
     }
   })
 
-  test("a stream's start position prefers Last-Event-ID to cursor, and cursor to from", async () => {
+  test('an event stream starts at the Last-Event-ID header if present, otherwise at the "cursor" parameter, otherwise at the "from" parameter', async () => {
     const topic = await topicWith([0, 1, 2, 3])
     const path = `/v1/topics/${topic}/records/stream`
     const begin = async (query: string, headers: Record<string, string> = {}): Promise<unknown> =>

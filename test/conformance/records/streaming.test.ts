@@ -176,7 +176,7 @@ forEachTarget((target) => {
     expect(await lines.next()).toBeNull()
   })
 
-  test('a fetch with follow=true ends at until and requires an NDJSON response', async () => {
+  test('a fetch with follow=true ends at the position in the "until" parameter, and is rejected unless the client accepts NDJSON', async () => {
     const topic = uniqueTopicName()
     await sendPost(target(), records(topic), '1\n2\n', NDJSON_CONTENT_TYPE)
     const lines = await sendGet(target(), `${records(topic)}?follow=true&until=latest`, ACCEPT_NDJSON)

@@ -43,7 +43,7 @@ forEachTarget((target) => {
     return records
   }
 
-  test('each scheduled id resolves to the right record after large concurrent and sequential requests', async () => {
+  test('looking up a scheduled record by id returns the right record after many large concurrent produce requests', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
     const client = async (name: number): Promise<void> => {
@@ -61,7 +61,7 @@ forEachTarget((target) => {
     await Promise.all([1, 2, 3, 4, 5, 6].map(client))
   })
 
-  test('delivers all records that are due together even if their tags exceed the limit of one batch', async () => {
+  test('scheduled records that are due at the same time are all delivered, even if they have more distinct tags than one batch allows', async () => {
     const due = Array.from({ length: 200 }, (_, i) => (i % 3 === 0 ? { value: i } : { value: i, tags: [`tag-${i}`] }))
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
@@ -123,7 +123,7 @@ forEachTarget((target) => {
     expect([text.match(/"naru-scheduled-at"/g)?.length, text.match(/"h":"v"/g)?.length]).toEqual([3, 3])
   })
 
-  test('schedules and replaces no records if one record of the request is rejected', async () => {
+  test('if one record of a delayed produce request is rejected, none of its records is scheduled and no scheduled record is replaced', async () => {
     const topic = uniqueTopicName()
     const path = `/v1/topics/${topic}`
     await sendPost(target(), `${path}/records?delay=1h&scheduleId=keep`, 'original')

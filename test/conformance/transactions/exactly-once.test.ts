@@ -21,7 +21,7 @@ forEachTarget((target) => {
     return sendJson(target(), 'POST', '/v1/records', { records: [{ topic: output, value }], offsets })
   }
 
-  test("a transaction can commit a poll's cursor only once, and an overlapping cursor is fenced", async () => {
+  test('after a transaction commits the offsets of a poll, a transaction that commits the same or an overlapping offset range is fenced', async () => {
     const { input, output, group } = await reader(5)
     const [first, more] = [await group.poll('m', 'limit=2'), await group.poll('m', 'limit=4')]
     expectOk(await send(output, 'first', group, { cursor: first.cursor }))
@@ -38,7 +38,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${input}/0`]: 5 })
   })
 
-  test("a poll's cursor is also valid for plain fetches and ordinary commits", async () => {
+  test('the cursor returned by a group poll is accepted by a fetch without a group and by a non-transactional commit', async () => {
     const { input, group } = await reader(3)
     const { cursor } = await group.poll('m', 'limit=2')
     const path = `/v1/topics/${input}/records?cursor=${cursor}`
@@ -46,7 +46,7 @@ forEachTarget((target) => {
     expect((await group.poll('m', `commit=${cursor}`)).records.map(({ value }) => value)).toEqual([2])
   })
 
-  test('rejects transactional offsets that move backward, repeat a partition or precede their from offset', async () => {
+  test('a transactional offset commit is rejected if it rewinds the committed offset, lists a partition twice or has nextOffset below its "from" field', async () => {
     const { input: topic, output, group } = await reader(5)
     const at = (nextOffset: number, from?: number) => ({ topic, partition: 0, nextOffset, from })
     expectOk(await send(output, 'kept', group, { offsets: [at(3, 0)] }))

@@ -75,7 +75,7 @@ forEachTarget((target) => {
       expect(await valuesIn(topic)).toEqual([1, 1, 1])
     })
 
-    test('replays the first response for an Idempotency-Key even after a topic is deleted or a partition retired', async () => {
+    test('a retried single-request transaction with the same Idempotency-Key gets the first response, even after one of its topics or partitions is removed', async () => {
       const [kept, deleted, retired] = [uniqueTopicName(), uniqueTopicName(), uniqueTopicName()]
       for (const topic of [kept, deleted, retired]) await createTopic(target(), topic, 2)
       const headers = { ...JSON_CONTENT_TYPE, 'idempotency-key': `one-shot-${names++}` }
@@ -143,7 +143,7 @@ forEachTarget((target) => {
       expect(await valuesIn(output)).toEqual([1, 1, 1])
     })
 
-    test('commits the remaining offsets of a cursor if one of its topics was deleted', async () => {
+    test('a transaction commits the offsets for the remaining input topics if one input topic was deleted after the poll', async () => {
       const [gone, input, output] = [uniqueTopicName(), uniqueTopicName(), uniqueTopicName()]
       for (const topic of [gone, input]) {
         await createTopic(target(), topic, 1)

@@ -278,7 +278,7 @@ forEachTarget((target) => {
       expect(await valuesIn(output)).toEqual(['commit'])
     })
 
-    test('pending offsets block ordinary polls, but a poll within the transaction continues after them', async () => {
+    test('while an open transaction has uncommitted group offsets, polls outside it fail and polls inside it continue after those offsets', async () => {
       const input = uniqueTopicName()
       await createTopic(target(), input, 1)
       await fillPartition(target(), input, 0, 3)
@@ -302,7 +302,7 @@ forEachTarget((target) => {
       expect(valuesOf(await group.poll('m'))).toEqual([2])
     })
 
-    test('reassigning a partition fences the transaction with its pending offsets, and the new owner rereads the records', async () => {
+    test('if a partition is reassigned while a transaction has uncommitted offsets for it, the transaction is fenced and the new owner rereads the records', async () => {
       const input = uniqueTopicName()
       await createTopic(target(), input, 2)
       for (const partition of [0, 1]) await fillPartition(target(), input, partition, 2)

@@ -8,7 +8,7 @@ import { loseAllUnsynced } from '../../sim/disk.ts'
 import { ArchiveRig, ARCHIVE_COPY_CONFIG, HOUR_MS, RECORDS_PER_SEGMENT } from './archive-rig.ts'
 import { buildFetchRequest } from '../../support/broker-rig.ts'
 
-test('archives sealed segments, deletes them locally and serves their records from the archive', () => {
+test('the broker uploads closed segments to the archive, deletes the local copies and serves their records from the archive', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 5)
@@ -79,7 +79,7 @@ test.each(['emptied', 'taken by another cluster'])(
   },
 )
 
-test('a trim also applies to archived records, and deleting a topic removes all its archived objects', () => {
+test('advancing the log start offset also removes archived records, and deleting a topic removes all its archived objects', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG).create('kept', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 5)
@@ -98,7 +98,7 @@ test('a trim also applies to archived records, and deleting a topic removes all 
   expect(rig.values('kept')).toEqual(kept)
 })
 
-test('applies archive retention only to objects whose segments are deleted locally, also after a restart', () => {
+test('archive retention deletes an archived object only after its local segments are deleted, including after a broker restart', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, { ...ARCHIVE_COPY_CONFIG, retentionBytes: -1, archiveRetentionBytes: 150_000 })
   const values = rig.fillSegments('t', 2)
@@ -156,7 +156,7 @@ test('compaction retains a tombstone while the archive holds an older record wit
   expect(rig.records('t')[0].filter(({ key }) => key === 'gone')).toEqual([])
 })
 
-test('loses no records and leaves no orphaned objects after a power loss at any archive call, even if an upload completes later', () => {
+test('a power loss at any object storage request loses no records and leaves no orphaned objects, even if an upload completes afterwards', () => {
   const whole = runUploadsWithPowerLoss(Infinity, 20)
   expect(whole.calls).toBeGreaterThan(6)
   for (let dieAt = 1; dieAt <= whole.calls; dieAt++) {
@@ -198,7 +198,7 @@ function runUploadsWithPowerLoss(dieAt: number, putMs: number): { calls: number 
   return { calls }
 }
 
-test('neither orphans objects nor deletes them early after a power loss at any archive call during topic deletion, trim and retention', () => {
+test('a power loss during topic deletion, trimming or retention leaves no orphaned archive objects and deletes none too early', () => {
   const calls = runDeletionsWithPowerLoss(Infinity)
   expect(calls).toBeGreaterThan(6)
   for (let dieAt = 1; dieAt <= calls; dieAt++) runDeletionsWithPowerLoss(dieAt)
@@ -247,7 +247,7 @@ function runDeletionsWithPowerLoss(dieAt: number): number {
   return calls
 }
 
-test('verify reports corrupt and missing archive objects, and a fetch fails instead of serving corrupt data', () => {
+test('archive verification reports corrupt and missing objects, and a fetch fails instead of returning corrupt data', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values: string[] = []
@@ -420,7 +420,7 @@ function objectCount({ archive }: ArchiveRig): number {
   return [...archive.objects.keys()].filter((name) => name.startsWith('topics/')).length
 }
 
-test('throttles uploads under low-volume produce traffic, and reads multi-block objects back completely', () => {
+test('archive uploads are throttled even under light produce traffic, and large archived objects are read back completely', () => {
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
   const values = createLargeTopic(rig, 't')
@@ -439,7 +439,7 @@ test('throttles uploads under low-volume produce traffic, and reads multi-block 
   expect(rig.values('t')).toEqual(values)
 })
 
-test('uploads made while the broker was idle do not delay later uploads under load', () => {
+test('archive uploads made while the broker was idle do not count against the upload rate limit once produce traffic starts', () => {
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
   const early = ['a', 'b', 'c']

@@ -27,7 +27,7 @@ test('an empty cluster restores topic names, ids, records and group offsets from
   expect(rig.complaints).toEqual([])
 })
 
-test('a restore omits trimmed records that share an object with retained records', () => {
+test('a restore omits records below the log start offset even if they share an archived object with retained records', () => {
   const { rig: lost, values, end } = createLostCluster()
   lost.run(lost.broker.trim('t', 0, 3))
   lost.pass(2 * 60_000)
@@ -130,7 +130,7 @@ test('a restore with a corrupt or missing object requires acceptDataLoss and del
   expect(other.archive.objects.get(first)).toEqual(whole.get(first)!)
 })
 
-test('a retried restore produces the same cluster after a power loss at any archive call', () => {
+test('if a power loss interrupts a restore at any object storage request, retrying the restore produces the same cluster', () => {
   const { rig: lost, values, end } = createLostCluster()
   const attempt = (dieAt: number): number => {
     const rig = new ArchiveRig(lost.archive).start()
@@ -178,7 +178,7 @@ test('restores a new topic and a new partition that were archived seconds before
   expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * RECORDS_PER_SEGMENT)))
 })
 
-test("restores a topic that was archived through the lost cluster's topic defaults, although the new cluster has other defaults", () => {
+test('a restore recovers a topic whose archiving was enabled by cluster-wide defaults, even if the new cluster has different defaults', () => {
   const lost = new ArchiveRig(null, ARCHIVE_COPY_CONFIG).start().create('t')
   const values = lost.fillSegments('t', 3)
   lost.pass(2 * 60_000)
@@ -203,7 +203,7 @@ test('rejects a restore if a topic with the same name is created while it runs, 
   expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
-test('a restore requires takeOver if the archive has no last-seen time of its cluster', () => {
+test('a restore requires the takeOver option if the archive does not record when the original cluster was last active', () => {
   const { rig: lost, values, end } = createLostCluster()
   lost.archive.objects.delete('seen')
   const rig = new ArchiveRig(lost.archive).start()

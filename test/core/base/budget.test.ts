@@ -3,7 +3,7 @@ import { describe, expect, test } from 'bun:test'
 import { Budget } from '../../../src/core/base/index.ts'
 
 describe('Budget', () => {
-  test('grants reservations up to the limit and rejects those that would exceed it', () => {
+  test('a memory budget grants reservations up to its limit and rejects those that would exceed it', () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(6)).toBe(true)
     expect(budget.tryTake(5)).toBe(false)
@@ -14,7 +14,7 @@ describe('Budget', () => {
     expect(budget.tryTake(6)).toBe(true)
   })
 
-  test('grants a reservation larger than the limit only if nothing else is reserved', () => {
+  test('a memory budget grants a reservation larger than its limit only if nothing else is reserved', () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(25)).toBe(true)
     expect(budget.tryTake(1)).toBe(false)
@@ -23,7 +23,7 @@ describe('Budget', () => {
     expect(budget.tryTake(25)).toBe(false)
   })
 
-  test('serves waiters in FIFO order and rejects new reservations while they wait', async () => {
+  test('a memory budget serves waiting callers in FIFO order and rejects new reservations while any caller waits', async () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(8)).toBe(true)
     const large = budget.wait(9)
@@ -35,7 +35,7 @@ describe('Budget', () => {
     expect(budget.used).toBe(10)
   })
 
-  test('serves the next waiter when the first one cancels its wait', async () => {
+  test('a memory budget serves the next waiting caller when the first one cancels its wait', async () => {
     const budget = new Budget('answers', 10)
     expect(budget.tryTake(8)).toBe(true)
     const large = budget.wait(9)
@@ -47,7 +47,7 @@ describe('Budget', () => {
     expect(budget.used).toBe(9)
   })
 
-  test('take() reserves unconditionally, even beyond the limit', () => {
+  test('Budget.take() always reserves the requested amount, even beyond the budget limit', () => {
     const budget = new Budget('answers', 10)
     budget.take(15)
     expect(budget.tryTake(1)).toBe(false)
@@ -55,7 +55,7 @@ describe('Budget', () => {
     expect(budget.used).toBe(0)
   })
 
-  test('grows an existing reservation ahead of other waiters and lets only one caller wait to grow', async () => {
+  test('a memory budget serves a request to enlarge a reservation before new reservations, and lets only one such request wait', async () => {
     const budget = new Budget('bodies', 10)
     expect(budget.tryTake(4)).toBe(true)
     expect(budget.tryTake(4)).toBe(true)
@@ -72,14 +72,14 @@ describe('Budget', () => {
     expect(budget.used).toBe(4)
   })
 
-  test('grows a reservation beyond the limit if it is the only reservation', () => {
+  test('a memory budget lets a reservation grow beyond the limit if it is the only reservation', () => {
     const budget = new Budget('bodies', 10)
     expect(budget.tryTake(8)).toBe(true)
     expect(budget.tryGrow(8, 8)).toBe(true)
     expect(budget.used).toBe(16)
   })
 
-  test('lets another caller wait to grow after the first one cancels its wait', async () => {
+  test('a memory budget lets another caller wait to enlarge its reservation after the first caller cancels its wait', async () => {
     const budget = new Budget('bodies', 10)
     expect(budget.tryTake(10)).toBe(true)
     const turn = budget.waitToGrow(5, 1)!

@@ -29,7 +29,7 @@ function entriesOf(map: PersistentMap<number>): Map<string, number> {
 }
 
 describe('PersistentMap', () => {
-  test('matches a Map under random updates and leaves earlier versions unchanged', () => {
+  test('PersistentMap behaves like a Map under random updates and leaves its earlier versions unchanged', () => {
     fc.assert(
       fc.property(anySteps, anySteps, (first, second) => {
         const before = applySteps(PersistentMap.empty<number>(), first)
@@ -40,7 +40,7 @@ describe('PersistentMap', () => {
     )
   })
 
-  test('differencesFrom reports exactly the keys that differ between any two versions', () => {
+  test('PersistentMap.forEachDifference reports exactly the keys that differ between two versions of a map', () => {
     fc.assert(
       fc.property(anySteps, anySteps, anySteps, (base, first, second) => {
         const common = applySteps(PersistentMap.empty<number>(), base)
@@ -72,18 +72,21 @@ describe('PersistentMap', () => {
     )
   })
 
-  test.each([100, 1_000, 10_000, 100_000])('visits at most 20 nodes to update and diff a map of %i keys', (count) => {
-    const work = { nodes: 0 }
-    let map = PersistentMap.empty<number>(work)
-    for (let i = 0; i < count; i++) map = map.with(`topic-${i}`, i)
-    let most = 0
-    for (let i = 0; i < 500; i++) {
-      work.nodes = 0
-      const key = `topic-${(i * 7919) % count}`
-      const changed = i % 3 === 0 ? map.without(key) : i % 3 === 1 ? map.with(key, -1) : map.with(`new-${i}`, i)
-      changed.forEachDifference(map, () => {})
-      most = Math.max(most, work.nodes)
-    }
-    expect(most).toBeLessThanOrEqual(20)
-  })
+  test.each([100, 1_000, 10_000, 100_000])(
+    'PersistentMap visits at most 20 tree nodes to update one key and find the difference in a map of %i keys',
+    (count) => {
+      const work = { nodes: 0 }
+      let map = PersistentMap.empty<number>(work)
+      for (let i = 0; i < count; i++) map = map.with(`topic-${i}`, i)
+      let most = 0
+      for (let i = 0; i < 500; i++) {
+        work.nodes = 0
+        const key = `topic-${(i * 7919) % count}`
+        const changed = i % 3 === 0 ? map.without(key) : i % 3 === 1 ? map.with(key, -1) : map.with(`new-${i}`, i)
+        changed.forEachDifference(map, () => {})
+        most = Math.max(most, work.nodes)
+      }
+      expect(most).toBeLessThanOrEqual(20)
+    },
+  )
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { forEachTimeSliced, TimeSlicer } from '../../../src/core/base/index.ts'
 
-test('Slices yields to the event loop during long work but not during short work', async () => {
+test('TimeSlicer yields to the event loop during a long task but not during a short one', async () => {
   let nowMs = 0
   const turns: (() => void)[] = []
   const slices = new TimeSlicer({ monotonic: () => nowMs, yieldToEventLoop: (run) => void turns.push(run) })

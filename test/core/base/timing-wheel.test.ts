@@ -106,7 +106,7 @@ test('a timer does not fire even a fraction of a millisecond before its deadline
   expect(wheel.advance(1002)).toEqual(['a'])
 })
 
-test('nextDeadline is exact at any distance if no timer was cancelled', () => {
+test('TimingWheel.nextDeadline returns the exact earliest deadline, however far away it is, if no timer was cancelled', () => {
   const wheel = new TimingWheel<number>(123)
   for (const deadlineMs of [123 + 2 ** 40, 900_000, 70_001, 4_200, 200]) {
     wheel.add(deadlineMs, deadlineMs)

@@ -27,7 +27,7 @@ function encode(value: number): number[] {
 }
 
 describe('varint', () => {
-  test('matches the reference encoding, round-trips and reports the encoded length', () => {
+  test('an unsigned varint matches the reference encoding, decodes to the original value and has the predicted length', () => {
     fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = encode(value)
@@ -40,7 +40,7 @@ describe('varint', () => {
     )
   })
 
-  test('rejects an encoding that is truncated at any byte', () => {
+  test('the varint decoder rejects input that is truncated at any byte', () => {
     fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = Uint8Array.from(encode(value))

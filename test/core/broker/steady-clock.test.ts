@@ -15,7 +15,7 @@ function createSteadyClock() {
 }
 
 for (const byMs of [TEN_YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
-  test(`ignores a wall clock jump of ${byMs} ms that lasts 300 ms, and logs it once`, () => {
+  test(`the broker clock ignores a wall clock jump of ${byMs} ms that is reverted after 300 ms, and logs one event`, () => {
     const { clock, events, believed } = createSteadyClock()
     clock.wallOffsetMs += byMs
     for (let i = 0; i < 30; i++) {
@@ -27,7 +27,7 @@ for (const byMs of [TEN_YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
     expect(events.list).toEqual([{ event: 'clock-jumped', fields: { byMs, believedInMs: 30_000 } }])
   })
 
-  test(`adopts a wall clock jump of ${byMs} ms after it has lasted 30 seconds`, () => {
+  test(`the broker clock adopts the new time 30 seconds after the wall clock jumps by ${byMs} ms`, () => {
     const { clock, events, believed } = createSteadyClock()
     clock.wallOffsetMs += byMs
     for (let i = 0; i < 30; i++) {
@@ -40,7 +40,7 @@ for (const byMs of [TEN_YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
   })
 }
 
-test('ignores the wall clock for as long as it keeps jumping', () => {
+test('the broker clock advances steadily while the wall clock keeps jumping back and forth', () => {
   const { clock, believed } = createSteadyClock()
   const start = clock.now()
   for (let i = 0; i < 120; i++) {
@@ -50,7 +50,7 @@ test('ignores the wall clock for as long as it keeps jumping', () => {
   }
 })
 
-test('follows small wall clock adjustments without logging an event', () => {
+test('the broker clock follows small wall clock adjustments without logging an event', () => {
   const { clock, events, believed } = createSteadyClock()
   for (let i = 0; i < 1_000; i++) {
     clock.wallOffsetMs += 20

@@ -24,7 +24,7 @@ const createKeyCommand = (letter: string, grants: readonly Grant[], by: string):
   expiresAt: null,
 })
 
-test('rejects create-key and writes nothing below the required feature level', () => {
+test('creating an API key is rejected and writes no metadata if the cluster feature level is too low', () => {
   const bench = new ClusterMachineRig()
   expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toEqual({
     kind: 'access-refused',
@@ -55,7 +55,7 @@ test('only a key with the access permission can make authentication required', (
   }
 })
 
-test('only the key file administrator can remove, downgrade or expire the last key with the access permission', () => {
+test('the last API key with the "access" permission can be removed, downgraded or expired only with the admin key from the key file', () => {
   const bench = createBenchAtLevel3()
   bench.submit(createKeyCommand('a', ADMIN_GRANTS, ADMIN_PRINCIPAL))
   bench.submit({ kind: 'set-access', mode: 'required', by: ADMIN_PRINCIPAL })
@@ -101,7 +101,7 @@ test('a snapshot restores the keys, the access mode and the anonymous grants', (
   expect(serializeClusterImage(bench.replayed().view())).toContain('"mode":"required"')
 })
 
-test('set-access with isFirst has no effect once the access mode has been set', () => {
+test('a command that sets the initial authentication mode has no effect if the mode is already set', () => {
   const bench = createBenchAtLevel3()
   const first = { kind: 'set-access', isFirst: true, by: ADMIN_PRINCIPAL } as const
   expect(bench.submit({ ...first, mode: 'required' })).toMatchObject({ mode: 'required' })

@@ -34,7 +34,7 @@ function registration(nodeId: number, more: object = {}): Extract<ClusterCommand
 }
 
 group('broker registration', () => {
-  test('assigns a higher broker epoch at each registration, and at least epochAtLeast', () => {
+  test('each broker registration gets a higher broker epoch, which is never below the minimum that the broker requests', () => {
     const bench = new ClusterMachineRig()
     const first = bench.join(2)
     const again = bench.join(2)
@@ -44,7 +44,7 @@ group('broker registration', () => {
     expect(bench.join(4)).toBe(501)
   })
 
-  test('a repeated registration returns the same reply and writes nothing', () => {
+  test('a repeated broker registration returns the same reply and writes no metadata record', () => {
     const bench = new ClusterMachineRig()
     const reply = bench.submit(registration(2))
     const { writes } = bench
@@ -143,7 +143,7 @@ group('broker liveness', () => {
     expect(leadersOf(bench)).not.toContain(2)
   })
 
-  test('returns stale-broker for a heartbeat with an unknown node id or an old broker epoch', () => {
+  test('the controller rejects a broker heartbeat with stale-broker if the node id is unknown or the broker epoch is old', () => {
     const bench = new ClusterMachineRig()
     const { brokerEpoch } = bench.image.broker(1)!
     bench.join(1)
@@ -176,7 +176,7 @@ group('replica assignment as the cluster grows', () => {
     expect(new Set(partitionsOf(bench).flatMap(({ replicas }) => replicas))).toEqual(new Set([1, 2, 3]))
   })
 
-  test('grow-replicas splits 3,000 partitions over three decisions', () => {
+  test('when a broker joins, the controller adds replicas to 3,000 partitions in three steps instead of one', () => {
     const bench = new ClusterMachineRig()
     for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name, partitions: 1_000 })
     bench.join(2)
@@ -298,7 +298,7 @@ function assertInvariants(bench: ClusterMachineRig, before: ReadonlyMap<string, 
   }
 }
 
-test('after any command sequence, leaders are live and in sync, the ISR is unchanged and epochs never decrease', () => {
+test('after random broker and topic commands, every leader is a live in-sync replica, the ISR is unchanged and no epoch decreases', () => {
   fc.assert(
     fc.property(fc.array(stepArbitrary, { maxLength: 50, size: 'max' }), (steps) => {
       const bench = new ClusterMachineRig({ partitions: 2 })
@@ -319,7 +319,7 @@ test('after any command sequence, leaders are live and in sync, the ISR is uncha
   )
 })
 
-test('the look command writes no record', () => {
+test('the no-op controller command "look" succeeds and writes no metadata record', () => {
   const bench = new ClusterMachineRig()
   expect(bench.submit({ kind: 'look' })).toEqual({ kind: 'done' })
   expect(bench.writes).toBe(0)

@@ -98,7 +98,7 @@ group('failover', () => {
     }
   })
 
-  test('a replica that leaves the ISR joins the ELR if the ISR falls below the minimum', () => {
+  test('a replica that leaves the ISR becomes an eligible leader replica (ELR) if the ISR falls below its minimum size', () => {
     const bench = createReplicatedCluster()
     const [first, second, third] = partitionAt(bench).replicas
     fence(bench, first)
@@ -188,7 +188,7 @@ group('alter-partition', () => {
     expect(proposeIsr(bench, [leader, away])).toEqual({ kind: 'not-eligible', nodeIds: [away] })
   })
 
-  test('rejects an ISR change below feature level 2', () => {
+  test('the controller rejects an ISR change if the cluster feature level is below 2', () => {
     const bench = new ClusterMachineRig({}, THREE_BROKERS)
     bench.submit({ kind: 'create-topic', name: 't' })
     expect(proposeIsr(bench, [1])).toMatchObject({ kind: 'not-eligible' })
@@ -219,7 +219,7 @@ group('ISR when brokers join', () => {
     expect(partitionAt(bench)).toMatchObject({ isr: [1], elr: [2], leader: 1 })
   })
 
-  test('raising the feature level to 2 keeps planned replicas and leaves offline partitions waiting for their leader', () => {
+  test('raising the feature level to 2 keeps the replica assignments, and offline partitions keep waiting for their previous leader', () => {
     const bench = new ClusterMachineRig({}, THREE_BROKERS)
     for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name })
     fence(bench, 2)
@@ -257,7 +257,7 @@ group('corrupt replicas', () => {
       damaged: partitions.map((partition) => ({ topicId: bench.image.topicNamed('t')!.id, partition })),
     })
 
-  test('keeps the last replica if all replicas report repairable corruption at once', () => {
+  test('if all replicas of a partition report repairable corruption, the last one to report stays in the ISR as leader', () => {
     const bench = createReplicatedCluster(2)
     const { replicas } = partitionAt(bench)
     const damaged = [{ topicId: bench.image.topicNamed('t')!.id, partition: 0, keepIfLast: true }]
@@ -317,7 +317,7 @@ group('unclean broker restart', () => {
       ...(uncleanFlush && { uncleanFlush }),
     })
 
-  test('an unclean restart removes the broker from the ELR only for replicated topics that acknowledge before fsync', () => {
+  test('an unclean restart removes a broker from the eligible leader replicas only for replicated topics that acknowledge before fsync', () => {
     const bench = createReplicatedCluster()
     bench.submit({ kind: 'create-topic', name: 'os', replicationFactor: 3, config: { flush: 'os' } })
     bench.submit({ kind: 'create-topic', name: 'alone', replicationFactor: 1, config: { flush: 'os' } })

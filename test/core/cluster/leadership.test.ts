@@ -70,7 +70,7 @@ function register(bench: ClusterMachineRig, nodeId: number, directoryId: string)
 }
 
 group('brokers drained of leaders', () => {
-  test('a broker drained of leaders receives replicas of a new topic but leads none of its partitions', () => {
+  test('a broker that an operator excluded from leadership receives replicas of a new topic but leads none of its partitions', () => {
     const bench = createCluster(3, 1)
     for (const nodeId of [1, 2]) bench.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })
     bench.submit({ kind: 'create-topic', name: 'new', partitions: 6 })
@@ -88,7 +88,7 @@ group('brokers drained of leaders', () => {
     for (const { replicas } of partitionsOf(bench)) expect([replicas.length, replicas[0]]).toEqual([3, 1])
   })
 
-  test('a broker drained of leaders can take over the replicas of a broker that is drained of replicas', () => {
+  test('the controller accepts moving all replicas off a broker even if the only destination is excluded from leadership', () => {
     const bench = createCluster(4, 8)
     bench.submit({ kind: 'drain-broker', nodeId: 3, drains: 'leaders' })
     expect(bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })).toMatchObject({ kind: 'draining' })
@@ -96,7 +96,7 @@ group('brokers drained of leaders', () => {
 })
 
 group('leader restoration', () => {
-  test('returns leadership to a restarted broker once its replicas are in sync, then clears the timer', () => {
+  test('the controller returns leadership to a restarted broker once its replicas are in sync, and then stops checking that broker', () => {
     const bench = createCluster(3, 6)
     fence(bench, 2)
     bench.join(2)
@@ -108,7 +108,7 @@ group('leader restoration', () => {
     expect(bench.timers.has('restore-leaders/2')).toBe(false)
   })
 
-  test('does not give leadership to a drained broker until the drain is undone', () => {
+  test('the controller gives no partition leadership to a drained broker until the drain is cancelled', () => {
     const bench = createCluster(3, 6)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })
     restoreLeaders(bench, 2)
@@ -134,7 +134,7 @@ group('leader restoration', () => {
 group('replacing a broker', () => {
   const replace = { kind: 'forget-broker', nodeId: 2, isLost: true, acceptDataLoss: false, isReplaced: true } as const
 
-  test('replacing a broker keeps its assignments and lets one new data directory register under its id', () => {
+  test('replacing a broker keeps its replica assignments and lets exactly one new data directory register with its node id', () => {
     const bench = createCluster(4, 8)
     const assigned = partitionsOf(bench).map(({ replicas }) => replicas)
     expect(bench.submit(replace)).toMatchObject({ why: 'broker-is-live' })
@@ -152,7 +152,7 @@ group('replacing a broker', () => {
     expect(countLeaders(bench, [1, 2, 3, 4])).toEqual([2, 2, 2, 2])
   })
 
-  test('never elects the empty replica of a replacement broker, even if the lost replica was in the ELR', () => {
+  test('the empty replica on a replacement broker is never elected, even if the replica that it replaces was eligible for leadership', () => {
     const bench = createCluster(3, 3)
     for (const nodeId of [3, 2]) fence(bench, nodeId)
     bench.put({ kind: 'broker-fenced', nodeId: 1, epoch: bench.image.nextEpoch })
@@ -170,7 +170,7 @@ group('replacing a broker', () => {
     for (const { leader } of partitionsOf(bench)) expect([1, 3]).toContain(leader!)
   })
 
-  test('below the recovery level, a replaced broker is forgotten and its successor still gets its share of leaders', () => {
+  test('below feature level 6, replacing a broker removes it from the metadata, and the new broker still gets an equal share of partition leaders', () => {
     const bench = createCluster(3, 12, RECOVERY_FEATURE_LEVEL - 1)
     fence(bench, 2)
     bench.submit(replace)

@@ -65,7 +65,7 @@ group('replication factor', () => {
     expect([partitionAt(bench).replicas.length, partitionAt(bench).adding.length]).toEqual([3, 2])
   })
 
-  test('raising the replication factor again keeps the replicas that were being removed', () => {
+  test('raising the replication factor right after lowering it cancels the pending replica removals', () => {
     const bench = createCluster(1, [null, null, null])
     const [a, b, c] = partitionAt(bench).replicas
     reportIsr(bench, [a])
@@ -141,7 +141,7 @@ group('reassignment', () => {
     expect(new Set(partitionAt(bench).isr)).toEqual(new Set(before))
   })
 
-  test('a reassignment to fewer replicas survives a broker restart and lasts until the replication factor changes', () => {
+  test('a partition that was reassigned to fewer replicas keeps that count across broker restarts, until the replication factor of the topic changes', () => {
     const bench = createCluster()
     const [a, b, c] = partitionAt(bench).replicas
     const comesBack = (nodeId: number): void => {
@@ -214,7 +214,7 @@ group('leadership commands', () => {
     })
   })
 
-  test('automatic balancing restores the preferred leaders if many are displaced, and a dry run changes nothing', () => {
+  test('automatic leader balancing restores the preferred leaders if many partitions have another leader, and a dry run changes nothing', () => {
     const bench = createCluster(8)
     for (const { partition, replicas } of allPartitions(bench)) {
       bench.submit({ kind: 'move-leader', name: 't', partition, nodeId: replicas[1] })
@@ -232,7 +232,7 @@ group('leadership commands', () => {
     expect(bench.writes).toBe(writes)
   })
 
-  test('a single displaced leader out of 20 is moved back only by manual balancing', () => {
+  test('if only 1 of 20 partitions is not led by its preferred leader, automatic balancing leaves it and manual balancing moves it back', () => {
     const bench = createCluster(20)
     bench.submit({ kind: 'move-leader', ...FIRST_PARTITION, nodeId: partitionAt(bench).replicas[1] })
     const { writes } = bench
@@ -242,7 +242,7 @@ group('leadership commands', () => {
     expect(partitionAt(bench).leader).toBe(partitionAt(bench).replicas[0])
   })
 
-  test('leave-leads moves all leaderships of a stopping broker to in-sync replicas, even if it is the preferred leader', () => {
+  test('a stopping broker transfers leadership of all its partitions to in-sync replicas, even if it is their preferred leader', () => {
     const bench = createCluster(4, FOUR_BROKERS, 2)
     const [nodeId] = partitionAt(bench).replicas
     const led = allPartitions(bench).filter(({ leader }) => leader === nodeId)
@@ -309,7 +309,7 @@ group('replica balancing', () => {
 })
 
 group('draining a broker', () => {
-  test('a topic created during a drain gets a replica on the broker once the drain is undone', () => {
+  test('a topic created while a broker is drained gets a replica on that broker once the drain is cancelled', () => {
     const bench = createCluster(1, [null, null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })
     bench.submit({ kind: 'create-topic', name: 'late' })
@@ -321,7 +321,7 @@ group('draining a broker', () => {
     expect(replicas()).toHaveLength(3)
   })
 
-  test('a drain moves all leaderships in one record, and the broker regains none until the drain is undone', () => {
+  test('draining a broker moves all its partition leaderships in one metadata record, and it regains none until the drain is cancelled', () => {
     const bench = createCluster(9)
     const records = bench.log.length
     bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })
@@ -348,7 +348,7 @@ group('draining a broker', () => {
     expect(partitionAt(bench).leader).toBe(a)
   })
 
-  test('a replica drain moves at most 16 partitions at a time, after which the fenced broker can be forgotten', () => {
+  test('draining the replicas of a broker moves at most 16 partitions at a time, and the empty broker can be removed once it is fenced', () => {
     const bench = createCluster(40)
     bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })
     let most = 0
@@ -377,7 +377,7 @@ group('draining a broker', () => {
     expect(bench.timers.has('drain/4')).toBe(false)
   })
 
-  test('rejects a drain if the replicas have no destination or the broker is unknown', () => {
+  test('draining a broker is rejected if no other broker can take its replicas or if the broker is unknown', () => {
     const bench = createCluster(1, [null, null, null])
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })).toMatchObject({
       why: 'no-room',
@@ -417,7 +417,7 @@ group('draining a broker', () => {
 group('forgetting a broker', () => {
   const forget = { kind: 'forget-broker', nodeId: 3, isLost: true, acceptDataLoss: false } as const
 
-  test('forget-broker rejects a broker with replicas unless isLost is set, in which case the replicas are replaced', () => {
+  test('removing a broker that still has replicas is rejected unless it is declared lost, in which case other brokers get new replicas', () => {
     const bench = createCluster(4)
     fence(bench, 3)
     const holds = allPartitions(bench).filter(({ replicas }) => replicas.includes(3)).length
@@ -433,7 +433,7 @@ group('forgetting a broker', () => {
     for (const { replicas } of allPartitions(bench)) expect(new Set(replicas)).toEqual(new Set([1, 2, 4]))
   })
 
-  test('forgetting the broker with the last good replica requires acceptDataLoss and reassigns the partition', () => {
+  test('removing the broker that has the last intact replica of a partition requires acceptDataLoss and reassigns the partition', () => {
     const bench = createCluster(1, [null, null, null], 1)
     const [only] = partitionAt(bench).replicas
     fence(bench, only)
@@ -446,7 +446,7 @@ group('forgetting a broker', () => {
     expect(partitionAt(bench).leader).toBe(partitionAt(bench).replicas[0])
   })
 
-  test('forgetting the target of a reassignment leaves the partition on its current replicas', () => {
+  test('removing the destination broker of a reassignment from the cluster leaves the partition on its current replicas', () => {
     const bench = createCluster(1, FOUR_BROKERS, 2)
     const [a, b] = partitionAt(bench).replicas
     const to = findBrokerWithoutReplica(bench)
@@ -459,7 +459,7 @@ group('forgetting a broker', () => {
     expect(partitionAt(bench)).toMatchObject({ replicas: [a, b], removing: [], isr: [a, b], leader: a })
   })
 
-  test('forgetting a broker assigns its unreplicated partitions to a drained broker if no other is available', () => {
+  test('removing a broker assigns its single-replica partitions to a drained broker if no other broker is available', () => {
     const bench = createCluster(2, [null, null], 1)
     bench.submit({ kind: 'drain-broker', nodeId: 1, drains: 'replicas' })
     fence(bench, 2)
@@ -468,7 +468,7 @@ group('forgetting a broker', () => {
       expect(partition).toMatchObject({ replicas: [1], isr: [1], leader: 1 })
   })
 
-  test('forget-broker rejects an unknown broker', () => {
+  test('removing an unknown broker from the cluster is rejected', () => {
     expect(createCluster().submit({ ...forget, nodeId: 9 })).toMatchObject({ why: 'unknown-broker' })
   })
 })

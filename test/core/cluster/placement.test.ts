@@ -72,19 +72,22 @@ describe('replica placement', () => {
     )
   })
 
-  test.each([2, 3, 4, 5, 6])('gives each of %p brokers the same number of replicas over a full rotation', (count) => {
-    const all = Array.from({ length: count }, (_, i): BrokerLocation => ({ nodeId: i + 1, rack: null }))
-    for (let wanted = 1; wanted <= count; wanted++) {
-      const held = Array.from({ length: count * (count - 1) }, (_, turn) =>
-        placeReplicas(interleaveByRack(all), wanted, turn),
-      )
-      const counts = tally(
-        held.flat(),
-        all.map(({ nodeId }) => nodeId),
-      )
-      expect(countSpread(counts)).toBe(0)
-    }
-  })
+  test.each([2, 3, 4, 5, 6])(
+    'replica placement gives each of %p brokers the same number of replicas over a full round-robin cycle',
+    (count) => {
+      const all = Array.from({ length: count }, (_, i): BrokerLocation => ({ nodeId: i + 1, rack: null }))
+      for (let wanted = 1; wanted <= count; wanted++) {
+        const held = Array.from({ length: count * (count - 1) }, (_, turn) =>
+          placeReplicas(interleaveByRack(all), wanted, turn),
+        )
+        const counts = tally(
+          held.flat(),
+          all.map(({ nodeId }) => nodeId),
+        )
+        expect(countSpread(counts)).toBe(0)
+      }
+    },
+  )
 
   test('keeps the existing replicas and their order when adding replicas', () => {
     fc.assert(

@@ -54,7 +54,7 @@ group('topic creation', () => {
     ['config that only has a default', { config: { segmentMs: 5_000 } }, ['/config/segmentMs']],
   ]
   test.each(repeats)(
-    'a repeated create-topic writes nothing and reports any difference when given: %s',
+    'create-topic for an existing topic writes nothing and reports any settings that differ (second request has: %s)',
     (_, again, expected) => {
       const bench = new ClusterMachineRig()
       const topic = topicOf(bench.submit({ kind: 'create-topic', name: 't', ...given }))
@@ -70,7 +70,7 @@ group('topic creation', () => {
     },
   )
 
-  test('a conflicting create-topic reports both the given and the existing value', () => {
+  test('create-topic for an existing topic with a different partition count reports both the requested and the existing count', () => {
     const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', partitions: 2 })
     const reply = bench.submit({ kind: 'create-topic', name: 't', partitions: 5 })
@@ -233,7 +233,7 @@ group('topic changes and producer id allocation', () => {
     expect(bench.submit({ kind: 'delete-topic', name: 't' })).toEqual(refused)
   })
 
-  test('remembers a deleted topic by id and name, and forgets it after 31 days', () => {
+  test('the cluster metadata keeps the id and name of a deleted topic, and drops them after 31 days', () => {
     const bench = new ClusterMachineRig()
     const { id } = topicOf(bench.submit({ kind: 'create-topic', name: 't' }))
     bench.submit({ kind: 'delete-topic', name: 't' })
@@ -259,7 +259,7 @@ group('topic changes and producer id allocation', () => {
     expect(isKnown).toEqual([false, false, false, true, true, false])
   })
 
-  test('allocates producer ids from an unused prefix if the current prefix is exhausted or already known', () => {
+  test('the controller allocates producer ids from a new id range if the current range is partly used or has too few ids left', () => {
     const bench = new ClusterMachineRig()
     const start = 2 ** 40
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: start + 7 })
@@ -270,7 +270,7 @@ group('topic changes and producer id allocation', () => {
     expect(bench.submit({ kind: 'allocate-producer-ids', count: 1 })).toMatchObject({ firstId: start + 3 * 2 ** 24 })
   })
 
-  test('unprefixed producer ids from an earlier version stay valid, but new ids have a prefix', () => {
+  test('small producer ids allocated by an earlier version stay valid, and new producer ids start at 2^40', () => {
     const bench = new ClusterMachineRig()
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: 20_000_001 })
     const reply = bench.submit({ kind: 'allocate-producer-ids', count: 1 })
@@ -357,7 +357,7 @@ const commandArbitrary: fc.Arbitrary<ClusterCommand> = fc.oneof(
   fc.record({ kind: fc.constant('allocate-producer-ids' as const), count: fc.integer({ min: 1, max: 9 }) }),
 )
 
-test('after any topic commands, log replay, snapshot and deltas match the live image, and old images are unchanged', () => {
+test('after random topic commands, metadata rebuilt from the log, a snapshot or deltas equals the live metadata, and earlier images are unchanged', () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(commandArbitrary, fc.integer({ min: 0, max: 50_000 })), { maxLength: 40, size: 'max' }),
@@ -396,7 +396,7 @@ test('after any topic commands, log replay, snapshot and deltas match the live i
 
 /** Measures work as the number of map nodes created or compared, since images share all unchanged nodes. */
 test.each([1_000, 4_000, 10_000])(
-  'a topic change touches fewer than 60 map nodes in a cluster with %i topics',
+  'a topic change creates or compares fewer than 60 nodes of the metadata tree in a cluster with %i topics',
   (topics) => {
     const work = { nodes: 0 }
     const bench = new ClusterMachineRig({}, [null], work)

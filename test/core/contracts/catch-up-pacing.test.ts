@@ -61,21 +61,21 @@ async function traceReaderSteps(
   }
 }
 
-test('lagging readers run in round-robin order without pauses if there are no appends', async () => {
+test('consumers that are catching up are served in round-robin order without pauses if no records are being appended', async () => {
   expect(await traceReaderSteps(['a', 'b', 'c'], -Infinity)).toBe('a0.0 b0.6 c1.2 a1.8 b2.4 c3.0')
 })
 
-test('during appends, lagging readers pause for 1 ms after 1 ms of combined work', async () => {
+test('while records are being appended, consumers that are catching up pause for 1 ms after each 1 ms of combined read time', async () => {
   expect(await traceReaderSteps(['a', 'b', 'c'], Infinity)).toBe('a1.0 b1.6 c3.2 a3.8 b5.4 c6.0')
 })
 
-test('during appends, archive readers run one step right after each acknowledged append', async () => {
+test('while records are being appended, one archive read runs right after each acknowledged append', async () => {
   expect(await traceReaderSteps(['a', 'b', 'c'], Infinity, ARCHIVE_READER_PACING, 5)).toBe(
     'a5.0 b10.0 c15.0 a20.0 b25.0 c30.0',
   )
 })
 
-test('archive readers stop pausing shortly after the last append', async () => {
+test('reads from the archive are no longer throttled shortly after the last append', async () => {
   expect(await traceReaderSteps(['a', 'b', 'c'], -10, ARCHIVE_READER_PACING)).toBe(
     'a10.0 b10.6 c11.2 a11.8 b12.4 c13.0',
   )

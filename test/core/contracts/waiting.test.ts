@@ -8,7 +8,7 @@ test.each([
   [1_024, 1],
   [1, 32],
 ])(
-  'when one record wakes many reads of %d partitions, at most %d resume per event-loop tick',
+  'when one record wakes many waiting fetches that each cover %d partitions, at most %d fetches resume per event-loop tick',
   async (partitions, perTurnMax) => {
     const clock = new SimClock()
     const turns: (() => void)[] = []

@@ -5,7 +5,7 @@ import { CleanShutdownMarker } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 
-test('reports an unclean stop only if the process was killed and the boot id changed or is unknown', () => {
+test('a shutdown counts as unclean only if the process was killed and the operating system boot id changed or is unknown', () => {
   let disk = new SimDisk(new SimClock())
   const begin = (bootId: string | null): CleanShutdownMarker => {
     const started = new CleanShutdownMarker(disk, bootId)
@@ -26,7 +26,7 @@ test('reports an unclean stop only if the process was killed and the boot id cha
   expect(begin(null).wasClean).toBe(false)
 })
 
-test('keeps reporting an unclean stop across restarts until the controller has been notified', () => {
+test('an unclean shutdown is still reported after a second restart if the controller has not been notified of it yet', () => {
   const disk = new SimDisk(new SimClock())
   disk.clock.run(new CleanShutdownMarker(disk, 'boot 1').begin())
   const next = disk.powerLoss(loseAllUnsynced)

@@ -54,7 +54,7 @@ class FailureDetectorRig {
   }
 }
 
-test('fences a broker under its current broker epoch if its address refuses two probes', () => {
+test('the controller fences a broker at its current broker epoch if the broker refuses two connection attempts', () => {
   const watch = new FailureDetectorRig()
   const { brokerEpoch } = watch.bench.image.broker(2)!
   watch.answers = [true, true]
@@ -66,7 +66,7 @@ test('fences a broker under its current broker epoch if its address refuses two 
   expect(watch.asked).toEqual([2, 2])
 })
 
-test('fences a broker whose address accepts the first probe and then refuses two', () => {
+test('the controller fences a broker that accepts one connection attempt and then refuses two', () => {
   const watch = new FailureDetectorRig()
   watch.answers = [false, true, true]
   expect(watch.look(2).commands).toMatchObject([{ kind: 'fence-broker', nodeId: 2 }])
@@ -81,7 +81,7 @@ test.each<[string, boolean[]]>([
   expect(watch.look(2).commands).toEqual([])
 })
 
-test('does not probe from a non-controller, the controller itself, or below feature level 2', () => {
+test('no liveness probe is sent to another broker by a non-controller or below feature level 2, and the controller never probes itself', () => {
   const follower = new FailureDetectorRig()
   follower.isController = false
   follower.answers = [true, true]
@@ -102,7 +102,7 @@ test('does not fence a broker if the controller loses leadership between the two
   expect(watch.commands).toEqual([])
 })
 
-test('a voter reports the controller as gone after two refused probes, at any feature level, without fencing it', () => {
+test('a Raft voter treats the controller as down after two refused connection attempts, at any feature level, but does not fence it', () => {
   for (const level of [1, 2]) {
     const voter = new FailureDetectorRig(level)
     voter.isController = false

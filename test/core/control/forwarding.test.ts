@@ -130,7 +130,7 @@ describe('command forwarding', () => {
     expect(brokers.clock.monotonic() - from).toBeWithin(5_000, 5_100)
   })
 
-  test('retries a command that was rejected without being decided', () => {
+  test('a broker retries a forwarded command if the receiver rejects it as busy or is not the controller', () => {
     const brokers = new StubCluster(2)
     brokers.elect(2)
     brokers.node(2).script = [
@@ -179,7 +179,7 @@ describe('command forwarding', () => {
   })
 
   test.each([CREATE_TOPIC_COMMAND, { kind: 'look' } as const])(
-    'returns unknown-outcome for %p if the local metadata does not catch up in time',
+    'forwarding the command %p returns unknown-outcome if the local metadata does not catch up with the controller in time',
     (command) => {
       const brokers = new StubCluster(1)
       brokers.elect(1)
@@ -190,7 +190,7 @@ describe('command forwarding', () => {
     },
   )
 
-  test('returns the reply if the local metadata has the decision, even while partitions are still opening', () => {
+  test('a forwarded command returns its reply once the local metadata contains the change, even if partitions are still opening', () => {
     const brokers = new StubCluster(1)
     brokers.elect(1)
     const node = brokers.node(1)

@@ -169,16 +169,19 @@ describe('the Raft vote file', () => {
     return rig
   }
 
-  test.each([0, 4096])('restores a corrupt copy of the vote at byte %i from the other copy', (at) => {
-    const rig = lived()
-    rig.disk.flip(VOTE, at + 9, 1)
-    rig.disk = rig.disk.kill()
-    expect(rig.start().broker.image.names).toEqual(topicNames(3))
-    expect(rig.complaints).toContain('vote-copy-restored')
-    rig.complaints.length = 0
-    rig.restart()
-    expect(rig.complaints).toEqual([])
-  })
+  test.each([0, 4096])(
+    'the broker repairs a corrupt copy of its Raft vote (at file offset %i) from the second copy',
+    (at) => {
+      const rig = lived()
+      rig.disk.flip(VOTE, at + 9, 1)
+      rig.disk = rig.disk.kill()
+      expect(rig.start().broker.image.names).toEqual(topicNames(3))
+      expect(rig.complaints).toContain('vote-copy-restored')
+      rig.complaints.length = 0
+      rig.restart()
+      expect(rig.complaints).toEqual([])
+    },
+  )
 
   test('refuses to start if both copies of the vote are corrupt', () => {
     const rig = lived()
@@ -331,7 +334,7 @@ test('every restart raises the leader epoch', () => {
 })
 
 describe('broker housekeeping', () => {
-  test('applies retention to every partition', () => {
+  test('time-based retention deletes expired records in every partition of a topic', () => {
     const config = { retentionMs: 60_000, segmentMs: 5_000 }
     const rig = new BrokerRig().start().create('t', 7, config)
     for (let partition = 0; partition < 7; partition++) rig.produce('t', ['old'], { partition })

@@ -22,13 +22,13 @@ function createProducerIds(
   return new ProducerIdAllocator({ metadata: { image }, forwarding: { submit } as never, isAlone: false })
 }
 
-test('refreshes metadata from the controller before deciding whether an unknown producer id was granted', async () => {
+test('a broker refreshes its metadata from the controller before it decides whether an unknown producer id was ever allocated', async () => {
   expect(createProducerIds([5], { kind: 'done' }).checkIssued(5)).toBe('granted')
   expect(await createProducerIds([], { kind: 'done' }, [5]).checkIssued(5)).toBe('granted')
   expect(await createProducerIds([], { kind: 'done' }).checkIssued(5)).toBe('not-granted')
 })
 
-test('returns not-known instead of not-granted for an unknown producer id if there is no controller', async () => {
+test('if there is no controller, checking an unknown producer id returns an inconclusive result instead of a rejection', async () => {
   expect(await createProducerIds([], { kind: 'no-controller' }).checkIssued(5)).toBe('not-known')
   expect(createProducerIds([5], { kind: 'no-controller' }).checkIssued(5)).toBe('granted')
 })

@@ -38,7 +38,7 @@ function startRegistration(
   return { registration, sent }
 }
 
-test('a stopping broker gives up its lease immediately, even if the controller is unreachable', async () => {
+test('a stopping broker gives up its leadership lease immediately, even if the controller is unreachable', async () => {
   const clock = new SimClock()
   let isCutOff = false
   const { registration, sent } = startRegistration(clock, () =>
@@ -55,7 +55,7 @@ test('a stopping broker gives up its lease immediately, even if the controller i
   expect(sent.at(-1)).toBe(true)
 })
 
-test('sends the stopping heartbeat after the in-flight heartbeat completes, and sends none after it', async () => {
+test('a stopping broker sends its final heartbeat only after the in-flight heartbeat completes, and sends no heartbeat afterwards', async () => {
   const clock = new SimClock()
   const answers: ((reply: unknown) => void)[] = []
   const { registration, sent } = startRegistration(clock, () => new Promise((resolve) => answers.push(resolve)))

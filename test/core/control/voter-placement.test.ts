@@ -42,9 +42,12 @@ test.each([
   ['abcaaB', [1, 2, 3], [1, 2, 3]],
   ['aaA', [1], [1]],
   ['aaA', [1, 2], [1, 2]],
-])('with brokers in racks %s, the voters %j converge to %j', (racks, start, expected) => {
-  expect(convergeVoters(start, parseBrokerRacks(racks))).toEqual(expected)
-})
+])(
+  'automatic voter placement with broker racks "%s" (one character per broker) turns the voter set %j into %j',
+  (racks, start, expected) => {
+    expect(convergeVoters(start, parseBrokerRacks(racks))).toEqual(expected)
+  },
+)
 
 test('with three or more racks, any voter set converges to one that survives the loss of any rack', () => {
   const racks = fc.stringMatching(/^[a-d]{3,9}$/).filter((text) => new Set(text).size >= 3)

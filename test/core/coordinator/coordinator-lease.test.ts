@@ -49,7 +49,7 @@ function createCoordinator(replica: FakeReplica, clock: SimClock, hasLease: () =
   })
 }
 
-test('a coordinator serves read-only commands only while its lease is valid', async () => {
+test('a coordinator serves read-only commands only while its leadership lease is valid', async () => {
   let hasLease = true
   const coordinator = createCoordinator(new FakeReplica(), new SimClock(), () => hasLease)
   expect(await coordinator.submit('count')).toBe(0)
@@ -94,7 +94,7 @@ test('a coordinator command times out if the followers are unavailable, also whi
   }
 })
 
-test('uncommitted records of a previous leader block neither closing a coordinator nor its loss of leadership', () => {
+test('a coordinator that is waiting for records of the previous leader to commit can still shut down or lose leadership', () => {
   for (const end of ['close', 'lead-ended'] as const) {
     const clock = new SimClock()
     const replica = new FakeReplica()

@@ -97,9 +97,12 @@ test.each([
   [{ kind: 'undecidable', why: 1 }, false],
   [{ kind: 'unknown-group', group: 'g' }, true],
   [{ kind: 'closing' }, true],
-])('validates the coordinator reply %j even if no request is pending (connection stays open: %p)', (reply, isUp) => {
-  const { rig } = createRemoteCoordinatorRig()
-  const item = { kind: 'reply', id: 1, reply } as const
-  rig.wire.inject(1, 2, concatBytes(peerDataCodec.encode([{ item, bytes: new Uint8Array(0) }])))
-  expect(rig.wire.isUp).toBe(isUp)
-})
+])(
+  'a broker that receives the unsolicited coordinator reply %j keeps the connection only if the reply is well-formed (expected open: %p)',
+  (reply, isUp) => {
+    const { rig } = createRemoteCoordinatorRig()
+    const item = { kind: 'reply', id: 1, reply } as const
+    rig.wire.inject(1, 2, concatBytes(peerDataCodec.encode([{ item, bytes: new Uint8Array(0) }])))
+    expect(rig.wire.isUp).toBe(isUp)
+  },
+)

@@ -71,7 +71,7 @@ test('a coordinator with a corrupt log rejects requests with coordinator-offline
   expect(rig.halts).toEqual([])
 })
 
-test('a record that cannot be applied takes only the groups of its partition offline, after every restart', () => {
+test('an invalid record in a __groups partition takes only the groups of that partition offline, on every restart', () => {
   const rig = startRigWithOrders(1)
   for (const group of ['a', 'b']) {
     rig.joined(group, 'm', ['orders'])
@@ -92,7 +92,7 @@ test('a record that cannot be applied takes only the groups of its partition off
   expect(rig.complaints.filter((event) => event === 'groups-unreadable')).toHaveLength(3)
 })
 
-test('a coordinator that loses leadership immediately fails parked and uncommitted requests', () => {
+test('when a coordinator loses leadership, its waiting and uncommitted requests fail immediately', () => {
   const rig = startRigWithOrders(1)
   rig.joined('g', 'm', ['orders'])
   rig.poll('g', 'm', [rig.at('orders', 0, 2)])

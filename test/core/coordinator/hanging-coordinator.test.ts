@@ -30,7 +30,7 @@ test.each([
     { request: IDEMPOTENT_REQUEST },
     'unknown-outcome',
   ],
-])('after a hanging transaction coordinator is replaced, %s', (_, asked, kind) => {
+])('after an unresponsive transaction coordinator is replaced, %s', (_, asked, kind) => {
   const clock = new SimClock()
   let leader = HANGING_BROKER
   const topic = { nextPartition: 1, partitions: [] }

@@ -45,7 +45,7 @@ function createDeposedLeader(): { old: PartitionRig; follower: PartitionRig } {
 }
 
 test.each(['old', 'follower'] as const)(
-  'the %s replica keeps the epoch of a cursor from a newer leader that it is unaware of',
+  'a replica that has not learned of the new leader keeps the newer leader epoch in a fetch cursor (replica: %s)',
   (who) => {
     const { partition: live } = createDeposedLeader()[who]
     const place = who === 'old' ? new Replica(TOPIC, 0, live, CONTEXT) : new FollowerReplica(TOPIC, 0, live, CONTEXT)

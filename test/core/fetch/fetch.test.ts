@@ -52,7 +52,7 @@ describe('fetch start positions', () => {
     expect(fetchValues(createFilledRig(4), { start })).toEqual(values)
   })
 
-  test('a timestamp between two records splits them correctly as a start or an end bound', () => {
+  test('given a timestamp between two records, a fetch from that time returns the later record and a fetch until that time returns the earlier ones', () => {
     const rig = createFilledRig(2)
     rig.pass(1_000)
     const ms = rig.clock.now()
@@ -233,7 +233,7 @@ describe('waiting in a fetch session', () => {
     expect([...rig.run(drainFetchSession(session)).keys()].sort((a, b) => a - b)).toEqual([0, 1])
   })
 
-  test('a fetch of one partition or until latest ignores added partitions', () => {
+  test('a fetch ignores newly added partitions if it names one partition or ends at the latest offset', () => {
     const rig = createFilledRig(1)
     const sessions = [rig.fetch('t', { partition: 0 }), rig.fetch('t', { until: { kind: 'latest' } })]
     rig.submit({ kind: 'add-partitions', name: 't', count: 2 })
@@ -257,7 +257,7 @@ describe('waiting in a fetch session', () => {
     expect(session.next(1 << 20)).toBeNull()
   })
 
-  test('wakes 5,000 waiting sessions once each, at most 128 per event-loop tick', () => {
+  test('an append wakes each of 5,000 waiting fetches once, at most 128 per event-loop tick', () => {
     const rig = createFilledRig(0)
     const wakes: string[] = []
     for (let i = 0; i < 5_000; i++)
@@ -278,7 +278,7 @@ describe('waiting in a fetch session', () => {
     expect(rig.broker.status.waiters).toBe(0)
   })
 
-  test('wakes at most 10 sessions of 400 partitions per tick and removes them from every wait list', () => {
+  test('an append wakes at most 10 fetches per event-loop tick if each waits on 400 partitions, and removes them from all wait lists', () => {
     const rig = createFilledRig(0, 400)
     const wakes: string[] = []
     for (let i = 0; i < 100; i++)
@@ -300,7 +300,7 @@ describe('waiting in a fetch session', () => {
     expect(route.replicas.map(({ waitList: room }) => room.waiters.size)).toEqual(Array(400).fill(0))
   })
 
-  test('a wait that is cancelled after a wake-up was scheduled resolves once, as cancelled', () => {
+  test('a waiting fetch that is cancelled after its wake-up was scheduled completes once, as cancelled', () => {
     const rig = createFilledRig(0)
     const session = rig.fetch('t')
     const wakes = parked(rig, session)
@@ -314,7 +314,7 @@ describe('waiting in a fetch session', () => {
 })
 
 describe('fetching deleted records', () => {
-  test('reports below-start for a partition trimmed past the reader and continues with the other partitions', () => {
+  test('if the log start offset of one partition passes the fetch position, the fetch reports below-start for it and reads the other partitions', () => {
     const rig = createFilledRig(3, 2)
     const session = rig.fetch('t')
     rig.run(rig.broker.trim('t', 0, 2))
@@ -344,7 +344,7 @@ describe('fetching deleted records', () => {
   })
 
   test.each([0.05, 0.5, 1, 2, 5])(
-    'a trim %d ms into an asynchronous read yields either the records or below-start',
+    'if records are deleted %d ms after a read of them starts, the read returns either the records or a below-start error',
     (untilDeleteMs) => {
       const rig = createFilledRig(0, 1, { segmentBytes: 1 << 20 })
       for (let i = 0; i < 8; i++) rig.produce('t', [`${i} ${'x'.repeat(400_000)}`])

@@ -73,7 +73,7 @@ describe.each([
     session.close()
   })
 
-  test('a reader skips aborted records and is not woken for them again', () => {
+  test('a read-committed fetch skips aborted records and is not woken again by them', () => {
     const log = new TransactionalLogRig(isElsewhere)
     log.write('a')
     const session = log.open({ start: { kind: 'latest' } })
@@ -89,7 +89,7 @@ describe.each([
     expect(log.values({ isUncommitted: true })).toEqual(['a', 'b'])
   })
 
-  test('the latest and last start positions consider only records that are visible to the reader', () => {
+  test('a fetch that starts at the latest offset or at the last N records counts only the records visible at its isolation level', () => {
     const log = new TransactionalLogRig(isElsewhere)
     for (const value of ['a', 'b', 'c']) log.write(value)
     log.write('aborted', 7)
@@ -105,7 +105,7 @@ describe.each([
     expect(log.open({ start: { kind: 'time', ms: 9e12 } }).positions[0].offset).toBe(5)
   })
 
-  test('the end offset used for lag excludes trailing markers and aborted records', () => {
+  test('the end offset used for consumer lag excludes transaction markers and aborted records at the end of the log', () => {
     const log = new TransactionalLogRig(isElsewhere)
     log.write('a')
     log.write('b', 7)

@@ -31,7 +31,7 @@ test('a compacted topic rejects a record with a TTL', () => {
   expect(rig.values('latest')).toEqual([])
 })
 
-test('after a topic becomes compacted, an expired record removes older records of its key, and keyless records remain', () => {
+test('after compaction is enabled on a topic, an expired record removes older records with the same key, and records without a key remain', () => {
   const rig = new QueueRig().start().create('latest', 1, { segmentMs: MINUTE_MS, idempotencyMs: MINUTE_MS })
   rig.produce('latest', [{ key: 'k', value: 'old' }, 'no key', { key: 'l', value: 'live' }])
   rig.produce('latest', [{ key: 'k', value: 'new' }], { ttlMs: MINUTE_MS })

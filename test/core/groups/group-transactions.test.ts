@@ -50,7 +50,7 @@ test.each([
   [true, {}],
   [false, { 1: ['1a', '1b'] }],
 ])(
-  'a member that takes over a partition with pending offsets waits until the transaction ends (committed: %p)',
+  'a member that takes over a partition with uncommitted transactional offsets waits until the transaction ends (committed: %p)',
   (isCommitted, read) => {
     const rig = startRigWithPendingOffsets()
     rig.joined('g', 'b', ['orders'])
@@ -69,7 +69,7 @@ test.each([
   },
 )
 
-test('a poll that runs concurrently with the commit of pending offsets detects the change', () => {
+test('a group poll that runs while a transaction commits offsets for the group detects that the offsets changed', () => {
   const rig = startRigWithPendingOffsets()
   const polling = rig.broker.groups.poll({ group: 'g', member: 'a', generation: null, commit: [], waitMs: 30_000 })
   const settling = rig.broker.groups.settle({ group: 'g', producerId: 7, producerEpoch: 0, isCommitted: true })
@@ -103,7 +103,7 @@ test('describing a group reports pending and committed offsets separately, even 
   ])
 })
 
-test('offsets that reach a group after their transaction has ended block commits only briefly', () => {
+test('transactional offsets that reach a group after their transaction has ended block other offset commits for at most one second', () => {
   const rig = new GroupRig()
   rig.start().create('orders', 1)
   rig.produce('orders', ['a'], { partition: 0 })

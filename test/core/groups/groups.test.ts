@@ -66,7 +66,7 @@ describe('consumer group with one member', () => {
     expect(rig.broker.status.phase).toBe('ready')
   })
 
-  test('a poll skips trimmed records with from=earliest and fails with below-start with from=none', () => {
+  test('if the records at the committed offset were deleted, a poll skips them with from=earliest and fails with from=none', () => {
     const rig = startRigWithOrders(1)
     for (const from of ['earliest', 'none'] as const) {
       rig.joined(from, 'm', ['orders'], { from })
@@ -167,7 +167,7 @@ describe('consumer group with one member', () => {
 })
 
 describe('consumer group with several members', () => {
-  test('a parked poll returns immediately when a rebalance starts, and the new member receives its share of partitions', () => {
+  test('a waiting long poll returns immediately when a rebalance starts, and the new member receives its share of partitions', () => {
     const rig = startRigWithOrders(4)
     rig.joined('g', 'a', ['orders'])
     const { behind } = rig.poll('g', 'a')
@@ -188,7 +188,7 @@ describe('consumer group with several members', () => {
     expect(rig.poll('g', 'b').read).toEqual({})
   })
 
-  test("a parked heartbeat returns when the member's status changes, or otherwise at its deadline", () => {
+  test('a long-polling heartbeat returns when the status of the group member changes, or otherwise at its deadline', () => {
     const rig = startRigWithOrders(2)
     const { groups } = rig.broker
     const ask = { group: 'g', member: 'a', generation: null, owned: null }
@@ -205,7 +205,7 @@ describe('consumer group with several members', () => {
     expect(rig.broker.monotonicMs()).toBeLessThan(parking.deadlineMs)
   })
 
-  test('keeps the session of a member with a parked poll alive and removes a member that sends no requests', () => {
+  test('a group keeps a member whose long poll is still waiting, and removes a member that sends no requests', () => {
     const rig = startRigWithOrders(2)
     rig.joined('g', 'a', ['orders'], { sessionMs: 6_000 })
     rig.joined('g', 'b', ['orders'], { sessionMs: 6_000 })
@@ -345,7 +345,7 @@ describe('consumer group after a broker restart', () => {
     expect(rig.poll('g', 'a').read).toEqual({ 0: ['0b'], 1: ['1a', '1b'] })
   })
 
-  test('restarts session timeouts and removes a member that does not return in time', () => {
+  test('a broker restart resets the session timeout of a group member, and the member is removed if it does not return in time', () => {
     const rig = startRigWithOrders(1)
     rig.joined('g', 'a', ['orders'], { sessionMs: 10_000 })
     rig.pass(9_000)
@@ -372,7 +372,7 @@ describe('consumer group after a broker restart', () => {
 })
 
 describe('consumer group on a full disk', () => {
-  test('either stores or rejects each commit, and accepts commits again once space is free', () => {
+  test('while the disk is full, each offset commit is either stored or rejected, and commits succeed again once space is free', () => {
     const rig = startRigWithOrders(1)
     rig.joined('g', 'm', ['orders'])
     rig.commit('g', 'm', [rig.at('orders', 0, 1)])
@@ -389,7 +389,7 @@ describe('consumer group on a full disk', () => {
     expect(rig.restart().places('g')).toEqual(['orders/0 2 lag 0 of m'])
   })
 
-  test('rejects the first join with no-space and accepts it once space is free', () => {
+  test('the first group join is rejected with no-space while the disk is full, and succeeds once space is free', () => {
     const rig = startRigWithOrders(1)
     rig.fill()
     rig.pass(1_500)

@@ -146,7 +146,7 @@ function movesBetween(before: AssignmentsByMember, after: AssignmentsByMember): 
 }
 
 describe('sticky assignor', () => {
-  test('assigns every partition to a subscriber with the best possible balance', () => {
+  test('the sticky assignor assigns every partition to a subscribed member, with the best possible balance', () => {
     const small = fc.record({
       topics: fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 1, maxLength: 4 }),
       subscriptions: fc.array(fc.integer({ min: 1, max: 15 }), { minLength: 1, maxLength: 4 }),
@@ -163,7 +163,7 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('moves no partition if members and topics are unchanged', () => {
+  test('the sticky assignor moves no partition if members and topics are unchanged', () => {
     fc.assert(
       fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
         const division = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))
@@ -186,7 +186,7 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('limits the partition moves in proportion to the share of a member that joins or leaves', () => {
+  test('when a member joins or leaves, the sticky assignor moves at most the partition count of that member times the group size', () => {
     fc.assert(
       fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
         const before = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))
@@ -204,7 +204,7 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('gives partitions that two members claim to the member that is listed first', () => {
+  test('if two members both report owning a partition, the sticky assignor gives it to the member that is listed first', () => {
     const claim = [{ topicId: topicIdFromLetter('o'), partitions: [0, 1] }]
     const topics = [topicOf('o', 4)]
     const division = stickyAssignment([

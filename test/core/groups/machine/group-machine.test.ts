@@ -8,7 +8,7 @@ import { GroupMachineRig, topicIdFromLetter } from './group-machine-rig.ts'
 const ORDERS = topicIdFromLetter('o')
 
 describe('group rebalance that exceeds the batch size limit', () => {
-  test('splits the rebalance into several batches and completes it automatically', () => {
+  test('a rebalance that is too large for one record batch is written in several batches and still completes', () => {
     const rig = new GroupMachineRig({ planted: { draftBytesMax: 3_000 } })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
@@ -41,7 +41,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
     expect(rig.timers.some((timer) => timer.startsWith('refresh/'))).toBe(false)
   })
 
-  test('stays within the batch limit with the longest names and the maximum numbers of topics and partitions', () => {
+  test('group state stays within the batch size limit with the longest names and the maximum numbers of topics and partitions', () => {
     const rig = new GroupMachineRig()
     const topics: string[] = []
     for (let i = 0; i < limits.GROUP_TOPICS_MAX; i++) {

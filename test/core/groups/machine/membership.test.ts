@@ -93,7 +93,7 @@ describe('partition revocation', () => {
     expect(rig.member('b').assignment).toEqual(ordersPartitions(2, 3))
   })
 
-  test('a request with a generation from before the partition was assigned does not complete its revocation', () => {
+  test('a heartbeat or poll with a generation older than a partition assignment does not count as releasing that partition', () => {
     const rig = createRigWithOrders()
     rig.join('a')
     rig.join('b')
@@ -129,7 +129,7 @@ describe('partition revocation', () => {
     expect(rig.commit('a', [offsetAt(3, 8)])).toMatchObject({ kind: 'not-held', partition: 3 })
   })
 
-  test("a retried poll succeeds without overwriting the offsets of the partition's new owner", () => {
+  test('a retried poll that commits offsets succeeds without overwriting the offsets committed by the new owner of a partition', () => {
     const rig = revoking()
     rig.poll('a', [offsetAt(0, 4), offsetAt(2, 5)], 1)
     rig.poll('b', [offsetAt(2, 9)])
@@ -140,7 +140,7 @@ describe('partition revocation', () => {
     expect(rig.committed()).toEqual({ 0: 4, 2: 9 })
   })
 
-  test('completes a revocation before assigning the same partitions back to the member', () => {
+  test('a member must release revoked partitions before the group assigns the same partitions back to it', () => {
     const rig = revoking()
     rig.leave('b')
     expect(rig.member('a')).toMatchObject({
@@ -155,7 +155,7 @@ describe('partition revocation', () => {
 })
 
 describe('group member timeouts', () => {
-  test('a parked poll keeps the session alive, and the session timeout restarts when the poll returns', () => {
+  test('a waiting long poll keeps the member session alive, and the session timeout restarts when the poll returns', () => {
     const rig = createRigWithOrders()
     rig.join('a', { sessionMs: 10_000 })
     rig.ask({ kind: 'poll', group: 'g', member: 'a', generation: null, commit: [], waitMs: 60_000 })

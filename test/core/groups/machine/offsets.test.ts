@@ -40,7 +40,7 @@ describe('committing group offsets', () => {
     ])
   })
 
-  test('with at-most-once delivery, accepts only the first of two claims from the same offset', () => {
+  test('with at-most-once delivery, only the first of two commits that start at the same offset is accepted, and the second is fenced', () => {
     const rig = createRigWithOrders()
     rig.join('a', { delivery: 'at-most-once' })
     const claim = (from: number, nextOffset: number) =>
@@ -61,7 +61,7 @@ describe('committing group offsets', () => {
     expect(rig.committed()).toEqual({ 0: 15 })
   })
 
-  test('from=latest commits the end offsets at the first join, but not for partitions added later', () => {
+  test('the first join with from=latest commits the current end offsets, but no offsets are committed for partitions added later', () => {
     const rig = createRigWithOrders()
     const end = rig.topics.end
     rig.join('a', { from: 'latest' })
@@ -87,7 +87,7 @@ describe('committing group offsets', () => {
     expect(rig.committed(topicIdFromLetter('n'))).toEqual({})
   })
 
-  test('from=latest commits the end offsets of many partitions over several join attempts', () => {
+  test('a join with from=latest on 4,500 partitions commits their end offsets in parts and succeeds on the third attempt', () => {
     const rig = createRigWithOrders()
     const names = Array.from({ length: 5 }, (_, i) => `${'abcde'[i]}x`)
     for (const name of names) rig.topics.create(name, 900)
@@ -108,7 +108,7 @@ describe('committing group offsets', () => {
     }
   })
 
-  test('a commit without a member creates an empty group whose offsets apply to the first member', () => {
+  test('an offset commit without a member id creates an empty group, and the first member to join starts at those offsets', () => {
     const rig = createRigWithOrders()
     expect(rig.commit(null, [offsetAt(0, 10)])).toEqual({ kind: 'committed' })
     expect(rig.group()).toMatchObject({ state: 'empty', emptySince: START_TIME_MS })
@@ -118,7 +118,7 @@ describe('committing group offsets', () => {
 })
 
 describe("changes to a group's topics", () => {
-  test('distributes added partitions without moving the existing ones', () => {
+  test('when a topic gains partitions, the group assigns the new ones without moving the existing ones', () => {
     const rig = createRigWithOrders(4)
     rig.join('a')
     rig.join('b')
@@ -148,7 +148,7 @@ describe("changes to a group's topics", () => {
     expect(rig.member('a').assignment).toEqual([{ topicId: topicIdFromLetter('n'), partitions: [0, 1] }])
   })
 
-  test('retains the offsets of a topic that is unknown to this broker but not deleted', () => {
+  test('a group keeps its committed offsets for a topic that is missing from the local metadata but was not deleted', () => {
     const rig = createRigWithOrders(2)
     rig.join('a')
     rig.commit('a', [offsetAt(0, 10)])
