@@ -31,7 +31,7 @@ function rigWithHealth(host: () => HostMeasurements = () => HEALTHY_HOST) {
   return { rig, health, found }
 }
 
-test('reports group-stuck only for a group that has left records unread for over 10 minutes', () => {
+test('the health check reports group-stuck only for a consumer group that has left records unread for over 10 minutes', () => {
   const { rig, found } = rigWithHealth()
   rig.create('orders', 1)
   rig.produce('orders', ['a', 'b', 'c'])
@@ -65,7 +65,7 @@ test('reports group-stuck only for a group that has left records unread for over
   ])
 })
 
-test('group-stuck names the topic that has been stuck longest and all of its stuck partitions', () => {
+test('the group-stuck health finding names the topic on which the group has been stuck longest, and all stuck partitions of that topic', () => {
   const { rig, found } = rigWithHealth()
   rig.create('orders', 3)
   rig.create('later', 1)
@@ -115,7 +115,7 @@ test('reports each exceeded process limit with the time at which it was first se
   expect(rig.run(health.evaluate()).own.map(({ sinceMs }) => sinceMs)).toEqual([rig.broker.nowMs()])
 })
 
-test('reports partition-hot for a partition with most of the traffic, but not for balanced or quiet topics', () => {
+test("the health check reports partition-hot for a partition that gets most of its topic's traffic, but not for balanced or quiet topics", () => {
   const { rig, found } = rigWithHealth()
   rig.create('clicks', 4).create('even', 4).create('quiet', 4)
   const { broker } = rig
@@ -168,7 +168,7 @@ test('computes topic rates between two samples and drops the counters when the t
   expect(broker.traffic.topic('orders')).not.toBe(before)
 })
 
-test('reports transaction-hangs for a long-open transaction and disk-refusing for a full disk', () => {
+test('the health check reports transaction-hangs for a transaction that has been open for 6 minutes, and disk-refusing for a full disk', () => {
   const { rig, found } = rigWithHealth()
   const begun = rig.run(
     rig.broker.transactions.begin({
@@ -200,7 +200,7 @@ test('reports transaction-hangs for a long-open transaction and disk-refusing fo
   expect(found()).toEqual([])
 })
 
-test('queue-dead counts dead records until they are trimmed, and warns about a compacted dead-letter topic', () => {
+test('the queue-dead health finding counts dead records until they are trimmed, and warns if the dead-letter topic is compacted', () => {
   const rig = new QueueRig()
     .start()
     .create('jobs')

@@ -174,7 +174,7 @@ function crashAtEachCall(port: TestDiskFactory, lies: SimDisk['lies'], seeds: nu
   }
 }
 
-test('after a crash at any disk call, the log has all acknowledged records and only appended ones', () => {
+test('after a crash at any disk call, the log contains every acknowledged record and no record that was never appended', () => {
   crashAtEachCall(openUnjournaledDisk, 'none', SEEDS, SEEDS > 1 ? 1 : 4)
 }, 60_000)
 

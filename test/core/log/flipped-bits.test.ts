@@ -119,22 +119,22 @@ describe('log recovery after a flipped bit', () => {
   for (const kind of ['.log', '.index', 'durable', 'epochs', 'journal'])
     for (const outcome of ['killed', 'power-lost'] as const)
       test(
-        `returns no wrong value and reports lost records if the bit is in ${kind} (${outcome})`,
+        `log recovery returns no wrong value and reports any lost records after a bit flip (location: ${kind}, shutdown: ${outcome})`,
         () => flipEverywhere(journaled(hostCodec), kind, outcome, 1),
         60_000,
       )
 })
 
-test('records lost to a flipped journal bit are still reported if the first restart exits before opening the log', () => {
+test('records lost to a bit flip in the write-ahead journal are still reported if the first restart exits before opening the log', () => {
   flipEverywhere(diskOpenedTwice, 'journal', 'power-lost', 1)
 })
 
 describe('the flipped-bit test detects injected bugs', () => {
-  test('fails if recovery ignores a gap in the journal', () => {
+  test('the bit-flip test catches an injected bug in which recovery ignores a gap in the write-ahead journal', () => {
     expect(() => flipEverywhere(diskIgnoringGaps, 'journal', 'power-lost', 2)).toThrow()
   })
 
-  test('fails if journal entries are applied without checksum verification', () => {
+  test('the bit-flip test catches an injected bug in which journal entries are replayed without verifying their checksums', () => {
     expect(() => flipEverywhere(diskWithoutChecksums, 'journal', 'power-lost', 3)).toThrow()
   })
 })

@@ -6,7 +6,7 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 /** Generates keys near the maximum length that is stored without hashing, with bytes that resemble padding. */
 const key = fc.uint8Array({ maxLength: 18, max: 2 })
 
-test('LatestOffsets matches a Map until the table is full', () => {
+test('KeyOffsetMap returns the same latest offset for each key as a plain Map until it is full', () => {
   fc.assert(
     fc.property(fc.array(key, { maxLength: 200 }), fc.array(key), fc.integer(), (keys, others, seed) => {
       const table = new KeyOffsetMap(1_000, seed, hostCodec, 64)
@@ -26,7 +26,7 @@ test('LatestOffsets matches a Map until the table is full', () => {
   )
 })
 
-test('LatestOffsets has capacity for the number of keys passed to its constructor', () => {
+test('KeyOffsetMap has capacity for the number of keys passed to its constructor', () => {
   const table = new KeyOffsetMap(5_000, 7, hostCodec)
   for (let i = 0; i < 5_000; i++) {
     expect(table.hasCapacity).toBe(true)

@@ -42,7 +42,7 @@ test('appended records are readable before they are synced', () => {
   expect(rig.durableEnd).toBe(0)
 })
 
-test('warm reads are synchronous, cold reads are asynchronous, and both return the same records', () => {
+test('log reads are synchronous for recently used data and asynchronous just after the log is reopened, and both return the same records', () => {
   const rig = LogRig.fresh()
   for (let i = 0; i < 100; i++) rig.append(`value ${i} ${'x'.repeat(i)}`)
   rig.settle()

@@ -92,19 +92,16 @@ test('the recent-writes cache stays within its budget and evicts the oldest batc
 test.each([
   ['is still unread caches nothing', false, 'damaged'],
   ['is then read resumes caching', true, 'batches'],
-] as const)(
-  'new writes are cached only for a log with readers: a log that filled the cache unread and %s',
-  (_, isRead, kind) => {
-    const rig = openRigWithCache(150_000)
-    fill(rig, 4)
-    if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
-    const { endOffset } = rig.log
-    rig.append('v'.repeat(70_000))
-    rig.settle()
-    overwriteFiles(rig)
-    expect(rig.read(endOffset).kind).toBe(kind)
-  },
-)
+] as const)('after the write cache has filled up without being read, a log that %s', (_, isRead, kind) => {
+  const rig = openRigWithCache(150_000)
+  fill(rig, 4)
+  if (isRead) expect(rig.readAll().values.size).toBe(4 * SIZES.length)
+  const { endOffset } = rig.log
+  rig.append('v'.repeat(70_000))
+  rig.settle()
+  overwriteFiles(rig)
+  expect(rig.read(endOffset).kind).toBe(kind)
+})
 
 test('large batches appended in one tick are written with one write per segment', () => {
   const rig = openRigWithCache(0)

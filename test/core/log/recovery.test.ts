@@ -62,7 +62,7 @@ function expectNoSilentLoss(found: LogRig, made: LogFixture): number {
 describe('log recovery with a flipped bit', () => {
   const made = createLogFixture()
 
-  test('reports at most one corrupt batch for any flipped byte in a segment', () => {
+  test('a flipped bit anywhere in a log segment makes at most one batch unreadable, and the loss is reported', () => {
     for (const path of segmentsOf(made.rig.disk)) {
       const bytes = made.rig.disk.contentOf(path).length
       for (let at = 0; at < bytes; at++) {
@@ -78,7 +78,7 @@ describe('log recovery with a flipped bit', () => {
     }
   })
 
-  test('loses no records if the bit is in an index, the epochs file or the recovery checkpoint', () => {
+  test('log recovery loses no records if a bit is flipped in an index, the leader epoch file or the recovery checkpoint', () => {
     for (const path of made.rig.disk.paths().filter((path) => !path.endsWith('.log'))) {
       const bytes = made.rig.disk.contentOf(path)
       for (let at = 0; at < bytes.length; at++) {
@@ -119,7 +119,7 @@ describe('log recovery with a flipped bit', () => {
 describe('log recovery with a missing file', () => {
   const made = createLogFixture()
 
-  test('rebuilds a missing index, epochs file or recovery checkpoint', () => {
+  test('log recovery rebuilds a missing index, leader epoch file or recovery checkpoint', () => {
     for (const path of made.rig.disk.paths().filter((path) => !path.endsWith('.log'))) {
       const disk = made.rig.disk.kill()
       disk.lose(path)
@@ -160,7 +160,7 @@ describe('log recovery with a missing file', () => {
     expect(expectNoSilentLoss(found, made)).toBe(25)
   })
 
-  test('reports corruption instead of a new log if all segments are missing and both checkpoint slots are invalid', () => {
+  test('log recovery reports corruption instead of creating an empty log if all segments are missing and both checkpoint copies are invalid', () => {
     const disk = made.rig.disk.kill()
     for (const path of segmentsOf(disk)) disk.lose(path)
     disk.replace(CHECKPOINT_PATH, new Uint8Array(5000).fill(7))
@@ -171,7 +171,7 @@ describe('log recovery with a missing file', () => {
 describe('log recovery without a valid checkpoint', () => {
   const made = createLogFixture()
 
-  test('reports a bad batch as corruption if an intact batch follows, and as a truncated tail otherwise', () => {
+  test('without a valid checkpoint, log recovery reports an invalid batch as corruption if an intact batch follows, and otherwise truncates it', () => {
     const paths = segmentsOf(made.rig.disk)
     for (const path of paths) {
       const bytes = made.rig.disk.contentOf(path).length
@@ -197,7 +197,7 @@ describe('log recovery without a valid checkpoint', () => {
 })
 
 test.each(['lost', 'cut short'])(
-  'recovery keeps later segments if the segment named by a stale checkpoint is %s',
+  'log recovery keeps later segments if an outdated recovery checkpoint points to a segment that was %s',
   (how) => {
     const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 600 })
     const append = (from: number, to: number): void => {
@@ -240,7 +240,7 @@ describe('log recovery of an unsynced tail', () => {
     return { rig, durableEnd: rig.durableEnd, path: last.path, markedBytes }
   }
 
-  test('truncates after the last complete batch, and reports corruption if the file ends below the checkpoint', () => {
+  test('log recovery truncates a partial last batch, but reports corruption if the segment ends before the recovery checkpoint', () => {
     const { rig, durableEnd, path, markedBytes } = makeTail()
     const bytes = rig.disk.contentOf(path)
     expect(bytes.length).toBeGreaterThan(markedBytes + 400)
@@ -269,7 +269,7 @@ describe('log recovery of an unsynced tail', () => {
     expect(end).toBe(12)
   })
 
-  test('truncates at a corrupt batch and reports how many intact batches were dropped', () => {
+  test('log recovery truncates at a corrupt batch after the recovery checkpoint and reports how many intact batches it dropped', () => {
     const { rig, durableEnd, path, markedBytes } = makeTail()
     const bytes = rig.disk.contentOf(path)
     for (let at = markedBytes; at < bytes.length; at++) {
@@ -289,7 +289,7 @@ describe('log recovery of an unsynced tail', () => {
   })
 })
 
-test('isCutShort persists across restarts until it is cleared, if recovery truncated synced batches above a stale checkpoint', () => {
+test('if recovery truncates synced batches, wasTruncatedByRecovery stays true across restarts until it is explicitly cleared', () => {
   const rig = LogRig.fresh()
   for (const value of ['a', 'b', 'c']) {
     rig.append(value)
@@ -308,7 +308,7 @@ test('isCutShort persists across restarts until it is cleared, if recovery trunc
   expect(found.log.wasTruncatedByRecovery).toBe(false)
 })
 
-test('if every sync includes the checkpoint, a bad batch before the last sync is reported as corruption after a power loss', () => {
+test('with syncsCheckpoint enabled, recovery after a power loss reports an invalid batch from an earlier sync as corruption instead of truncating it', () => {
   const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, syncsCheckpoint: true })
   for (const value of ['a', 'b', 'c']) {
     rig.append(value)
@@ -347,7 +347,7 @@ test('recovery rejects a batch with a newer format version instead of truncating
 })
 
 test.each([0, 4096])(
-  'recovery uses the other slot and recreates the checkpoint file if the slot at byte %d is unreadable',
+  'log recovery uses the other copy of the checkpoint and recreates the checkpoint file if the copy at byte %d is unreadable',
   (at) => {
     const rig = LogRig.fresh()
     for (const value of ['a', 'b', 'c']) rig.append(value)

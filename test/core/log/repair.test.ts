@@ -32,7 +32,7 @@ test('verification reads the disk even if the batches are cached in memory', () 
   expect(verify(rig)).toBe(1)
 })
 
-test('repairs from a source that is corrupt in other batches, and tries the next source for the same batch', () => {
+test('log repair copies intact batches from a partly corrupt replica, and uses a second replica for a batch that is corrupt on the first', () => {
   const [rig, first, second] = [createReplica(), createReplica(), createReplica()]
   const [a, b] = segmentsOf(rig)
   for (const path of [a, b]) rig.disk.flip(path, 85, 0)
@@ -83,7 +83,7 @@ test.each(['truncated', 'deleted'])('restores a sealed segment that was %s while
   expect(restarted.readAll().values).toEqual(createReplica().readAll().values)
 })
 
-test('restores a corrupt range that is larger than one repair step', () => {
+test('log repair restores a corrupt range of 9 MB from another replica', () => {
   const large = { config: { ...TEST_LOG_CONFIG, segmentBytes: 64 << 20 }, prefix: 'x'.repeat(900_000) }
   const [rig, source] = [createReplica(large), createReplica(large)]
   const [path] = segmentsOf(rig)

@@ -14,7 +14,7 @@ async function openFollower(snapshotBytes?: number): Promise<CounterMachineRig> 
   return bench.open(snapshotBytes)
 }
 
-test('a follower applies committed records and rejects commands and reads', async () => {
+test('a state machine on a follower applies committed records and rejects commands and reads', async () => {
   const bench = await openFollower()
   expect(bench.runtime.phase).toBe('following')
   bench.journal.arrive([encodeAddedRecord('a', 1), encodeAddedRecord('a', 2)])
@@ -32,7 +32,7 @@ test('a follower applies committed records and rejects commands and reads', asyn
   expect(bench.runtime.committedView).toEqual({ a: 3, b: 1 })
 })
 
-test('a new leader applies its entire log before deciding, and publishes the state only once it is committed', async () => {
+test('a new state machine leader applies its entire log before handling commands, and exposes only committed state', async () => {
   const bench = await openFollower()
   bench.journal.arrive([encodeAddedRecord('a', 1)])
   await flushMicrotasks()
@@ -50,7 +50,7 @@ test('a new leader applies its entire log before deciding, and publishes the sta
   expect(bench.runtime.committedView).toEqual({ a: 16 })
 })
 
-test('a leader that steps down discards uncommitted state and resumes following', async () => {
+test('a state machine leader that steps down discards its uncommitted state and applies the records of the new leader', async () => {
   const bench = await openFollower()
   bench.journal.lead()
   await flushMicrotasks()
@@ -66,7 +66,7 @@ test('a leader that steps down discards uncommitted state and resumes following'
   expect(bench.runtime.committedView).toEqual({ a: 3 })
 })
 
-test('the runtime becomes active with the correct state if leadership changes repeatedly during loading', async () => {
+test('a replicated state machine becomes active with the correct state if leadership changes repeatedly while it loads its log', async () => {
   const bench = await openFollower()
   bench.journal.arrive([encodeAddedRecord('a', 1)])
   await flushMicrotasks()
@@ -84,7 +84,7 @@ test('the runtime becomes active with the correct state if leadership changes re
   expect([bench.runtime.phase, bench.runtime.committedView]).toEqual(['active', { a: 3 }])
 })
 
-test('an installed snapshot replaces all state on a follower', async () => {
+test('installing a snapshot on a follower replaces the entire state of its state machine', async () => {
   const bench = await openFollower()
   bench.journal.arrive([encodeAddedRecord('a', 1)])
   await flushMicrotasks()
@@ -95,7 +95,7 @@ test('an installed snapshot replaces all state on a follower', async () => {
   expect([bench.runtime.phase, bench.runtime.committedView]).toEqual(['following', { b: 8 }])
 })
 
-test('a follower saves its own snapshots as its log grows', async () => {
+test('a follower saves its own state machine snapshots as its log grows', async () => {
   const bench = await openFollower(100)
   for (let i = 0; i < 10; i++) {
     bench.journal.arrive([encodeAddedRecord('a', 1)])
@@ -106,7 +106,7 @@ test('a follower saves its own snapshots as its log grows', async () => {
   expect(bench.journal.snapshot!.records).toEqual([encodeAddedRecord('a', nextOffset)])
 })
 
-test('timers run only on the leader and restart with their full duration when it takes over', async () => {
+test('state machine timers run only on the leader, and restart with their full duration when a follower becomes leader', async () => {
   const bench = await openFollower()
   bench.journal.arrive([encodeAddedRecord('a', 3), counterRecordCodec.encode({ kind: 'leased', name: 'a', ms: 100 })])
   await flushMicrotasks()
@@ -129,7 +129,7 @@ test('timers run only on the leader and restart with their full duration when it
 })
 
 test.each([true, false])(
-  'reads and commands that write nothing wait for leadership confirmation (still leader: %p)',
+  'state machine reads and rejected commands return only after the broker has checked that it is still the leader (still leader: %p)',
   async (leads) => {
     const bench = await new CounterMachineRig().open()
     let confirm!: (leads: boolean) => void

@@ -89,7 +89,7 @@ test('extending a lease restarts its timer without writing a record', async () =
   expect(runtime.committedView).toEqual([])
 })
 
-test('a decision that cannot be appended leaves timers unchanged', async () => {
+test('a state machine command does not reset any timer if its records cannot be appended to the log', async () => {
   const [journal, clock] = [new FakeStateLog(), new FakeClock()]
   const runtime = await openRuntime(journal, clock)
   void runtime.submit({ kind: 'grant', name: 'a' })
@@ -125,7 +125,7 @@ test('a tombstone removes its key, and replaying the compacted log rebuilds the 
   expect(restarted.committedView).toEqual(['b', 'c'])
 })
 
-test('the unkeyed codec rejects a tombstone as an unreadable record', () => {
+test('the codec for state machine records without keys throws UnreadableRecordError for a tombstone', () => {
   const codec = createUnkeyedCodec<string>({
     encode: (text) => bytes(text),
     decode: (value) => new TextDecoder().decode(value),

@@ -16,7 +16,7 @@ async function openSoleReplica(snapshotBytes = 1_000_000): Promise<CounterMachin
   return bench
 }
 
-test('a lazy decision returns immediately and is written before the next non-lazy decision', async () => {
+test('a state machine command with a deferred write returns immediately, and its records are written before those of the next normal command', async () => {
   const bench = await openSoleReplica()
   const notes = [bench.note('a', 1), bench.note('a', 1, 1)]
   await flushMicrotasks()
@@ -32,7 +32,7 @@ test('a lazy decision returns immediately and is written before the next non-laz
   expect(bench.runtime.committedView).toEqual({ a: 4 })
 })
 
-test('lazy records are flushed after a short delay, retried if the disk is full, and flushed on close', async () => {
+test('deferred state machine records are written after a short delay or on close, and the write is retried if the disk is full', async () => {
   const bench = await openSoleReplica()
   bench.note('a', 1)
   bench.journal.refuseWith = 'disk-full'
@@ -48,7 +48,7 @@ test('lazy records are flushed after a short delay, retried if the disk is full,
   expect(bench.journal.log).toHaveLength(2)
 })
 
-test('closing the runtime leaves no timer if its lazy records cannot be written', async () => {
+test('closing a state machine leaves no timer running even if its deferred records cannot be written', async () => {
   const bench = await openSoleReplica()
   bench.note('a', 1)
   bench.journal.refuseWith = 'not-leading'
@@ -56,7 +56,7 @@ test('closing the runtime leaves no timer if its lazy records cannot be written'
   expect(bench.clock.alarmCount).toBe(0)
 })
 
-test('a loss in the state log discards unwritten lazy records', async () => {
+test('a state machine discards its deferred, unwritten records when its log reports that uncommitted records were lost', async () => {
   const bench = await openSoleReplica()
   bench.add('a', 1)
   bench.journal.commit()
@@ -70,7 +70,7 @@ test('a loss in the state log discards unwritten lazy records', async () => {
   expect(bench.journal.log).toHaveLength(1)
 })
 
-test('a lazy decision waits for its commit if another broker could become leader', async () => {
+test('a state machine command that allows a deferred write still waits for the commit if another broker could become leader', async () => {
   const bench = await new CounterMachineRig().open()
   const note = bench.note('a', 1)
   await flushMicrotasks()
@@ -80,7 +80,7 @@ test('a lazy decision waits for its commit if another broker could become leader
   expect(note.got).toEqual(committedValue(1))
 })
 
-test('lazy records that exceed one batch are all written and applied', async () => {
+test('deferred state machine records are all written and applied even if they do not fit in one batch', async () => {
   const bench = await openSoleReplica(Infinity)
   const name = 'n'.repeat(60_000)
   for (let i = 0; i < 40; i++) bench.note(name, 1)

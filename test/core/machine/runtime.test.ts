@@ -9,7 +9,7 @@ const committedValue = (value: number): SubmitResult<CounterReply> => ({
   reply: { kind: 'is', value },
 })
 
-test('a reply waits for its records to commit, and rejections and reads wait for all earlier records', async () => {
+test('a state machine replies to a command after its records commit, and to a read or rejected command after all earlier records commit', async () => {
   const bench = await new CounterMachineRig().open()
   const first = bench.add('a', 1)
   const second = bench.add('a', 1, 1)
@@ -37,7 +37,7 @@ test('a reply waits for its records to commit, and rejections and reads wait for
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 3 }])
 })
 
-test('when uncommitted records are lost, the runtime fails the waiting callers and reloads its state', async () => {
+test('if uncommitted records are lost from its log, a state machine fails the callers that depend on them and reloads its state', async () => {
   const bench = await new CounterMachineRig().open()
   const kept = bench.add('a', 1)
   const lost = bench.add('a', 5)
@@ -58,7 +58,7 @@ test('when uncommitted records are lost, the runtime fails the waiting callers a
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 1 }, { a: 2 }])
 })
 
-test('a second loss of records during loading restarts the load', async () => {
+test('a state machine restarts its reload if more uncommitted records are lost from its log during the reload', async () => {
   const bench = await new CounterMachineRig().open()
   bench.add('a', 1)
   bench.add('a', 2)
@@ -78,7 +78,7 @@ test('a second loss of records during loading restarts the load', async () => {
   expect(read.got).toEqual({ kind: 'committed', reply: {} })
 })
 
-test('an append that the state log rejects leaves the state unchanged', async () => {
+test('a state machine keeps its state unchanged if its log rejects the append for a command', async () => {
   const bench = await new CounterMachineRig().open()
   bench.journal.refuseWith = 'disk-full'
   const refused = bench.add('a', 1)
@@ -90,14 +90,14 @@ test('an append that the state log rejects leaves the state unchanged', async ()
   expect(read.got).toEqual({ kind: 'committed', reply: {} })
 })
 
-test('opening the runtime fails if the log contains a record of an unknown kind', async () => {
+test('opening a state machine fails if its log contains a record of an unknown kind', async () => {
   const bench = new CounterMachineRig()
   bench.journal.append([{ key: null, value: new TextEncoder().encode('{"kind":"multiplied"}') }])
   bench.journal.committedEnd = 1
   expect(bench.open()).rejects.toThrow(RecordReplayError)
 })
 
-test('a command that throws in decide is rejected, and later commands still succeed', async () => {
+test('a state machine rejects a command whose handler throws, and still processes later commands', async () => {
   const bench = await new CounterMachineRig().open()
   const good = bench.add('a', 1)
   const bad = bench.add('throws', 1)
@@ -111,7 +111,7 @@ test('a command that throws in decide is rejected, and later commands still succ
   expect(next.got).toEqual(committedValue(2))
 })
 
-test('a record that throws in apply has an unknown outcome and stops the runtime, but earlier commands complete', async () => {
+test('if applying a record throws, the state machine stops and reports an unknown outcome for that command, but earlier commands complete', async () => {
   const bench = await new CounterMachineRig().open()
   const before = bench.add('a', 1)
   const poison = bench.add('poison', 1)
@@ -126,7 +126,7 @@ test('a record that throws in apply has an unknown outcome and stops the runtime
   expect(restarted.open()).rejects.toThrow('planted')
 })
 
-test('a timer submits its command when it fires, and restarts with its full duration after a reload', async () => {
+test('a state machine timer submits its command when it fires, and restarts with its full duration after the state is reloaded', async () => {
   const bench = await new CounterMachineRig().open()
   bench.add('a', 7)
   void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
@@ -149,7 +149,7 @@ test('a timer submits its command when it fires, and restarts with its full dura
 })
 
 test.each(['disk-full', 'not-leading', 'overloaded'] as const)(
-  'a timer retries its command if the append is rejected with %s',
+  'a state machine timer retries its command if the log rejects the append with %s',
   async (refusal) => {
     const bench = await new CounterMachineRig().open()
     void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
@@ -164,7 +164,7 @@ test.each(['disk-full', 'not-leading', 'overloaded'] as const)(
   },
 )
 
-test('close cancels all timers and waits for appended records to commit', async () => {
+test('closing a state machine cancels all its timers and waits for appended records to commit', async () => {
   const bench = await new CounterMachineRig().open()
   void bench.runtime.submit({ kind: 'lease', name: 'a', ms: 100 })
   let closed = false
@@ -216,7 +216,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('settle' as const) }) },
 )
 
-test('under random commits and losses, committed replies and the live state match a replay of the log', async () => {
+test('if log records are randomly committed or lost, the replies and the state of a state machine match a replay of its log', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 40, size: 'max' }), async (steps) => {
       const bench = await new CounterMachineRig().open(200)

@@ -44,7 +44,7 @@ for (const [when, prepare] of [
   ['before a crash', (bench: PartitionRig) => bench.crash()],
 ] as const) {
   describe(`when the clock is set back ten years ${when}`, () => {
-    test('append timestamps keep advancing at the rate of the clock, also across restarts', () => {
+    test('if the log has a timestamp in the future, append timestamps still advance at the rate of the clock, also across restarts', () => {
       const bench = prepare(createLogWithFutureTimestamp())
       const first = appendAndCommit(bench, 'd')
       bench.clock.pass(5 * MINUTE_MS)
@@ -57,7 +57,7 @@ for (const [when, prepare] of [
       expect(third.appendedAt - first.appendedAt).toBeLessThan(11 * MINUTE_MS)
     })
 
-    test('a lookup by timestamp uses the corrected wall clock time', () => {
+    test('after a clock that was ahead is corrected, an offset lookup by timestamp interprets the timestamp in the corrected time', () => {
       const bench = prepare(createLogWithFutureTimestamp())
       const beforeMs = bench.nowMs
       bench.clock.pass(MINUTE_MS)
@@ -71,7 +71,7 @@ for (const [when, prepare] of [
       expect(offsetAt(bench, beforeMs - HOUR_MS)).toBe(0)
     })
 
-    test('retention deletes records neither early nor late, and segments still roll', () => {
+    test('if the log has a timestamp in the future, segments still roll and retention deletes records neither early nor late', () => {
       const bench = prepare(createLogWithFutureTimestamp(24 * HOUR_MS))
       appendAndCommit(bench, 'd')
       advanceWithMaintenance(bench, 20 * HOUR_MS)
@@ -89,7 +89,7 @@ for (const [when, prepare] of [
   })
 }
 
-test('recomputes the clock offset if the ahead file is missing or corrupt', () => {
+test('a partition recomputes how far its timestamps are ahead of the wall clock if the file that stores this difference is missing or corrupt', () => {
   for (const hurt of [(path: string, bench: PartitionRig) => bench.disk.remove(path), corruptFile]) {
     const bench = createLogWithFutureTimestamp(24 * HOUR_MS)
     appendAndCommit(bench, 'd')
@@ -106,7 +106,7 @@ test('recomputes the clock offset if the ahead file is missing or corrupt', () =
   }
 })
 
-test('uses the wall clock again once it overtakes the log, and detects a second backward jump', () => {
+test('append timestamps follow the wall clock again once it passes the newest log timestamp, and a second backward clock jump is handled too', () => {
   const bench = createLogWithFutureTimestamp()
   appendAndCommit(bench, 'd')
   bench.clock.wallOffsetMs += 2 * TEN_YEARS_MS

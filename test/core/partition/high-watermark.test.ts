@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from '../../../src/core/partition/high-watermark.ts'
 
-test('every commit waiter receives the outcome of its offset unless it has timed out', () => {
+test('every caller that waits for an offset to commit is notified of the success or failure, unless its wait has timed out', () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant('append' as const), count: fc.integer({ min: 1, max: 3 }) }),
     fc.record({ kind: fc.constant('repeat' as const), back: fc.nat({ max: 8 }) }),

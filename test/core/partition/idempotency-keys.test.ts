@@ -23,7 +23,7 @@ const entryOf = (key: number, firstOrdinal: number, digest = BigInt(key), partit
 })
 
 describe('a single idempotency key', () => {
-  test('tracks a request over two batches, detects its retry and rejects a different body', () => {
+  test('the idempotency key table tracks a request that spans two batches, detects its retry and rejects a different body under the same key', () => {
     const keys = new IdempotencyKeys()
     expect(keys.lookup(hashOf(1))).toBeNull()
     expect(keys.check(entryOf(1, 0, 11n), 3)).toEqual({ kind: 'next' })
@@ -48,13 +48,13 @@ describe('a single idempotency key', () => {
     expect(keys.check(entryOf(1, 5, 11n, 8), 3)).toEqual(conflict)
   })
 
-  test('stores an offset above 2^52 and a negative timestamp exactly', () => {
+  test('the idempotency key table stores an offset above 2^52 and a negative timestamp without loss of precision', () => {
     const keys = new IdempotencyKeys()
     keys.apply(entryOf(1, 0), 10_000, 2 ** 52 + 1, -5, EXPIRY_MS)
     expect(keys.lookup(hashOf(1))!.ranges[0]).toMatchObject({ baseOffset: 2 ** 52 + 1, appendedAt: -5, count: 10_000 })
   })
 
-  test('expires the oldest ranges of a key first, and lets a long upload continue after they expire', () => {
+  test('the oldest batches recorded for an idempotency key expire first, and a long request can still append after all of them have expired', () => {
     const keys = new IdempotencyKeys()
     keys.apply(entryOf(1, 0), 1, 0, 0, EXPIRY_MS)
     keys.apply(entryOf(1, 1), 1, 1, 600, EXPIRY_MS)
@@ -66,7 +66,7 @@ describe('a single idempotency key', () => {
   })
 })
 
-test('enforces the partition and broker limits on key ranges, but leaves each partition its latest 1,000', () => {
+test('the idempotency key table evicts old entries at the per-partition and per-broker limits, but the broker limit leaves each partition its latest 1,000', () => {
   const own = new IdempotencyKeys(new IdempotencyKeyBudget(), 10)
   for (let key = 0; key < 15; key++) own.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
   expect(own.count).toBe(10)

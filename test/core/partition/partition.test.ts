@@ -50,7 +50,7 @@ describe('appending to a partition', () => {
     expect(bench.append(['a'], producer, 0)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('a log with an epoch above the leader epoch stays offline and intact until the leader epoch catches up', () => {
+  test('a partition whose log has a higher epoch than the assigned leader epoch stays offline and intact until it is assigned a newer epoch', () => {
     const bench = new PartitionRig().open()
     bench.leaderEpoch = 7
     bench.reopen()
@@ -179,7 +179,7 @@ describe('a partition on a full disk', () => {
     expect(bench.values()).toEqual(['a', 'c'])
   })
 
-  test('skips the producer snapshot on a full disk and rebuilds the state from the log', () => {
+  test('a partition skips the producer snapshot on a full disk and rebuilds the producer state from the log at the next start', () => {
     const bench = new PartitionRig().open()
     bench.append(['a'], { producerId: 9, producerEpoch: 0, baseSequence: 0 })
     bench.settle()
@@ -292,7 +292,7 @@ describe('trim and retention', () => {
   })
 
   test.each(['damaged', 'lost'])(
-    'deduplication state survives a trim if the snapshot is %s and restored from its copy',
+    'deduplication state survives a trim if the producer snapshot is %s and has to be restored from its backup file',
     (how) => {
       const bench = new PartitionRig().open()
       bench.append(['a', 'b', 'c'], owed)

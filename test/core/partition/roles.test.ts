@@ -59,7 +59,7 @@ describe('replication between a leader and its followers', () => {
     expect([a.partition.highWatermark, a.partition.stableEnd]).toEqual([1, 1])
   })
 
-  test('below the minimum ISR size, no record is committed and waiters receive too-few-in-sync', async () => {
+  test('while the ISR is below its minimum size, no record is committed and callers waiting for a commit receive too-few-in-sync', async () => {
     const [a, b] = openThreeReplicas()
     assignLeadership(a, createLeaderAssignment(5, [1, 2], 2))
     b.partition.becomeFollower(5)
@@ -75,7 +75,7 @@ describe('replication between a leader and its followers', () => {
     expect(a.partition.highWatermark).toBe(1)
   })
 
-  test('a trim is not acknowledged below the minimum ISR size, and the next leader adopts it from a follower', () => {
+  test('a trim is not acknowledged while the ISR is below its minimum size, and the next leader learns the new log start offset from a follower', () => {
     const [leader, follower] = openThreeReplicas()
     assignLeadership(leader, createLeaderAssignment(1, [1, 2], 2))
     follower.partition.becomeFollower(1)
@@ -95,7 +95,7 @@ describe('replication between a leader and its followers', () => {
     expect(follower.partition.startOffset).toBe(2)
   })
 
-  test('a trim deletes no record until the producer and key state has been saved', () => {
+  test('a trim deletes no record until the state of idempotent producers and idempotency keys has been saved', () => {
     const [leader, follower] = openThreeReplicas()
     assignLeadership(leader, createLeaderAssignment(1, [1, 2], 2))
     follower.partition.becomeFollower(1)
@@ -112,7 +112,7 @@ describe('replication between a leader and its followers', () => {
     expect(leader.partition.keyRangeCount).toBe(1)
   })
 
-  test('a commit waiter receives lead-ended if a new leader truncates its record', async () => {
+  test('a caller waiting for a record to commit receives the error lead-ended if a new leader truncates that record', async () => {
     const [old, leader] = openThreeReplicas()
     assignLeadership(old, createLeaderAssignment(1, [1, 2]))
     old.append(['overruled'])
@@ -386,7 +386,7 @@ describe('replication between a leader and its followers', () => {
     expect(b.partition.stateChecksum()).toBe(a.partition.stateChecksum())
   })
 
-  test('a follower with a full disk refetches the batch at its new log start offset, and can be closed meanwhile', () => {
+  test('a follower whose disk is full after a log reset refetches the first batch once space is free, and can be closed while it waits', () => {
     const [leader, follower, closed] = openThreeReplicas()
     assignLeadership(leader, createLeaderAssignment(1, [1]))
     leader.append(['a', 'b', 'c'])

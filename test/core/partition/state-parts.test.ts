@@ -48,7 +48,7 @@ function transferParts(parts: ProducerStateStream): Uint8Array {
   return Buffer.concat(chunks)
 }
 
-test('a replica restored from state parts at any offset reaches the same state as a full replay', () => {
+test('a replica that receives a producer state snapshot in chunks and replays the later records has the same state as after a full replay', () => {
   const step = fc.record({
     producer: fc.integer({ min: 0, max: 4 }),
     key: fc.integer({ min: 0, max: 5 }),

@@ -155,7 +155,7 @@ describe('compaction of transactional records', () => {
     log.check()
   })
 
-  test('compaction keeps the marker of a transaction that is open in the newest snapshot', () => {
+  test('compaction keeps the commit marker of a transaction that the newest producer snapshot still lists as open', () => {
     const log = new CompactedLogRig()
     const { bench } = log
     // A snapshot this large delays the next one for a long time.

@@ -163,7 +163,7 @@ describe('appending transactional batches', () => {
     expect([bench.partition.endOffset, bench.partition.stateChecksum()]).toEqual([2, sum])
   })
 
-  test('a marker for a transaction with no records causes its late batches to be rejected', () => {
+  test('a partition rejects a transactional batch that arrives after the abort marker, even if the transaction had no earlier records there', () => {
     const bench = new PartitionRig().open()
     expect(endTransaction(bench, false, 7, 3)).toMatchObject({ kind: 'appended', baseOffset: 0 })
     expect(bench.append(['late'], transactionalFields(7, 3))).toMatchObject({
@@ -173,7 +173,7 @@ describe('appending transactional batches', () => {
     expect(bench.reopen().append(['late'], transactionalFields(7, 3))).toMatchObject({ kind: 'transaction-ended' })
   })
 
-  test('deduplicates by Idempotency-Key in a transaction, and expectOffset ignores markers and aborted records', () => {
+  test('a transactional append is deduplicated by its Idempotency-Key, and the expectOffset check ignores transaction markers and aborted records', () => {
     const bench = new PartitionRig().open()
     bench.append(['plain'])
     const keyed = { ...transactionalFields(7), idempotency: createIdempotencyEntry(1, 0, 5n) }
@@ -186,7 +186,7 @@ describe('appending transactional batches', () => {
     expect(bench.append(['c'], {}, 3)).toEqual({ kind: 'offset-mismatch', nextOffset: 4 })
   })
 
-  test('rejects new transactions at the limit instead of evicting one that may still receive batches', () => {
+  test('a partition at its limit of tracked transactions rejects new ones instead of forgetting one whose batches may still arrive', () => {
     const transactions = new PartitionTransactions(2)
     const marker = (producerId: number, appendedAt: number): Uint8Array => {
       const batch = createTransactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })

@@ -69,7 +69,7 @@ describe('partition selection', () => {
 })
 
 describe('topic auto-creation on produce', () => {
-  test('reports created only for the produce request that created the topic', () => {
+  test('a produce response has `created: true` only if that request auto-created the topic', () => {
     const rig = new BrokerRig().start()
     expect(rig.produce('new', ['a'])).toMatchObject({ created: true, count: 1 })
     expect(rig.produce('new', ['b'])).toMatchObject({ created: false, count: 1 })
@@ -141,7 +141,7 @@ describe('produce errors', () => {
     expect(outcome.refusal).toMatchObject({ kind: 'unknown-partition', partition: 2, partitionCount: 2 })
   })
 
-  test('a closing broker rejects new requests and further batches of open streams', () => {
+  test('a broker that is shutting down rejects new produce requests and further batches of streaming requests', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { streaming: true, timeoutMs: 100 })
     addRecordsToSession(session, ['a'])
@@ -169,7 +169,7 @@ describe('produce acknowledgements', () => {
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(40)
   })
 
-  test('a produce with acks=0 returns without waiting', () => {
+  test('a produce request with acks=0 returns without waiting for its records to be stored', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t', { acks: '0' })
     addRecordsToSession(session, ['a'])
@@ -210,7 +210,7 @@ describe('produce acknowledgements', () => {
     expect(rig.values('t')).toEqual(['a', 'b', 'c'])
   })
 
-  test('a stream is acknowledged batch by batch, which drains its backlog', () => {
+  test('a streaming produce request is acknowledged batch by batch until no unacknowledged bytes remain', () => {
     const rig = new BrokerRig().start().create('t')
     const told: [number, number][] = []
     const session = rig.open('t', { streaming: true })
@@ -288,7 +288,7 @@ describe('idempotent producers', () => {
     expect(rig.clock.monotonic() - stopped).toBeLessThan(10)
   })
 
-  test('returns producer-unknown for an ungranted id or epoch, or a first sequence other than 0', () => {
+  test('a produce request fails with producer-unknown if the broker never issued its producer id or epoch, or if its first sequence number is not 0', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     rig.produce('t', ['0'], producer(0))
@@ -371,7 +371,7 @@ describe('producing pre-encoded batches', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('does not count a pre-encoded batch whose acknowledgement times out', () => {
+  test('a produce response does not count a client-encoded batch as accepted if its acknowledgement times out', () => {
     let syncMs = 1
     const rig = new BrokerRig({ syncMs: () => syncMs }).start().create('t')
     syncMs = 500
@@ -382,7 +382,7 @@ describe('producing pre-encoded batches', () => {
 })
 
 describe('the batch builder pool', () => {
-  test('a session that is abandoned twice returns its builder to the pool once', () => {
+  test('a produce request that is abandoned twice returns its batch builder to the pool only once', () => {
     const rig = new BrokerRig().start().create('t')
     const session = rig.open('t')
     addRecordsToSession(session, ['a'])
@@ -393,7 +393,7 @@ describe('the batch builder pool', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('the pool retains at most eight large builders', () => {
+  test('the batch builder pool retains at most eight builders with large buffers', () => {
     const rig = new BrokerRig().start()
     const builders = Array.from({ length: 20 }, () => rig.broker.builders.take())
     for (const builder of builders) {

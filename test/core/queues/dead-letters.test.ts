@@ -28,7 +28,7 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
   expect(asked).toBe(3)
 })
 
-test('backs off between dead-letter retries if the disk is too full to record the copies', () => {
+test('a queue backs off between dead-letter copy attempts if a full disk prevents it from marking the records as copied', () => {
   const clock = new SimClock()
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueName
   let notes = 0

@@ -206,7 +206,7 @@ test('a key-ordered queue leases one record per key at a time, across retries an
   }
 })
 
-test('an unacknowledged first record blocks no others until the limit is reached, and the response then lists the full partition', () => {
+test('a queue delivers past an unacknowledged record until a partition reaches its limit of unacknowledged records, and then reports that partition as full', () => {
   const rig = startRigWithJobs().put()
   for (let n = 0; n < 11; n++)
     rig.produce(
@@ -263,7 +263,7 @@ describe('dead-lettering of queue records', () => {
     expect(rig.states()).toEqual(['next 2 backlog 1 ready 0 leased 0 waiting 0 dead 2'])
   })
 
-  test('a redrive skips trimmed and expired dead records and does not copy them again', () => {
+  test('redriving dead queue records skips those that were trimmed or have expired, and does not copy them to the dead-letter topic again', () => {
     const rig = startRigWithJobs().put({ deadLetterExpired: true })
     rig.produce('jobs', ['trimmed'])
     rig.produce('jobs', ['expired'], { ttlMs: 60_000 })

@@ -120,7 +120,7 @@ async function readSnapshotValues(bench: RaftFolderRig): Promise<string[]> {
 }
 
 describe('RaftFolder', () => {
-  test('starts at index 1 with one voter and keeps its log and vote when reopened', () => {
+  test('a newly bootstrapped Raft log starts at index 1 with one voter, and its entries and vote survive a restart', () => {
     const bench = new RaftFolderRig().open()
     expect([bench.log, bench.folder.vote()]).toEqual(['1/T1', { term: 1, votedFor: null }])
     expect(bench.folder.memberships()).toEqual([{ index: 1, voters: [self] }])
@@ -132,7 +132,7 @@ describe('RaftFolder', () => {
     expect(bench.folder.startOf(4)).toBe(3)
   })
 
-  test('applies appends in order and truncates entries that conflict with a later leader', () => {
+  test('Raft storage writes appends in order and truncates entries that conflict with those of a later leader', () => {
     const bench = new RaftFolderRig().open()
     bench.folder.append(1, [buildRecordsEntry(2, 1, 'a'), buildRecordsEntry(3, 1, 'b', 'c')])
     bench.folder.append(2, [buildRecordsEntry(3, 2, 'd')])
@@ -144,7 +144,7 @@ describe('RaftFolder', () => {
     expect(bench.again().log).toBe('1/T1 2/T1 3/T2 4/T3')
   })
 
-  test('halts the broker before the next append if a read encountered a corrupt entry', () => {
+  test('Raft storage halts the broker before the next append if a read has found a corrupt entry', () => {
     const bench = new RaftFolderRig().open()
     for (let index = 2; index <= 6; index++) bench.folder.append(index, [buildRecordsEntry(index, 1, `value ${index}`)])
     bench.settle().again()
@@ -197,7 +197,7 @@ describe('RaftFolder snapshots', () => {
     expect(bench.run(readSnapshotValues(bench))).toEqual(['state', 'next 41'])
   })
 
-  test('keeps a corrupt snapshot as current if the log does not reach back to the previous one', () => {
+  test('does not fall back from a corrupt Raft snapshot to the previous snapshot if the log entries between the two are gone', () => {
     const bench = new RaftFolderRig().open()
     bench.folder.append(1, [buildRecordsEntry(2, 1, 'a')])
     bench.settle()
@@ -327,7 +327,7 @@ describe('RaftFolder startup errors', () => {
     )
   })
 
-  test('refuses to form a new cluster in a folder that is waiting to join one', () => {
+  test('refuses to bootstrap a new cluster from a data folder that was initialized to join an existing cluster', () => {
     const bench = new RaftFolderRig().open(false)
     expect([bench.folder.lastIndex(), bench.folder.vote()]).toEqual([0, { term: 0, votedFor: null }])
     expect(bench.refusal()).toMatch(/belongs to a cluster: pass the address of one of its brokers/)

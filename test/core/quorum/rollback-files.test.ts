@@ -22,7 +22,7 @@ function copiedDisk(): SimDisk {
   return copy
 }
 
-test('a copied folder is still detected after a power loss that follows the first start', () => {
+test('a Raft folder restored from a copy is still flagged as rolled back if power is lost just after its first start', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const disk = copiedDisk()
     expect(open(disk).isRolledBack).toBe(true)
@@ -31,7 +31,7 @@ test('a copied folder is still detected after a power loss that follows the firs
   }
 })
 
-test('a copy that is taken after a power loss is detected', () => {
+test('a Raft folder is flagged as rolled back if it was copied from a disk that had lost power', () => {
   const disk = new SimDisk(new SimClock())
   disk.fileGeneration = 0
   disk.createFolder(FOLDER)
@@ -42,7 +42,7 @@ test('a copy that is taken after a power loss is detected', () => {
   expect(open(copy).isRolledBack).toBe(true)
 })
 
-test('a copied folder is accepted at the next start once the replica has caught up', () => {
+test('a Raft folder restored from a copy is not flagged as rolled back at the next start once the flag has been cleared', () => {
   const disk = copiedDisk()
   open(disk).setRolledBack(false)
   expect(open(disk.kill()).isRolledBack).toBe(false)

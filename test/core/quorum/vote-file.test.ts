@@ -26,7 +26,7 @@ function createLogContext(disk: SimDisk): LogContext {
 }
 
 test.each([0, 4096])(
-  'VoteFile uses the other copy and recreates the file if the copy at byte %d is unreadable',
+  'the Raft vote file stores the vote twice, and is recreated from the other copy if the copy at byte %d is unreadable',
   (at) => {
     const disk = new SimDisk(new SimClock())
     const replica = replicaIdOf(1, 'a'.repeat(20))

@@ -101,14 +101,14 @@ const decode = (bytes: Uint8Array) => decodeRaftMessage(bytes, hostCodec)
 const encode = (it: RaftMessage) => encodeRaftMessage(it, hostCodec)
 
 describe('Raft message codec', () => {
-  test('decodes every encoded message to an equal message', () => {
+  test('every Raft message is unchanged after encoding and decoding', () => {
     fc.assert(
       fc.property(message, (it) => expect(decode(encode(it))).toEqual(it)),
       { numRuns: 500 },
     )
   })
 
-  test('never throws or returns the original message for truncated, extended, flipped or random bytes', () => {
+  test('decoding a truncated, extended, bit-flipped or random Raft message never throws and never yields the original message', () => {
     fc.assert(
       fc.property(message, fc.nat(), fc.nat(7), fc.uint8Array({ maxLength: 300 }), (it, at, bit, noise) => {
         const bytes = encode(it)
@@ -139,7 +139,7 @@ describe('Raft message codec', () => {
     ['a flag on a kind that has none', 2, 1],
     ['a reserved byte', 3, 1],
     ['an out-of-range term', 10, 1],
-  ])('rejects a message with %s', (_, at, value) => {
+  ])('the Raft decoder rejects a message with %s', (_, at, value) => {
     const bytes = encode(heartbeat)
     bytes[at] = value
     expect(decode(bytes)).toBeNull()

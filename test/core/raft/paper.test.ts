@@ -284,20 +284,23 @@ describe('§5.3 log replication', () => {
     ['d', [...figure7, 7, 7]],
     ['e', [1, 1, 4, 4, 4, 4]],
     ['f', [1, 1, 2, 2, 2, 3, 3, 3, 3, 3]],
-  ] as const)('figure 7 (%s): the follower’s log converges to the leader’s log', (_, terms) => {
-    const bench = new RaftClusterRig(3)
-    restartWithLog(bench, 1, figure7, 7)
-    restartWithLog(bench, 2, terms, 7)
-    restartWithLog(bench, 3, [1], 7)
-    bench.isolate(2)
-    bench.elect(1)
-    bench.heal()
-    bench.pass(2)
-    const logOf = (node: number) =>
-      Array.from({ length: bench.raft(node).lastIndex }, (__, i) => bench.raft(node).termOf(i + 1))
-    expect(logOf(2)).toEqual(logOf(1))
-    expect(logOf(1)).toEqual([1, ...figure7, 8])
-  })
+  ] as const)(
+    'the log of a follower converges to the log of the leader in scenario (%s) of figure 7 in the Raft paper',
+    (_, terms) => {
+      const bench = new RaftClusterRig(3)
+      restartWithLog(bench, 1, figure7, 7)
+      restartWithLog(bench, 2, terms, 7)
+      restartWithLog(bench, 3, [1], 7)
+      bench.isolate(2)
+      bench.elect(1)
+      bench.heal()
+      bench.pass(2)
+      const logOf = (node: number) =>
+        Array.from({ length: bench.raft(node).lastIndex }, (__, i) => bench.raft(node).termOf(i + 1))
+      expect(logOf(2)).toEqual(logOf(1))
+      expect(logOf(1)).toEqual([1, ...figure7, 8])
+    },
+  )
 })
 
 describe('§5.4 safety', () => {

@@ -11,7 +11,7 @@ function replicating(match: number): FollowerProgress {
 }
 
 describe('follower Progress', () => {
-  test('pauses after sending one append in the probe state', () => {
+  test('a Raft leader sends only one append at a time to a follower in the probe state', () => {
     const progress = new FollowerProgress(5, 0, window)
     expect(progress.paused).toBe(false)
     progress.sent(6, 100)
@@ -35,7 +35,7 @@ describe('follower Progress', () => {
     expect(progress.paused).toBe(true)
   })
 
-  test('frees one slot of a full window on nudge, so that lost appends do not stall replication', () => {
+  test('unpause() lets the leader send one more append when the in-flight window is full, so that lost appends do not stall replication', () => {
     const progress = replicating(4)
     for (const last of [5, 6, 7]) progress.sent(last, 10)
     progress.unpause()
@@ -48,13 +48,13 @@ describe('follower Progress', () => {
     expect([progress.inflight, progress.next]).toEqual([0, 5])
   })
 
-  test('ignores an acknowledgement below the match index', () => {
+  test('a Raft leader ignores an acknowledgement below the match index of the follower', () => {
     const progress = replicating(9)
     expect(progress.acknowledged(7)).toBe(false)
     expect([progress.match, progress.next]).toEqual([9, 10])
   })
 
-  test('returns to probing after the match index when an append is rejected', () => {
+  test('if a follower rejects an append, the Raft leader returns to the probe state and resends from the entry after the match index', () => {
     const progress = replicating(4)
     progress.sent(9, 10)
     expect(progress.refused(9, 8)).toBe(true)

@@ -48,7 +48,7 @@ function store(log: RaftLog, image: SimRaftLog): void {
 }
 
 describe('RaftLog', () => {
-  test('starts at index 1 with term 0 at index 0 when it is empty', () => {
+  test('an empty Raft log has first index 1 and reports term 0 for index 0', () => {
     const log = logOver(new SimRaftLog())
     expect([log.firstIndex, log.lastIndex, log.lastTerm, log.term(0), log.term(1)]).toEqual([1, 0, 0, 0, null])
     expect(log.isUpToDate(0, 0)).toBe(true)
@@ -64,7 +64,7 @@ describe('RaftLog', () => {
     ])
   })
 
-  test('keeps matching entries, truncates conflicting ones and appends the rest in reconcile', () => {
+  test('RaftLog.reconcile keeps matching entries, truncates conflicting ones and appends the rest', () => {
     const log = storedLog(1, 1, 2)
     expect(log.reconcile(4, 2, [])).toBeNull()
     expect(log.reconcile(3, 3, [])).toBeNull()
@@ -78,7 +78,7 @@ describe('RaftLog', () => {
     expect(log.takeWrites()).toEqual([{ kind: 'append', seq: 1, entries: [noop(3, 3), noop(4, 3)] }])
   })
 
-  test('throws if an append would truncate a committed entry', () => {
+  test('the Raft log throws if an append would truncate a committed entry', () => {
     const log = storedLog(1, 1, 2)
     log.commitTo(3)
     expect(() => log.reconcile(2, 1, [noop(3, 3)])).toThrow('committed entry')
@@ -91,13 +91,13 @@ describe('RaftLog', () => {
     expect(log.entries(2, 6, 1e6)).toEqual([noop(2, 2, 3), noop(5, 2, 2)])
   })
 
-  test('returns the highest index at which two logs could match from floorByTerm', () => {
+  test('findConflictByTerm returns the highest index at which the local log could match a log with the given index and term', () => {
     const log = storedLog(1, 1, 3, 3, [5, 2])
     const floor = (index: number, term: number) => log.findConflictByTerm(index, term)
     expect([floor(6, 5), floor(6, 4), floor(6, 2), floor(3, 9), floor(99, 3), floor(6, 0)]).toEqual([6, 4, 2, 3, 4, 0])
   })
 
-  test('marks entries durable and releases them for applying only after they are stored', () => {
+  test('Raft log entries count as durable and can be applied only after storage has confirmed their write', () => {
     const image = new SimRaftLog()
     const log = logOver(image)
     log.append(entriesOf(1, 1))

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'bun:test'
 import { ReadIndexQueue } from '../../../src/core/raft/replica/read-rounds.ts'
 
-describe('ReadRounds', () => {
-  test('confirms reads that arrive together in one round', () => {
+describe('pending Raft reads', () => {
+  test('Raft reads that arrive together share one round of leadership confirmation', () => {
     const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.add(2, 5)
@@ -12,7 +12,7 @@ describe('ReadRounds', () => {
     expect(rounds.waiting).toBe(false)
   })
 
-  test('defers a read that arrives during a round to the next round, which also confirms earlier reads', () => {
+  test('a Raft read that arrives during a leadership confirmation round waits for the next round, which also confirms earlier reads', () => {
     const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()
@@ -24,7 +24,7 @@ describe('ReadRounds', () => {
     expect(rounds.take(3, 9)).toEqual([2, 3])
   })
 
-  test('releases a confirmed read only after its index is applied', () => {
+  test('a Raft read completes only after its read index has been applied, even if leadership is already confirmed', () => {
     const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()
@@ -32,7 +32,7 @@ describe('ReadRounds', () => {
     expect(rounds.take(1, 5)).toEqual([1])
   })
 
-  test('drops all pending reads at once and does not reuse round numbers', () => {
+  test('ReadIndexQueue drops all pending reads at once and does not reuse the numbers of their confirmation rounds', () => {
     const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()

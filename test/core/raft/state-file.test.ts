@@ -24,14 +24,14 @@ function buildStateFile(first: PersistedVoteState | null, second: PersistedVoteS
 const decode = (bytes: Uint8Array) => decodeStateFile(bytes, hostCodec)
 
 describe('Raft state file', () => {
-  test('returns the state and needs no repair if both copies are valid', () =>
+  test('reading the Raft state file returns the term and vote, and requests no repair, if both stored copies are valid', () =>
     expect(decode(buildStateFile(newerState, newerState))).toEqual({
       kind: 'found',
       state: newerState,
       staleCopies: [],
     }))
 
-  test('returns the newer copy if a save was interrupted between the two copies', () => {
+  test('reading the Raft state file returns the newer of its two copies if a save updated only one', () => {
     expect(decode(buildStateFile(newerState, olderState))).toEqual({
       kind: 'found',
       state: newerState,
@@ -44,17 +44,17 @@ describe('Raft state file', () => {
     })
   })
 
-  test('returns the remaining copy and marks the other for repair if one is missing', () => {
+  test('reading the Raft state file returns the remaining copy if one of its two copies is missing, and marks the missing one for repair', () => {
     expect(decode(buildStateFile(newerState, null))).toEqual({ kind: 'found', state: newerState, staleCopies: [1] })
     expect(decode(buildStateFile(null, newerState))).toEqual({ kind: 'found', state: newerState, staleCopies: [0] })
   })
 
-  test('reports an empty or zero-filled file as absent', () => {
+  test('an empty or zero-filled Raft state file is treated as absent', () => {
     expect(decode(new Uint8Array(0))).toEqual({ kind: 'absent' })
     expect(decode(new Uint8Array(STATE_FILE_BYTES))).toEqual({ kind: 'absent' })
   })
 
-  test('detects a flipped bit in one copy and returns the other copy', () => {
+  test('reading the Raft state file detects a flipped bit in one of its two copies and returns the intact copy', () => {
     const good = buildStateFile(newerState, newerState)
     for (let bit = 0; bit < STATE_COPY_BYTES * 8; bit += 7) {
       const bytes = good.slice()
@@ -63,7 +63,7 @@ describe('Raft state file', () => {
     }
   })
 
-  test('returns either the old or the new state if a save is torn at any byte', () => {
+  test('the Raft state file yields either the old or the new term and vote if a write is torn at any byte', () => {
     const next = encodeVoteState(newerState, hostCodec)
     for (let kept = 0; kept <= STATE_COPY_BYTES; kept++) {
       const bytes = buildStateFile(olderState, olderState)
@@ -74,7 +74,7 @@ describe('Raft state file', () => {
     }
   })
 
-  test('reads the first copy of a truncated file and reports corruption if neither copy is readable', () => {
+  test('a truncated Raft state file is readable if the first of its two copies is intact, and is reported as corrupt if neither is', () => {
     expect(decode(buildStateFile(newerState, newerState).subarray(0, 4096))).toEqual({
       kind: 'found',
       state: newerState,

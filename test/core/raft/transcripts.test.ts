@@ -14,11 +14,14 @@ const transcriptFiles = [...new Glob('*.txt').scanSync(FOLDER)].sort()
 describe('Raft transcripts', () => {
   test('finds more than ten transcript files', () => expect(transcriptFiles.length).toBeGreaterThan(10))
 
-  test.each(transcriptFiles)('%s produces its recorded output', (story) => {
-    const path = join(FOLDER, story)
-    const written = readFileSync(path, 'utf8')
-    const now = runTranscript(written)
-    if (rewrite) writeFileSync(path, now)
-    else expect(now).toBe(written)
-  })
+  test.each(transcriptFiles)(
+    'running the Raft scenario in %s produces the expected output stored in that file',
+    (story) => {
+      const path = join(FOLDER, story)
+      const written = readFileSync(path, 'utf8')
+      const now = runTranscript(written)
+      if (rewrite) writeFileSync(path, now)
+      else expect(now).toBe(written)
+    },
+  )
 })

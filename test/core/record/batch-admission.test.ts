@@ -25,7 +25,7 @@ const EMPTY_RECORD = encodeRawRecord(...EMPTY_RECORD_FIELDS)
 const tags = (...parts: (number | string | Uint8Array)[]): Uint8Array =>
   encodeRawMetaEntry(1, 1, packVarintsAndBytes(...parts))
 
-test('admitBatch validates a batch inside a larger buffer and ignores its leader header', () => {
+test('validateClientBatch accepts a batch inside a larger buffer and ignores the header fields that the leader assigns', () => {
   const batch = buildSampleBatch({ producerId: 2 ** 53 - 1, producerEpoch: 0xffff_ffff, baseSequence: 0xffff_ffff })
   batch.fill(0xee, 0, 24)
   const bytes = new Uint8Array(batch.length + 300).fill(0xdd)
@@ -320,7 +320,7 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
   ],
 ]
 
-test.each(invalidBatches)('admitBatch rejects invalid input: %s', (_, batch, kind, detail) => {
+test.each(invalidBatches)('validateClientBatch rejects an invalid batch: %s', (_, batch, kind, detail) => {
   const fault = admit(batch)
   expect(fault?.kind).toBe(kind)
   expect(fault?.detail).toMatch(detail)
@@ -373,7 +373,7 @@ describe('admission of values flagged as JSON', () => {
   })
 })
 
-test('admitBatch enforces a lower record size limit set by the topic', () => {
+test('validateClientBatch enforces a lower record size limit set by the topic', () => {
   const batch = buildBatchFromRecords([createPlainRecord({ key: 'abc', value: 'x'.repeat(97) })])
   expect(validateClientBatch(batch, 0, batch.length, hostCodec, 100)).toBeNull()
   expect(validateClientBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe(
@@ -395,12 +395,15 @@ describe('admission of compressed batches', () => {
       0,
     )
 
-  test.each([1, 2])('validates the records and the declared size after decompressing codec %i', (codec) => {
-    expect(admit(compressed(codec, value(10_000)))).toBeNull()
-    expect(admit(compressed(codec, packVarintsAndBytes(value(10_000), 'x')))?.detail).toMatch(/1 extra bytes follow/)
-    expect(admit(compressed(codec, value(10_000), 9_999))?.detail).toMatch(/to the declared 9999 bytes/)
-    expect(admit(compressed(codec, value(10_000), 10_100))?.detail).toMatch(/to the declared 10100 bytes/)
-  })
+  test.each([1, 2])(
+    'batch validation checks the records and the declared size of a batch that is compressed with codec %i',
+    (codec) => {
+      expect(admit(compressed(codec, value(10_000)))).toBeNull()
+      expect(admit(compressed(codec, packVarintsAndBytes(value(10_000), 'x')))?.detail).toMatch(/1 extra bytes follow/)
+      expect(admit(compressed(codec, value(10_000), 9_999))?.detail).toMatch(/to the declared 9999 bytes/)
+      expect(admit(compressed(codec, value(10_000), 10_100))?.detail).toMatch(/to the declared 10100 bytes/)
+    },
+  )
 
   test('accepts a very high compression ratio for a small batch but rejects it for a large one', () => {
     const flat = (bytes: number): Uint8Array => encodeRawRecord(0, 0, 0, 0, bytes, new Uint8Array(bytes), 0)

@@ -54,7 +54,7 @@ test('batches from a reused builder pass admission and decode to the original re
   )
 })
 
-test('shared batch headers apply to each record that does not set the first shared header itself', () => {
+test('records with batch-level shared headers pass validation and decode to the same headers as with the reference decoder', () => {
   const headers = fc.array(
     fc.tuple(fc.constantFrom('traceparent', 'x', 'é', ''), fc.constantFrom('', 'v', 'w'.repeat(4_000))),
     { minLength: 1, maxLength: 3 },
@@ -141,7 +141,7 @@ describe('BatchBuilder limits', () => {
   })
 })
 
-test('a record without a timestamp gets the supplied time, and timestamps may decrease within a batch', () => {
+test('the batch builder gives the current time to a record without a timestamp, and allows timestamps to decrease within a batch', () => {
   const builder = new BatchBuilder(hostCodec)
   const spans = new RecordFieldSpans()
   builder.add(spans, 5_000)

@@ -30,7 +30,7 @@ function withLeaderHeader(batch: Uint8Array): Uint8Array {
 
 const check = (batch: Uint8Array): BatchValidationError | null => validateStoredBatch(batch, 0, batch.length, hostCodec)
 
-test('assigning the leader header leaves the batch body unchanged', () => {
+test('setting the offset, append time and leader epoch of a batch leaves the rest of the batch unchanged', () => {
   const batch = buildSampleBatch({ producerId: 5, producerEpoch: 1, baseSequence: 9 })
   const before = batch.slice(24)
   withLeaderHeader(batch)
@@ -41,7 +41,7 @@ test('assigning the leader header leaves the batch body unchanged', () => {
   expect(check(batch)).toBeNull()
 })
 
-test('the leader header stores minimum and maximum offsets, timestamps and epochs', () => {
+test('the batch header can hold very small and very large offsets and append times, and the largest leader epoch', () => {
   for (const offset of [0, 2 ** 32, Number.MAX_SAFE_INTEGER - 1]) {
     const batch = buildSampleBatch()
     assignLeaderHeader(batch, 0, offset, offset, 0xffff_ffff)

@@ -59,7 +59,7 @@ function tryReferenceDecode(bytes: Uint8Array): PlainRecord[] | null {
   }
 }
 
-test('admitBatch and the reference decoder agree on randomly mutated batches', () => {
+test('validateClientBatch and the reference decoder agree on randomly mutated batches', () => {
   let admitted = 0
   fc.assert(
     fc.property(
@@ -85,7 +85,7 @@ test('admitBatch and the reference decoder agree on randomly mutated batches', (
   expect(admitted).toBeGreaterThan(100)
 })
 
-test('admitBatch rejects a zstd frame that declares a checksum but omits it', () => {
+test('validateClientBatch rejects a zstd frame that declares a checksum but omits it', () => {
   const whole = buildBatchFromRecords([createPlainRecord({ value: 'row '.repeat(50) })], { compression: 'zstd' })
   const cut = whole.slice()
   cut[84] |= 4

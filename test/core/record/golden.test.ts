@@ -39,7 +39,7 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
     return { ...record, offset: golden.baseOffset + i, headers: [...record.headers, ...shared.map(([...one]) => one)] }
   })
 
-  test('decodes to its original records and matches the output of the current builder', async () => {
+  test('a golden batch file decodes to its original records and matches the output of the current batch builder', async () => {
     const bytes = await readGoldenBatchFile(name)
     expect(validateStoredBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
     expect(readPlainRecords(bytes)).toEqual(expected)

@@ -60,7 +60,7 @@ describe('skipJsonValue', () => {
     ['[1, [2, {"a": [ ]}], "x"] ', 25],
     ['{"a":{"b":null,"":0},"a":1}', 27],
     ['"\u007f"', 3],
-  ])('accepts %j and returns the end position %d', (text, end) => {
+  ])('the JSON scanner accepts %j and returns the end position %d', (text, end) => {
     expect(skip(text)).toBe(end)
   })
 
@@ -106,11 +106,11 @@ describe('skipJsonValue', () => {
     ['undefined', 0],
     ['//x\n1', 0],
     ['\v1', 0],
-  ])('rejects %j with an error at position %d', (text, position) => {
+  ])('the JSON scanner rejects %j with an error at position %d', (text, position) => {
     expect(skip(text)).toBe(-1 - position)
   })
 
-  test('does not read beyond the given end position', () => {
+  test('the JSON scanner does not read beyond the given end position', () => {
     const bytes = encoder.encode('xx[1,"a"]]]"')
     expect(skipBothWays(bytes, 2, 9)).toBe(9)
     expect(skipBothWays(bytes, 2, 8)).toBe(-1 - 8)
@@ -121,7 +121,7 @@ describe('skipJsonValue', () => {
     for (let end = 0; end < long.length; end++) expect(skipBothWays(long, 0, end)).toBe(-1 - end)
   })
 
-  test('scans buffers that are not word-aligned', () => {
+  test('the JSON scanner handles buffers that are not word-aligned', () => {
     const whole = encoder.encode(`xyz{"name":"${'a'.repeat(30)}\\n"}`)
     for (let shift = 1; shift < 4; shift++) {
       const bytes = whole.subarray(shift)
@@ -182,7 +182,7 @@ describe('skipJsonValue', () => {
     }
   })
 
-  test('accepts any output of JSON.stringify', () => {
+  test('the JSON scanner accepts any output of JSON.stringify', () => {
     fc.assert(
       fc.property(fc.json({ depthSize: 'large' }), fc.constantFrom('', ' ', '\n\t'), (text, space) => {
         const bytes = encoder.encode(space + text + space)

@@ -48,7 +48,7 @@ test.each([
   expect([producerIdOf(marker, 0), producerEpochOf(marker, 0)]).toEqual([2 ** 40 + 3, 2])
 })
 
-test('isMarker is false for a non-transactional control batch and for a transactional data batch', () => {
+test('isTransactionMarker is false for a non-transactional control batch and for a transactional data batch', () => {
   expect(isTransactionMarker(buildSampleBatch({ attributes: BatchAttribute.control }), 0)).toBe(false)
   expect(isTransactionMarker(buildSampleBatch({ attributes: BatchAttribute.transactional, producerId: 7 }), 0)).toBe(
     false,

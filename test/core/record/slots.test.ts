@@ -23,7 +23,7 @@ function referencePartitionOf(active: readonly number[], slot: number): number {
   return active.reduce((best, other) => (weight(other) > weight(best) ? other : best))
 }
 
-describe('slotOfKey', () => {
+describe('hashing a record key to a hash slot', () => {
   // Published test vectors for murmur3_x86_32 with seed 0.
   test.each([
     ['', 0],
@@ -45,7 +45,7 @@ describe('slotOfKey', () => {
     expect(hashSlotOfKey(key, 0, key.length)).toBe(hash % limits.SLOTS)
   })
 
-  test('hashes only the bytes within the given range', () => {
+  test('hashSlotOfKey hashes only the key bytes within the given range of the buffer', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(8), (key, at) => {
         const bytes = new Uint8Array(key.length + 16).fill(0xab)
@@ -56,15 +56,18 @@ describe('slotOfKey', () => {
     )
   })
 
-  test.each(vectors.keys)('matches the stored test vector for key $keyHex', ({ keyHex, hash, slot }) => {
-    const key = Uint8Array.fromHex(keyHex)
-    expect([hashOf(key), hashSlotOfKey(key, 0, key.length)]).toEqual([hash, slot])
-  })
+  test.each(vectors.keys)(
+    'the hash and hash slot of the record key $keyHex match the stored test vector',
+    ({ keyHex, hash, slot }) => {
+      const key = Uint8Array.fromHex(keyHex)
+      expect([hashOf(key), hashSlotOfKey(key, 0, key.length)]).toEqual([hash, slot])
+    },
+  )
 })
 
-describe('SlotTable', () => {
+describe('mapping hash slots to partitions', () => {
   test.each(vectors.tables)(
-    'matches the stored test vectors for $active.length partitions',
+    'the mapping of hash slots to $active.length partitions matches the stored test vectors',
     ({ active, partitions, crc32: sum }) => {
       const all = partitionsOf(active)
       expect(vectors.slots.map((slot) => all[slot])).toEqual(partitions)
@@ -73,7 +76,7 @@ describe('SlotTable', () => {
     },
   )
 
-  test('assigns slots independently of partition order and earlier lookups', () => {
+  test('the mapping of hash slots to partitions does not depend on the order of the partition list or on earlier lookups', () => {
     const table = new HashSlotToPartitionTable([3, 1, 2])
     const twice = [7, 7, 9, 7].map((slot) => table.partitionOf(slot))
     const other = new HashSlotToPartitionTable([1, 2, 3])
@@ -81,7 +84,7 @@ describe('SlotTable', () => {
   })
 
   test.each([1, 2, 3, 8, 63])(
-    'moves a fair share of slots, all to the new partition, when %i partitions grow by one',
+    'adding one partition to %i existing ones moves a proportional share of the hash slots, all to the new partition',
     (count) => {
       const active = Array.from({ length: count }, (_, i) => i)
       const before = partitionsOf(active)
@@ -93,7 +96,7 @@ describe('SlotTable', () => {
     },
   )
 
-  test('moves only the slots of a retired partition', () => {
+  test('retiring a partition reassigns only the hash slots of that partition', () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.nat(1_023), { minLength: 2, maxLength: 20 }), fc.nat(), (active, pick) => {
         const retired = active[pick % active.length]
@@ -109,7 +112,7 @@ describe('SlotTable', () => {
     )
   })
 
-  test.each([2, 5, 16, 100])('distributes slots evenly across %i partitions', (count) => {
+  test.each([2, 5, 16, 100])('hash slots are distributed evenly across %i partitions', (count) => {
     const shares = new Array<number>(count).fill(0)
     for (const partition of partitionsOf([...shares.keys()])) shares[partition]++
     const fair = limits.SLOTS / count

@@ -24,7 +24,7 @@ describe('forwarding batches to a remote leader', () => {
     expect(rig.peers.pendingRequestCount).toBe(0)
   })
 
-  test('coalesces batches of consecutive ticks into one message and piggybacks end-pipe items', () => {
+  test('batches forwarded in consecutive event-loop ticks share one message, and end-of-stream notices are sent with the next batch', () => {
     const rig = new RemotePartitionRig().create('t')
     const post = async (value: string): Promise<void> => {
       const pipe = rig.pipe('t')
@@ -70,7 +70,7 @@ describe('forwarding batches to a remote leader', () => {
     }
   })
 
-  test('after a link failure, retries a transaction marker but not an unsequenced transactional batch', () => {
+  test('after a connection failure, a broker forwards a transaction marker again, but not a transactional batch without a sequence number', () => {
     const rig = new RemotePartitionRig().create('t')
     const batch = buildValueBatch(['a'])
     markBatchTransactional(batch, hostCodec, 7, 1)

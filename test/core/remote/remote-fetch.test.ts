@@ -50,7 +50,7 @@ describe('fetching from a remote leader', () => {
     expect([rig.served.readCount, rig.peers.pendingRequestCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
   })
 
-  test('a remote fetch beyond the end is rejected, or reports the jump if clamp is set', () => {
+  test('a remote fetch past the log end is rejected, or with clamp set starts at the log end and reports the changed offset', () => {
     const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 5)
     const asked = buildFetchRequest('t', { start: { kind: 'offset', offset: 9 } })
@@ -80,7 +80,7 @@ describe('fetching from a remote leader', () => {
     // A starting broker has peer connections before it serves fetches.
     ['is reopened if the open request is lost while the link stays up', 0, 1],
     ['opens even if the leader responds slowly', 1, 3_000],
-  ])('a streaming fetch %s', (_, copies, delayMs) => {
+  ])('a streaming fetch from a leader on another broker %s', (_, copies, delayMs) => {
     const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 3)
     rig.wire.copies = () => copies
@@ -97,7 +97,7 @@ describe('fetching from a remote leader', () => {
     expect([rig.served.readCount, rig.peers.pendingRequestCount]).toEqual([0, 0])
   })
 
-  test('a remote fetch continues without delay after batches that exceed its credit', () => {
+  test('a remote fetch continues without delay after batches that are larger than its flow-control window', () => {
     const rig = new RemotePartitionRig().create('t')
     const partition = rig.leader.routes.route(rig.topic('t').id)!.replica(0)!
     for (let i = 0; i < 4; i++) partition.append(buildValueBatch(['x'.repeat(900_000)]), null)
@@ -113,7 +113,7 @@ describe('fetching from a remote leader', () => {
     expect(rig.wire.refused).toEqual([])
   })
 
-  test('a forked remote fetch continues after the original session is closed', () => {
+  test('a copy of a remote fetch session made with fork() keeps reading after the original session is closed', () => {
     const rig = new RemotePartitionRig().create('t')
     write(rig, 0, 3)
     const first = opened(rig)
@@ -127,7 +127,7 @@ describe('fetching from a remote leader', () => {
     expect(rig.reads.usedBytes).toBe(0)
   })
 
-  test('the leader stops sending at the credit limit if a remote fetch is not consumed', () => {
+  test('the leader stops sending records at the flow-control limit if the fetching broker does not consume them', () => {
     const rig = new RemotePartitionRig().create('t')
     const session = opened(rig)
     for (let i = 0; i < 40; i++) {
@@ -279,7 +279,7 @@ describe('malformed peer messages', () => {
     { kind: '__proto__' },
     { kind: 'end', id: 1, payload: 5 },
     'text',
-  ])('decodes the peer item %j as malformed', (item) => {
+  ])('a broker-to-broker message that contains the invalid item %j is decoded as malformed', (item) => {
     const head = new TextEncoder().encode(JSON.stringify([item]))
     const bytes = new Uint8Array(4 + head.length)
     new DataView(bytes.buffer).setUint32(0, head.length, true)

@@ -22,7 +22,7 @@ function createStubReplica(fates: string[]): Replica {
   } as unknown as Replica
 }
 
-test('a key lookup returns commit-unknown if the ISR is too small or leadership has ended', async () => {
+test('an idempotency key lookup returns commit-unknown if the ISR is too small or the broker has lost leadership', async () => {
   for (const fate of ['too-few-in-sync', 'lead-ended']) {
     const fates = Array.from({ length: 100 }, () => fate)
     expect(await findRecordsByIdempotencyKey([createStubReplica(fates)], new Uint8Array(32))).toEqual({
@@ -32,7 +32,7 @@ test('a key lookup returns commit-unknown if the ISR is too small or leadership 
   }
 })
 
-test('a key lookup waits for the commit outcome of the first attempt and then checks again', async () => {
+test('an idempotency key lookup waits until the original request has committed or failed, and then looks up the key again', async () => {
   expect(await findRecordsByIdempotencyKey([createStubReplica(['committed'])], new Uint8Array(32))).toMatchObject([
     { partition: 0 },
   ])

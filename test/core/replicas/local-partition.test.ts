@@ -35,7 +35,7 @@ function createPartitionImage(
   return { partition: 0, leader, ...epochs, replicas: [1, 2], isr, elr, adding: [] } as never
 }
 
-test('a rebuilt replica does not lead before it has fetched all committed records', () => {
+test('a replica that replaces a corrupt one does not act as leader until it has fetched all committed records', () => {
   const bench = new PartitionRig({}, { nodeId: 1, isAlone: false })
   bench.open()
   const held = new LocalPartition(topic, 0, bench.partition, context, listener, { isRenewed: true })
@@ -84,7 +84,7 @@ test('a request on a former leader does not wait for uncommitted records', () =>
   expect(bench.partition.highWatermark).toBe(0)
 })
 
-test('readers on a leader or follower wait at corrupt records while another ISR or ELR member may have them', () => {
+test('a read that reaches corrupt records waits as long as another in-sync or eligible leader replica may have an intact copy', () => {
   const bench = new PartitionRig()
   bench.open()
   for (const value of ['a', 'b', 'c']) bench.append([value])
@@ -118,7 +118,7 @@ test('readers on a leader or follower wait at corrupt records while another ISR 
   }
 })
 
-test('during a repair, the last eligible replica blocks readers and rejects appends as retryable', () => {
+test('while the only replica eligible to lead is being repaired, reads of corrupt records wait and appends fail with a retryable error', () => {
   const bench = new PartitionRig()
   bench.open()
   for (const value of ['a', 'b', 'c']) bench.append([value])

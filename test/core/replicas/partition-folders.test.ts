@@ -17,7 +17,7 @@ function openPartitionFolders({ disk, clock, commits }: PartitionRig): Partition
   return folders
 }
 
-test('keeps the first of several corrupt replicas across a restart and removes it once its successor is complete', () => {
+test('if a replica is replaced twice because of corruption, its original folder survives a restart and is deleted only on request', () => {
   const bench = new PartitionRig().open()
   const folders = openPartitionFolders(bench)
   const first = folders.inUse(topic.id, 0)

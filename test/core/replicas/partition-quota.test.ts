@@ -46,7 +46,7 @@ test('the quota counts partitions that are created but not yet open', async () =
   expect(await create('b', 2, done)).toBe('made')
 })
 
-test('the quota does not count a partition twice while it is being opened', async () => {
+test('the partition quota does not count a partition twice while the partition is being opened', async () => {
   const opened = Promise.withResolvers<void>()
   expect(await create('a', 5, opened.promise)).toBe('made')
   for (open['a'] = 0; open['a'] <= 5; open['a']++) {

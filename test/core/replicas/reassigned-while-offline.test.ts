@@ -54,33 +54,36 @@ function runBrokerOnce(disk: SimDisk, image: ClusterImage): SimDisk {
 test.each([
   ['another broker leads', 1, []],
   ['no broker leads', null, ['0']],
-] as const)('a returning broker deletes a reassigned partition only if it has a leader: %s', (_, leader, left) => {
-  const bench = new ClusterMachineRig({}, [null, null, null, null])
-  bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
-  bench.submit({ kind: 'create-topic', name: 't', partitions: 1 })
-  const { id } = bench.image.topicNamed('t')!
-  const hold = (replicas: number[], led: number | null): void => {
-    const epoch = bench.image.nextEpoch
-    const isr = led === null ? [] : replicas
-    const roles = { leader: led, lastKnownLeader: null, leaderEpoch: epoch, partitionEpoch: epoch }
-    bench.put({
-      kind: 'replicas-changed',
-      id,
-      partition: 0,
-      replicas,
-      adding: [],
-      removing: [],
-      isr,
-      elr: [],
-      ...roles,
-    })
-  }
-  const folders = (): string[] => disk.list(`topics/${id}`)
+] as const)(
+  'a broker that was offline while a partition was moved away deletes its replica only if the partition has a leader (%s)',
+  (_, leader, left) => {
+    const bench = new ClusterMachineRig({}, [null, null, null, null])
+    bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
+    bench.submit({ kind: 'create-topic', name: 't', partitions: 1 })
+    const { id } = bench.image.topicNamed('t')!
+    const hold = (replicas: number[], led: number | null): void => {
+      const epoch = bench.image.nextEpoch
+      const isr = led === null ? [] : replicas
+      const roles = { leader: led, lastKnownLeader: null, leaderEpoch: epoch, partitionEpoch: epoch }
+      bench.put({
+        kind: 'replicas-changed',
+        id,
+        partition: 0,
+        replicas,
+        adding: [],
+        removing: [],
+        isr,
+        elr: [],
+        ...roles,
+      })
+    }
+    const folders = (): string[] => disk.list(`topics/${id}`)
 
-  hold([1, 2, OFFLINE_BROKER_ID], 1)
-  let disk = runBrokerOnce(new SimDisk(new SimClock()), bench.image)
-  expect(folders()).toEqual(['0'])
-  hold([1, 2, 4], leader)
-  disk = runBrokerOnce(disk, bench.image)
-  expect(folders()).toEqual([...left])
-})
+    hold([1, 2, OFFLINE_BROKER_ID], 1)
+    let disk = runBrokerOnce(new SimDisk(new SimClock()), bench.image)
+    expect(folders()).toEqual(['0'])
+    hold([1, 2, 4], leader)
+    disk = runBrokerOnce(disk, bench.image)
+    expect(folders()).toEqual([...left])
+  },
+)

@@ -20,7 +20,7 @@ function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: s
   return { bench, start }
 }
 
-test('a cleanly stopped data directory is current only if no other process has registered since', () => {
+test('after a clean stop, a data directory counts as up to date only if its last process is also the last one that registered with the cluster', () => {
   const history = folderAfterCleanStop().start('b')
   expect(['a', 'elsewhere', undefined].map((previous) => history.classifyFolder(previous))).toEqual([
     'current',
@@ -29,14 +29,14 @@ test('a cleanly stopped data directory is current only if no other process has r
   ])
 })
 
-test('a crash makes the data directory unproven if that process had registered, and leaves it current otherwise', () => {
+test('after a crash, a rollback of the data directory is ruled out only if the crashed process never registered with the cluster', () => {
   const { start } = folderAfterCleanStop()
   start('b')
   const history = start('c')
   expect([history.classifyFolder('b'), history.classifyFolder('a')]).toEqual(['unproven', 'current'])
 })
 
-test('a corrupt starts file makes the data directory unproven instead of rolled back', () => {
+test('if the file that lists earlier broker starts is corrupt, the data directory is classified as unverified instead of rolled back', () => {
   const { bench, start } = folderAfterCleanStop()
   bench.disk.flip('starts', 20, 0)
   const history = start('b')

@@ -10,7 +10,7 @@ import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { PartitionRig } from '../partition/partition-bench.ts'
 
-test('fails commit waiters with lead-ended after a long loss of the lease, but not during a controller election', () => {
+test('callers waiting for a commit fail with lead-ended if the leader has had no lease for a long time, but not during a controller election', () => {
   const bench = new PartitionRig({}, { nodeId: 1, isAlone: false })
   bench.open()
   const { partition: live } = bench

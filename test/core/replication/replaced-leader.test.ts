@@ -59,13 +59,13 @@ test.each([
   },
 )
 
-test('a leader without a lease does not resolve the latest offset but accepts a cursor', async () => {
+test('a leader without a lease refuses to look up the latest offset, but accepts a read position given as a cursor', async () => {
   expect(await resolvePosition({ kind: 'latest' }, { hasLease: false })).toEqual({ kind: 'loading' })
   expect(await resolvePosition({ kind: 'latest' }, {})).toMatchObject({ offset: END_OFFSET })
   expect(await resolvePosition(cursor(3, 2), { hasLease: false })).toMatchObject({ offset: 3 })
 })
 
-test('returns trim-unconfirmed if the leader is replaced during a trim', async () => {
+test('a trim request fails with trim-unconfirmed if the leader is replaced before the trim completes', async () => {
   for (const isReplaced of [false, true]) {
     const replica = {
       highWatermark: END_OFFSET,

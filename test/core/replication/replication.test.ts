@@ -209,7 +209,7 @@ describe.each([
     expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
   })
 
-  test("housekeeping during a follower's log reset or truncation preserves its key state", () => {
+  test('background maintenance during a log reset or truncation on a follower preserves its idempotency keys', () => {
     for (const cuts of [false, true]) {
       const rig = rigOf()
       // A third replica is in the ISR but never fetches, so the records to be truncated stay uncommitted.
@@ -365,7 +365,7 @@ test.each([
   expect(answer.kind === 'answer' && answer.entries.map(({ partition }) => partition)).toEqual([1, 0])
 })
 
-test('a response lists a partition once if its follower restarts it while an update for the old replica is pending', () => {
+test('a fetch response lists a partition only once if the follower re-adds the partition while an earlier update for it is still unsent', () => {
   const { bench, timers, held } = new ReplicaHost(1, new SimWorld(), {})
   const assignment = { leaderEpoch: 1, partitionEpoch: 1, replicas: [1, 2], isr: [1, 2], minInSync: 1 }
   bench.run(bench.partition.becomeLeader(assignment))

@@ -132,7 +132,7 @@ test('after an unclean restart, transfers leadership to a follower with a longer
   expect(held.replica).toBe(null)
 })
 
-test("ignores a follower's offsets beyond the log end once the leader decides to keep leading", () => {
+test('after an unclean restart, a leader does not advance the high watermark from fetch offsets that a divergent follower reports beyond the log end', () => {
   const { held, hear, sync } = createUncleanLeader()
   hear(5, 1)
   sync([1, 2])
@@ -158,7 +158,7 @@ test('after an unclean restart, keeps leadership if no follower has more records
   }
 })
 
-test('after an unclean restart, waits a limited time for an unresponsive ELR member', () => {
+test('after an unclean restart, a leader waits only a limited time for an unresponsive eligible leader replica', () => {
   const { held, other, sync, pass } = createUncleanLeader()
   other.isFenced = true
   sync([1], [2])
@@ -168,7 +168,7 @@ test('after an unclean restart, waits a limited time for an unresponsive ELR mem
   expect([held.isComparingLogs, held.replica === null]).toEqual([false, false])
 })
 
-test('if recovery truncated the log, waits indefinitely for an ELR member that may have the records', () => {
+test('a leader whose log was truncated by recovery waits indefinitely for an eligible leader replica that may have the lost records', () => {
   const { held, other, events, commands, hear, sync, pass } = createUncleanLeader(true)
   other.isFenced = true
   sync([1], [2])
@@ -182,7 +182,7 @@ test('if recovery truncated the log, waits indefinitely for an ELR member that m
   expect([held.isComparingLogs, held.replica]).toEqual([true, null])
 })
 
-test('gives up truncated records if the other replica lacks them too or its broker is forgotten', () => {
+test('a leader whose log was truncated by recovery stops waiting for the lost records if the other replica lacks them too or is removed from the cluster', () => {
   for (const isForgotten of [false, true]) {
     const { held, hear, sync, pass } = createUncleanLeader(true)
     sync([1], [2])
@@ -194,7 +194,7 @@ test('gives up truncated records if the other replica lacks them too or its brok
   }
 })
 
-test('after truncation, waits for every ELR member before adding a follower with a longer log to the ISR', () => {
+test('a leader whose log was truncated by recovery waits for every eligible leader replica before adding a follower with a longer log to the ISR', () => {
   const { held, events, commands, hear, sync, pass } = createUncleanLeader(true)
   sync([1], [2, 3], [1, 2, 3])
   hear(5, 1)
@@ -206,7 +206,7 @@ test('after truncation, waits for every ELR member before adding a follower with
   expect(new Set(commands)).toEqual(new Set(['alter-partition']))
 })
 
-test('a follower with a truncated log stays marked as incomplete until its leader responds, even in the ISR', () => {
+test('a follower whose log was truncated by recovery stays flagged as possibly missing records until its leader responds, even if it is in the ISR', () => {
   const { held, sync } = createUncleanLeader(true)
   const { live } = held
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)
@@ -218,7 +218,7 @@ test('a follower with a truncated log stays marked as incomplete until its leade
   expect(live.isCutShort).toBe(false)
 })
 
-test('a follower with a truncated log stays incomplete until it reaches the log end of its new leader', () => {
+test('a follower whose log was truncated by recovery stays flagged as possibly missing records until it reaches the log end of its new leader', () => {
   const { held, sync, pass } = createUncleanLeader(true)
   const { live } = held
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)

@@ -36,7 +36,7 @@ test('a schedule coordinator that was loaded without a lease starts delivering o
   deliveries.end()
 })
 
-test('backs off between retries if a full disk rejects the renumbering of a scheduled batch', () => {
+test('delivery of scheduled records backs off if a full disk prevents it from storing new producer sequence numbers', () => {
   const clock = new SimClock()
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa' as TopicId, partition: 0 }
   const target = { ...name, producerId: 1, producerEpoch: 0, sequence: 5, places: [] }
@@ -62,7 +62,7 @@ test('backs off between retries if a full disk rejects the renumbering of a sche
   expect(refused).toBeWithin(2, 10)
 })
 
-test('redirects a scheduled record that a retiring partition rejected once the local metadata shows the retirement', () => {
+test('a scheduled record rejected by a retiring partition goes to another partition once the local metadata shows the retirement', () => {
   const clock = new SimClock()
   const topicId = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
   const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })

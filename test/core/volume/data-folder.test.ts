@@ -42,7 +42,7 @@ test('opening a data folder fails if it belongs to another cluster or node', () 
   expect(refusalOf(() => open(disk, { nodeId: 4 }))).toBe('foreign-node')
 })
 
-test('one corrupt or missing identity copy is tolerated, but a folder with data and no valid copy is rejected', () => {
+test('a data folder opens if one of its two identity files is corrupt or missing, but not if it has data and both files are unusable', () => {
   const disk = new SimDisk(new SimClock())
   const { identity } = open(disk)
   const bytes = disk.contentOf('identity')
@@ -69,7 +69,7 @@ test('one corrupt or missing identity copy is tolerated, but a folder with data 
   expect(refusalOf(() => open(none))).toBe('identity-missing')
 })
 
-test('the used flag is recovered from either identity copy after a crash between the two writes', () => {
+test('a data folder stays marked as previously used if the broker crashes after updating only one of its two identity files', () => {
   const disk = new SimDisk(new SimClock())
   const folder = open(disk)
   disk.onCall = ({ kind, path }) => {

@@ -26,7 +26,7 @@ function createFakeVolume(totalBytes: number, floorBytes = 0) {
   return { space, at, events, disk }
 }
 
-test('the disk space level drops at each threshold and recovers with hysteresis', () => {
+test('the disk space status worsens as free space falls below each threshold, and improves only once free space is well above that threshold', () => {
   const { space, at, events } = createFakeVolume(100 * GIB)
   expect(at(50 * GIB)).toBe('ok')
   expect(at(1.9 * GIB)).toBe('soft')
@@ -53,7 +53,7 @@ test('disk space thresholds are percentages of the size on a small volume', () =
   expect(space.freeBytesMin).toBe(5 * 1024 * 1024)
 })
 
-test('disk space thresholds are at least floorBytes, except on a small volume', () => {
+test('the configured floorBytes raises the low-disk-space thresholds on a large volume but not on a small one', () => {
   expect(createFakeVolume(1000 * GIB, 3 * GIB).at(2.9 * GIB)).toBe('critical')
   expect(createFakeVolume(GIB, 3 * GIB).at(0.06 * GIB)).toBe('soft')
 })

@@ -54,7 +54,7 @@ function rig() {
   return { clock, disk, story, halts, commits, a, b }
 }
 
-test('a group commit waits one idle tick, syncs all members together and acknowledges all before settling any', () => {
+test('a group commit waits one event-loop tick for more writes, syncs all logs together and marks all as synced before running completion callbacks', () => {
   const { clock, commits, story, a, b } = rig()
   commits.add(a)
   commits.add(a)
@@ -63,7 +63,7 @@ test('a group commit waits one idle tick, syncs all members together and acknowl
   expect(story).toEqual(['a writes', 'b writes', 'sync a b', 'a synced', 'b synced', 'a settles', 'b settles'])
 })
 
-test('a group commit syncs after four ticks even if new writes arrive in every tick', () => {
+test('a group commit syncs after four event-loop ticks even if new writes arrive in every tick', () => {
   const { clock, commits, story, a } = rig()
   let turns = 0
   const again = () => {

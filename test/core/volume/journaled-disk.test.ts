@@ -297,7 +297,7 @@ describe('JournaledDisk', () => {
     for (let i = 0; i < 5; i++) expect(contentOf(next, `${i}.log`)).toEqual(new Uint8Array(100).fill(7))
   })
 
-  test('fails all later syncs after a foreground or background sync fails', () => {
+  test('the write-ahead journal fails all later syncs after a foreground or background sync fails', () => {
     for (let failing = 1; failing <= 6; failing++) {
       const { clock, disk } = world()
       const journaled = clock.run(openJournaledDisk(disk))
@@ -329,7 +329,7 @@ describe('JournaledDisk', () => {
     }
   }
 
-  test('does not reuse a journal half until its files are durable', () => {
+  test('the write-ahead journal does not overwrite old entries until the files that they describe are synced', () => {
     for (let count = 8; count < 40; count += 3) {
       const { clock, disk } = world()
       const journaled = clock.run(openJournaledDisk(disk))
@@ -345,7 +345,7 @@ describe('JournaledDisk', () => {
     }
   })
 
-  test('keeps a removed file intact until the removal is durable, without a sync by the caller', () => {
+  test('after a power loss during the removal of a journaled file, the file is either intact or gone', () => {
     const ends = new Set<number>()
     for (let dieAt = 1, isOver = false; !isOver; dieAt++) {
       const { clock, disk } = world()
@@ -363,7 +363,7 @@ describe('JournaledDisk', () => {
     expect([...ends]).toEqual([300, -1])
   })
 
-  test('reports a durable journal entry that has become corrupt', () => {
+  test('recovery logs journal-damaged if a synced entry of the write-ahead journal is corrupt', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 4))
@@ -379,7 +379,7 @@ describe('JournaledDisk', () => {
     expect(told).toContainEqual({ kind: 'journal-damaged', fields })
   })
 
-  test('does not mistake client data for a journal entry', () => {
+  test('journal replay does not mistake client data that looks like a journal entry for a real entry', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 2))
@@ -428,7 +428,7 @@ describe('JournaledDisk', () => {
     expect(contentOf(next, '1.log').slice(0, 50)).toEqual(new Uint8Array(50).fill(2))
   })
 
-  test('switches journal halves early if the volume is too full for the journal to grow', () => {
+  test('the write-ahead journal reuses its existing space and loses no data if the disk is too full for it to grow', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openJournaledDisk(disk, [], { ...SMALL_JOURNAL_SETTINGS, halfBytes: 8 * 1024 * 1024 }))
     const files = clock.run(manyOn(journaled, 4))

@@ -58,7 +58,7 @@ test('restore names an object in cold storage, and --accept-data-loss skips it',
   })
 }, 60_000)
 
-test('topics and groups are archived before any segment closes, and status counts the unarchived records', async () => {
+test('topic metadata and group offsets are archived before any segment is closed, and the archive status counts the unarchived records', async () => {
   const objects = new Map<string, Uint8Array>()
   let topicId = ''
   await withBroker(objects, null, async (broker) => {

@@ -77,7 +77,7 @@ test('a link that is blocked in one direction delivers the request and withholds
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => told.length === 1)
 })
 
-test('a link with a delay and a bandwidth limit adds both latencies to a message', async () => {
+test('the test proxy delays a message by the configured latency plus its transfer time at the bandwidth limit', async () => {
   const { told, socket } = await dial(1)
   wires.set(1, TARGET_NODE_ID, { isHeld: false, delayMs: 100, bytesPerMs: 10 })
   const fromMs = performance.now()

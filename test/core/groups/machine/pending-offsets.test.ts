@@ -63,7 +63,7 @@ function pendingOffsets(): [number, number][] {
 }
 
 describe('transactional offset commits', () => {
-  test('rejects offsets with offsets-moved if the group has advanced past their `from` position', () => {
+  test('rejects a transactional offset commit with offsets-moved if the group has already advanced past the expected `from` offset', () => {
     rig.commit('a', [offsetAt(0, 5)])
     for (const _ of ['asked', 'asked again']) {
       expect(addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10, { from: 5 })]).kind).toBe('held')
@@ -105,7 +105,7 @@ describe('transactional offset commits', () => {
     expect(pollPositions('a')).toEqual(['0: 5', '1: null', '2: null', '3: null'])
   })
 
-  test('a transaction only advances its own pending offsets and does not resolve those of other transactions', () => {
+  test('the pending offset of a transaction never moves backwards, and ending one transaction does not affect the offsets of another', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 20)])
     expect(addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])).toEqual({ kind: 'held' })
@@ -199,7 +199,7 @@ describe('transactional offset commits', () => {
 })
 
 describe('group with a pending transactional offset', () => {
-  test('a new partition owner receives its position only after the transaction ends', () => {
+  test('a member that takes over a partition gets no start offset until the transaction with a pending offset for that partition ends', () => {
     rig.commit('a', [offsetAt(2, 5), offsetAt(3, 5)])
     addPendingOffsets(transaction(7), 'a', [offsetAt(2, 10), offsetAt(3, 10)])
     rig.join('b')
@@ -211,14 +211,14 @@ describe('group with a pending transactional offset', () => {
     expect(pollPositions('b')).toEqual(['2: 10', '3: 10'])
   })
 
-  test('the owning member reads from the pending offset inside the transaction and must wait outside it', () => {
+  test('a group member that polls inside its transaction continues from the uncommitted offset, but must wait if it polls outside the transaction', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])
     expect(pollPositions('a', transaction(7))).toEqual(['0: 10', '1: null', '2: null', '3: null'])
     expect(pollPositions('a')).toEqual(['1: null', '2: null', '3: null', '0: 7.0'])
     expect(pollPositions('a', transaction(7, 1))).toContain('0: 7.0')
   })
 
-  test('treats a member that lost and regained the partition as a different owner', () => {
+  test('a member that loses and regains a partition waits like a new owner for the transaction that has a pending offset there', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(3, 10)])
     rig.join('b')
     rig.poll('a')
@@ -226,7 +226,7 @@ describe('group with a pending transactional offset', () => {
     expect(pollPositions('a')).toContain('3: 7.0!')
   })
 
-  test('rejects other commits to the partition and rejects deleting its offsets or the group', () => {
+  test('while a transaction has a pending offset for a partition, rejects other commits to that partition and deletion of its offset or group', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])
     const refusal: GroupReply = {
       kind: 'offsets-pending',
@@ -249,7 +249,7 @@ describe('group with a pending transactional offset', () => {
     expect(rig.ask({ kind: 'delete-group', group: 'g' }).kind).toBe('deleted')
   })
 
-  test('does not expire the group when the offset retention time passes', () => {
+  test('an empty group does not expire while a transaction has a pending offset for it', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])
     rig.leave('a')
     rig.pass(8 * DAY_MS)
@@ -261,7 +261,7 @@ describe('group with a pending transactional offset', () => {
     expect(rig.machine.count).toBe(0)
   })
 
-  test('discards the pending offset if its topic is deleted, even if the transaction then commits', () => {
+  test('discards the pending offset of a transaction if the topic is deleted, even if the transaction then commits', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])
     rig.topics.delete('orders')
     rig.ask({ kind: 'refresh', group: 'g' })
@@ -272,7 +272,7 @@ describe('group with a pending transactional offset', () => {
   })
 })
 
-test('limits pending offsets per transaction and per group, and resolves the maximum number in one batch', () => {
+test('limits the number of pending offsets per transaction and per group, and can commit a transaction that is at the limit', () => {
   const group = 'g'.repeat(249)
   const letters = 'abcdefghijklmnopqrst'
   const ids = [...letters].map((letter) => letter.repeat(20) as TopicId)

@@ -64,7 +64,7 @@ describe('rebalance when a third consumer joins', () => {
 
 describe('rebalance when one of two consumers leaves', () => {
   for (const assignor of ['sticky', 'range'] as const) {
-    test(`the ${assignor} assignor immediately gives all partitions to the remaining member`, () => {
+    test(`when one of two consumers leaves, the ${assignor} assignor immediately gives all partitions to the remaining consumer`, () => {
       const rig = createTwoMemberGroup(assignor)
       rig.tell('a leaves', () => rig.leave('a'))
       expect(rig.story()).toBe(`${TWO_MEMBER_TRANSCRIPT}
@@ -159,7 +159,7 @@ describe('rebalance with the leader assignor', () => {
       })),
     })
 
-  test("applies the leader's plans as members join and leave, and elects a new leader if its session expires", () => {
+  test('a consumer group uses the assignments computed by its leader, and picks a new leader if the session of the leader expires', () => {
     const rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.tell('a joins', () => rig.join('a', { assignor: 'leader' }))
@@ -193,7 +193,7 @@ describe('rebalance with the leader assignor', () => {
 `)
   })
 
-  test("falls back to the sticky assignor if the leader's plan is late or invalid", () => {
+  test('a consumer group falls back to the sticky assignor if the assignment from its leader is late or invalid', () => {
     const rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.tell('a joins', () => rig.join('a', { assignor: 'leader', sessionMs: 100_000 }))

@@ -233,7 +233,7 @@ describe('assignment plan from the group leader', () => {
     rig.join('b', { topics: ['orders', 'payments'] })
   })
 
-  test('rejects a plan from a member that is not the leader, or for a stale epoch', () => {
+  test('rejects a partition assignment that comes from a member other than the group leader or has a stale epoch', () => {
     const whole = { a: [0, 1], b: [2, 3] }
     expectRefusal(put('b', whole), { kind: 'not-leader-member', group: 'g', member: 'b', leader: 'a' })
     expectRefusal(put('a', whole, { epoch: 1 }), { kind: 'stale-plan', group: 'g', epoch: 1, currentEpoch: 2 })
@@ -251,7 +251,7 @@ describe('assignment plan from the group leader', () => {
     ],
   ]
   for (const [what, asked, fault] of faults) {
-    test(`rejects a plan that ${what} and falls back to the sticky assignor`, () => {
+    test(`a consumer group falls back to the sticky assignor if its leader submits an assignment that ${what}`, () => {
       expect(rig.ask(put(...asked))).toEqual({ kind: 'invalid-plan', group: 'g', epoch: 2, fault } as GroupReply)
       const { members, state } = rig.group()
       expect(state).toBe('stable')
@@ -266,7 +266,7 @@ describe('assignment plan from the group leader', () => {
     })
   }
 
-  test('sends the planning input only to the leader and accepts a repeated plan without writing again', () => {
+  test('only the group leader receives the subscriptions needed to compute an assignment, and resubmitting an assignment writes no record', () => {
     const told = rig.heartbeat('a')
     expect(told).toMatchObject({
       leader: 'a',

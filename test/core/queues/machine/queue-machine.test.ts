@@ -6,7 +6,7 @@ const formatAttempts = (taken: { offset: number; attempt: number }[]): string =>
   taken.map(({ offset, attempt }) => `${offset}#${attempt}`).join(' ')
 
 describe('queue delivery', () => {
-  test('accepts acknowledgements in any order and retains no state for acknowledged records', () => {
+  test('a queue accepts acknowledgements in any order and retains no state for acknowledged records', () => {
     const rig = new QueueMachineRig().put()
     const [a, b, c] = rig.take(3)
     expect(rig.ack([c])).toEqual([])
@@ -122,7 +122,7 @@ describe('dead and unacknowledged queue records', () => {
     expect(rig.state()).toBe('next 1000 ready 0 leased 0 waiting 0 dead 0')
   })
 
-  test('limits the number of retained dead records only if they were copied to the dead-letter topic', () => {
+  test('a queue evicts dead records above its limit only if they were copied to the dead-letter topic', () => {
     const counts = [true, false].map((areThere) => {
       const rig = new QueueMachineRig().put()
       const taken = rig.take(6_000)

@@ -108,7 +108,7 @@ describe('Raft elections', () => {
     expect(commits(bench)).toEqual([3, 3, 3])
   })
 
-  test('a delayed timeout-now of an older term is ignored', () => {
+  test('a Raft follower ignores a delayed TimeoutNow message from an older term', () => {
     const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.raft(2).step({ from: testReplicaIdOf(3), to: testReplicaIdOf(2), term: 1, kind: 'timeout-now' })

@@ -16,7 +16,7 @@ describe('a Raft replica that lost acknowledged entries', () => {
     return bench
   }
 
-  test('neither grants votes nor campaigns', () => {
+  test('a Raft replica that lost acknowledged entries neither grants votes nor starts elections', () => {
     const bench = damaged()
     bench.tick(3, 60)
     expect([bench.raft(3).role, bench.raft(3).abstaining]).toEqual(['follower', true])
@@ -34,7 +34,7 @@ describe('a Raft replica that lost acknowledged entries', () => {
     expect(answers.map((message) => 'granted' in message && message.granted)).toEqual([false, false])
   })
 
-  test('is repaired by the leader that received its acknowledgements, and then votes again', () => {
+  test('a Raft replica that lost acknowledged entries receives them again from the same leader, and then resumes voting', () => {
     const bench = damaged()
     expect(bench.raft(1).progressOf(testReplicaIdOf(3))?.match).toBe(5)
     bench.heal()
@@ -46,7 +46,7 @@ describe('a Raft replica that lost acknowledged entries', () => {
     expect([2, 3].map((node) => bench.raft(node).role)).toContain('leader')
   })
 
-  test('stops abstaining after an entry of a newer term commits, if its lost entries were never committed', () => {
+  test('a Raft replica that lost only uncommitted entries resumes voting once an entry of a newer term commits', () => {
     const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.isolate(3)
@@ -60,7 +60,7 @@ describe('a Raft replica that lost acknowledged entries', () => {
     expect(bench.raft(3).abstaining).toBe(false)
   })
 
-  test('cannot be added as a voter while it abstains', () => {
+  test('a Raft replica that lost acknowledged entries cannot be added as a voter until it has recovered', () => {
     const bench = new RaftClusterRig(4, { voters: [1, 2], options: { quorumTicks: 99 } })
     bench.elect(1)
     bench.pass(13)

@@ -37,7 +37,7 @@ function withOneIntactCopy(): { bench: RaftClusterRig; index: number } {
 }
 
 describe('a rolled-back voter', () => {
-  test('catches up from a leader that still has its old acknowledgement', () => {
+  test('a Raft voter restored from a backup catches up even though the leader has recorded a higher match index for it', () => {
     const bench = new RaftClusterRig(3)
     bench.elect(1)
     const restore = backUp(bench, 3)
@@ -53,7 +53,7 @@ describe('a rolled-back voter', () => {
     expect(bench.raft(3).commitIndex).toBe(bench.raft(1).lastIndex)
   })
 
-  test('does not apply a restored entry that a later leader replaced', () => {
+  test('a Raft voter restored from a backup does not apply an entry from the backup that a later leader has overwritten', () => {
     const bench = new RaftClusterRig(3)
     bench.elect(3)
     bench.isolate(3)
@@ -71,7 +71,7 @@ describe('a rolled-back voter', () => {
   })
 
   test.each(['copied-folder', 'witness'] as const)(
-    'cannot form a majority with a lagging voter to elect a leader (evidence: %s)',
+    'a Raft voter that may have been rolled back cannot elect a leader together with a lagging voter (rollback detected by: %s)',
     (evidence) => {
       const { bench, index } = withOneIntactCopy()
       const seen = { index, term: 2 }
@@ -89,7 +89,7 @@ describe('a rolled-back voter', () => {
     },
   )
 
-  test('does not count toward the quorum for commits or reads', () => {
+  test('a Raft voter that may have been rolled back does not count toward the quorum for commits or reads', () => {
     const { bench } = withOneIntactCopy()
     bench.raft(3).suspectRollback('copied-folder')
     bench.isolate(2)
@@ -100,7 +100,7 @@ describe('a rolled-back voter', () => {
     expect(bench.at(1).reads).toEqual([])
   })
 
-  test('elects the voter with the most up-to-date log if every data folder is a copy', () => {
+  test('Raft elects the voter with the most up-to-date log if the data folders of all voters were restored from copies', () => {
     const { bench, index } = withOneIntactCopy()
     bench.at(1).start()
     bench.heal()
@@ -111,7 +111,7 @@ describe('a rolled-back voter', () => {
       expect([bench.raft(node).rollbackEvidence, bench.raft(node).termOf(index)]).toEqual([null, 2])
   })
 
-  test('does not become leader as a single voter from a backup that predates the other voters', () => {
+  test('a Raft voter does not elect itself after being restored from a backup taken when it was the only voter, if voters were added since', () => {
     const bench = new RaftClusterRig(3, { voters: [1] })
     bench.elect(1)
     const restore = backUp(bench, 1)
@@ -130,7 +130,7 @@ describe('a rolled-back voter', () => {
     expect([bench.raft(1).rollbackEvidence, bench.raft(1).voters.length]).toEqual([null, 3])
   })
 
-  test('becomes leader after copiedSoleVoterTicks if it is the only voter', () => {
+  test('the only Raft voter becomes leader after waiting copiedSoleVoterTicks if its data folder was restored from a copy', () => {
     const bench = new RaftClusterRig(1)
     bench.raft(1).suspectRollback('copied-folder')
     bench.pass(bench.options.copiedSoleVoterTicks - 1)
@@ -139,7 +139,7 @@ describe('a rolled-back voter', () => {
     expect([leaders(bench, [1]), bench.raft(1).rollbackEvidence]).toEqual([[1], null])
   })
 
-  test('causes a reported error instead of silent truncation of committed entries if the rollback was undetected', () => {
+  test('a Raft replica reports a rollback error if an append would overwrite one of its committed entries', () => {
     const { bench, index } = withOneIntactCopy()
     const entries = [{ index, count: 1, term: 3, body: { kind: 'noop' } }] as const
     const append = { kind: 'append', prevIndex: index - 1, prevTerm: 2, entries, commit: 0 } as const

@@ -139,7 +139,7 @@ test('scheduling an existing id replaces a waiting record, but is rejected once 
   expect(rig.schedule(['b', 'c']).kind).toBe('scheduled')
 })
 
-test('evicts the oldest outcome of a scheduled record when SCHEDULED_ENDED_MAX is exceeded', () => {
+test('the oldest stored outcome of a scheduled record is evicted when the number of outcomes exceeds SCHEDULED_ENDED_MAX', () => {
   const rig = new ScheduleMachineRig()
   const ended = { kind: 'ended', topicId: TOPIC, endedAt: NOW, isCancelled: false, partition: 0, offset: 0 } as const
   for (let i = 0; i < limits.SCHEDULED_ENDED_MAX; i++) rig.machine.apply({ ...ended, place: i, id: `id${i}` }, i)
@@ -181,7 +181,7 @@ const op = fc.record({
   partition: fc.nat({ max: 1 }),
 })
 
-test('binds each scheduled record to one batch at a time, numbers batches without gaps, and restores the same state from a compacted log', () => {
+test('under random commands, each scheduled record is in at most one delivery batch, batch sequences have no gaps, and compaction preserves the state', () => {
   fc.assert(
     fc.property(fc.array(op, { maxLength: 120 }), (ops) => {
       const rig = new ScheduleMachineRig()

@@ -122,7 +122,7 @@ describe('transactional producer ids', () => {
     expect(new Set(ended.map(({ producerId }) => producerId)).size).toBeLessThan(8)
   })
 
-  test('removes the state of a producer id after it has been idle', () => {
+  test('the transaction coordinator removes the state of a producer id that has been idle for 11 minutes', () => {
     const rig = new TransactionMachineRig()
     const id = rig.begun()
     rig.end(id, true)
@@ -133,7 +133,7 @@ describe('transactional producer ids', () => {
 })
 
 describe('named transactions', () => {
-  test('remembers the outcomes of thousands of transactions and evicts the oldest only if commits and aborts alternate often', () => {
+  test('the transaction coordinator remembers thousands of outcomes, and evicts the oldest only if commits and aborts alternate often', () => {
     const rig = new TransactionMachineRig()
     const outcomeOf = (id: ReturnType<TransactionMachineRig['begun']>): boolean | string => {
       const reply = rig.end(id, true)
@@ -211,7 +211,7 @@ describe('named transactions', () => {
 describe('one-shot transaction with an idempotency key', () => {
   const request = { keyHash: 'a'.repeat(32), digest: 'd1' }
 
-  test('a retry waits for the first request and then receives its stored result', () => {
+  test('a transactional request retried with the same idempotency key waits for the original request and then receives its stored result', () => {
     const rig = new TransactionMachineRig()
     const id = rig.begun({ request, partitions: [ordersPartition(0)] })
     expect(rig.begin({ request })).toMatchObject({ kind: 'wait-for', producerEpoch: id.producerEpoch })
@@ -223,7 +223,7 @@ describe('one-shot transaction with an idempotency key', () => {
     expect(rig.begin({ request: { ...request, digest: 'd2' } }).kind).toBe('begun')
   })
 
-  test('a repeated begin of the same attempt returns the same transaction, while another attempt must wait', () => {
+  test('a duplicate begin command returns the same transaction, but a separate retry with the same idempotency key must wait', () => {
     const rig = new TransactionMachineRig()
     const runner = { nodeId: 1, epoch: 1, attempt: 7 }
     const begun = rig.begin({ request, runner, partitions: [ordersPartition(0)] })
@@ -275,7 +275,7 @@ describe('transaction record format', () => {
   const good = { digest: 'd', producerId: 1, producerEpoch: 1, result: null }
   const key = encoder.encode(`key/${'a'.repeat(32)}`)
 
-  test('throws UnreadableRecord for a transaction record with an unknown key or an invalid value', () => {
+  test('decoding a transaction record with an unknown key or an invalid value throws UnreadableRecordError', () => {
     expect(transactionRecordCodec.decode({ key, value: encoder.encode(JSON.stringify(good)) })).toMatchObject(good)
     for (const value of ['{', '[]', JSON.stringify({ ...good, more: 1 }), JSON.stringify({ ...good, digest: 1 })]) {
       expect(() => transactionRecordCodec.decode({ key, value: encoder.encode(value) })).toThrow(UnreadableRecordError)
