@@ -200,8 +200,9 @@ export const SETTINGS = {
     }),
     default: 0,
     about:
-      'Broker ID, unique within the cluster. 0 uses the ID stored in the data directory, or 1 if the directory ' +
-      'is empty. "hostname" adds 1 to the number at the end of the host name, so host naru-2 is broker 3.',
+      'Broker ID, unique within the cluster. Pass a number or the word "hostname". With "hostname", the ID is the ' +
+      'number at the end of the host name plus one, so host naru-2 is broker 3. With the default, the broker keeps ' +
+      'the ID stored in its data directory, and a broker with an empty directory gets the ID 1.',
   },
   clusterSecretFile: {
     schema: z.string(),

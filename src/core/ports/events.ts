@@ -236,8 +236,8 @@ export const EVENTS = {
 
   // --- Disk and write-ahead journal ---
   'disk-space': warn(
-    'Free disk space is running low: see the runbook `disk-low`. If free space falls below the minimum required ' +
-      'for writes, the broker rejects new records: see the runbook `disk-refusing`.',
+    'Free disk space is running low: see `/docs/runbooks/disk-low`. If free space falls below the minimum required ' +
+      'for writes, the broker rejects new records: see `/docs/runbooks/disk-refusing`.',
     'from to freeBytes totalBytes',
   ),
   'disk-space-back': info('Free disk space is back to normal.', 'from to freeBytes totalBytes'),
@@ -276,7 +276,7 @@ export const EVENTS = {
   ),
   'scrub-completed': info('The background scrub verified every local replica.', 'replicas bytes corruptReplicas ms'),
   'log-offline': error(
-    'A partition log could not be opened, so this broker does not serve the partition. See the runbook `damaged`.',
+    'A partition log could not be opened, so this broker does not serve the partition. See `/docs/runbooks/damaged`.',
     'path detail',
   ),
   'log-tail-cut': warn(
@@ -425,7 +425,7 @@ export const EVENTS = {
   // --- Groups, queues, schedules and transactions ---
   'groups-unreadable': error(
     'The broker cannot read a partition of the internal topic __groups, so the consumer groups stored in that ' +
-      'partition are offline. See the runbook `damaged`.',
+      'partition are offline. See `/docs/runbooks/damaged`.',
     'topic partition why',
   ),
   'machine-snapshot-unreadable': warn(
@@ -441,7 +441,7 @@ export const EVENTS = {
   ),
   'queues-unreadable': error(
     'The broker cannot read a partition of the internal topic __queues, so the queues stored in that partition ' +
-      'are offline. See the runbook `damaged`.',
+      'are offline. See `/docs/runbooks/damaged`.',
     'topic partition why',
   ),
   'transactions-unreadable': error(
@@ -451,7 +451,7 @@ export const EVENTS = {
   ),
   'schedules-unreadable': error(
     'The broker cannot read a partition of the internal topic __schedules, so the delayed records and schedules ' +
-      'stored in that partition are offline. See the runbook `damaged`.',
+      'stored in that partition are offline. See `/docs/runbooks/damaged`.',
     'topic partition why',
   ),
   'archive-unreadable': error(
