@@ -13,7 +13,9 @@ test.each([
 })
 
 test.each(['naru', 'naru2', 'naru.rack-2'])('--node-id hostname rejects host %s', (hostname) => {
-  expect(() => resolveNodeId({ nodeId: 'hostname' }, hostname)).toThrow(`but it is "${hostname}"`)
+  expect(() => resolveNodeId({ nodeId: 'hostname' }, hostname)).toThrow(
+    `The host name of this machine is "${hostname}"`,
+  )
 })
 
 test('seed addresses are normalised, so that equal lists compare equal', () => {

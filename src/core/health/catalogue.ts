@@ -92,7 +92,7 @@ export const FINDING_CATALOGUE = {
     doNext:
       'The controller adjusts the number of voters within seconds after brokers join or are removed. If the ' +
       'finding persists, run `naru cluster status`, then start the brokers that are down or remove them with ' +
-      '`naru cluster forget`. Undo any manual change to the voters.',
+      '`naru cluster forget BROKER`. Undo any manual change to the voters.',
     prevent: 'After adding or removing a broker, wait until health is ok before you stop another one.',
   },
   'rack-loss-stops-writes': {
@@ -103,7 +103,7 @@ export const FINDING_CATALOGUE = {
     doNext:
       'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over ' +
       'the racks. If the finding names a topic, move one replica of each listed partition to another rack with ' +
-      '`naru cluster reassign`. `naru cluster status` shows the rack of each broker.',
+      '`naru cluster reassign TOPIC PARTITION BROKERS`. `naru cluster status` shows the rack of each broker.',
     prevent: 'Use at least three racks, and start the brokers of all racks before you create topics.',
   },
   'peer-down': {
