@@ -91,7 +91,7 @@ const GENERATED: Step = {
 const BUILT: Step = {
   name: 'client, compatibility, conformance and end-to-end tests',
   // These tests mostly wait, so more of them run at once than there are cores.
-  command: [...TEST, '--parallel=4', ...testFiles('{client,compat,conformance,e2e}')],
+  command: [...TEST, '--parallel=3', ...testFiles('{client,compat,conformance,e2e}')],
   env: { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT },
 }
 

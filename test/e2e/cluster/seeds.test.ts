@@ -100,7 +100,7 @@ test(
     rmSync(join(folder, '1'), { recursive: true })
     const replacement = spawn(1)
     await waitForLog(replacement, /replacement-required/)
-    await waitUntilBlocked(urls[0], 'run `naru cluster replace 1` against another broker')
+    await waitUntilBlocked(urls[0], 'cluster replace 1` with --server set to another broker')
     await waitUntilFenced(two, 1)
     const command = /"command":"naru ([^"]+)"/.exec(replacement.output)![1]
     expect(await naru(...command.split(' '))).toMatchObject({ code: 0 })

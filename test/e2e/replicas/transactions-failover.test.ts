@@ -6,7 +6,7 @@
 // This lets the test prolong the interval between the commit decision and the last marker.
 
 import { expect, test } from 'bun:test'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const NODES = [1, 2, 3]
@@ -15,6 +15,22 @@ const WAIT_TIMEOUT_MS = 30_000
 
 interface Topic {
   readonly partitions: readonly { readonly partition: number; readonly leader: number | null; readonly isr: number[] }[]
+}
+
+/**
+ * Produces one record. Leadership returns to a broker a few seconds after its restart, and a request can be rejected
+ * without effect during that move. Only such a rejection is retried.
+ */
+async function produce(broker: BrokerProcess, path: string, value: number): Promise<void> {
+  const deadline = Date.now() + WAIT_TIMEOUT_MS
+  for (;;) {
+    try {
+      return void (await broker.call('POST', path, { value }))
+    } catch (error) {
+      if (!/"code":"no-leader","outcome":"none"/.test(String(error)) || Date.now() > deadline) throw error
+      await Bun.sleep(50)
+    }
+  }
 }
 
 test('a committed transaction completes if its coordinator or a partition leader is killed before the last marker', async () => {
@@ -48,7 +64,7 @@ test('a committed transaction completes if its coordinator or a partition leader
         const value = before.length + partition
         for (const topic of ['told', 'waits']) {
           const path = `/v1/topics/${topic}/partitions/${partition}/records?transaction=${transaction}`
-          await anyone().call('POST', path, { value })
+          await produce(anyone(), path, value)
         }
         committed = [...committed, value]
       }

@@ -22,7 +22,8 @@ function validateCommandLine(line: string): string {
   const { operands, unknown } = command.parseOptions(words)
   const needed = command.registeredArguments.filter(({ required }) => required).length
   if (command.commands.length > 0) return `${line}: no such command`
-  return unknown.length > 0 || operands.length !== needed ? `${line}: other arguments` : 'good'
+  const fits = operands.length >= needed && operands.length <= command.registeredArguments.length
+  return unknown.length > 0 || !fits ? `${line}: other arguments` : 'good'
 }
 
 test('every command recommended by a health finding exists and has valid arguments', () => {
