@@ -57,6 +57,15 @@ test.each([
   TIMEOUT_MS,
 )
 
+test(
+  'the simulation does not destroy the only voter while a disconnected broker still lists three voters',
+  () => {
+    const { failure, faults } = runClusterSim(2055)
+    expect([failure, faults.has('lost-disk')]).toEqual([null, true])
+  },
+  TIMEOUT_MS,
+)
+
 test.each(EASILY_DETECTED_BUGS)(
   'the cluster simulation detects the injected bug %s',
   (mistake) => {

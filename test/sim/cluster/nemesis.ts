@@ -265,13 +265,16 @@ export class ClusterNemesis {
 
   /** True if losing one broker would leave a majority of voters and a replica of every partition. */
   get #mayLoseOne(): boolean {
-    const voters = this.#cluster.brokers.map(({ life }) => {
-      const raft = life?.parts?.metadata.quorum.raft
-      // A partitioned leader may have appended a voter change that no other broker has seen.
-      return raft === undefined || raft === null || raft.votersIndex > raft.commitIndex ? 0 : raft.voters.length
-    })
+    const rafts = this.#cluster.brokers.flatMap(({ life }) => life?.parts?.metadata.quorum.raft ?? [])
+    // A disconnected broker may still list voters that have been removed, so only the newest list counts.
+    const newest = Math.max(...rafts.map(({ votersIndex }) => votersIndex))
+    // A partitioned leader may have appended a voter change that no other broker has seen.
+    const hasThreeVoters = rafts.some(
+      ({ voters, votersIndex, commitIndex }) =>
+        votersIndex === newest && votersIndex <= commitIndex && voters.length >= 3,
+    )
     const isDrained = [...(this.#cluster.image?.brokers() ?? [])].some(({ drains }) => drains !== undefined)
-    return Math.max(...voters) >= 3 && this.#isWell && this.#spoilt === null && !isDrained
+    return hasThreeVoters && this.#isWell && this.#spoilt === null && !isDrained
   }
 
   /**
