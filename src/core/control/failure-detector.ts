@@ -30,6 +30,7 @@ export interface FailureDetectorDeps {
   readonly metadata: {
     readonly image: ClusterImage
     readonly isController: boolean
+    readonly isImageOfCurrentTerm: boolean
     readonly controller: number | null
     /** Reports that the controller's process appears to be dead. */
     controllerGone(nodeId: number): void
@@ -75,6 +76,8 @@ export class BrokerFailureDetector {
     connected: ReadonlySet<number>,
   ): boolean {
     const { metadata, nodeId: ownId } = this.#context
+    // Until its first commit, a new controller's image may lack the live brokers and the feature level.
+    if (metadata.isController && !metadata.isImageOfCurrentTerm) return true
     const { image } = metadata
     const known = image.broker(nodeId)
     if (image.featureLevel < RECOVERY_FEATURE_LEVEL || known === null) return false

@@ -198,6 +198,15 @@ export class MetadataService {
     return this.#runtime.phase === 'active'
   }
 
+  /**
+   * Whether the image includes an entry of the current Raft term, and therefore all entries of earlier terms. A new
+   * controller accepts commands before that. After a restart, its image can be outdated or empty until then.
+   */
+  get isImageOfCurrentTerm(): boolean {
+    const { raft } = this.quorum
+    return raft !== null && this.#end > 0 && raft.termOf(this.#end - 1) === raft.term
+  }
+
   /** Reports that the controller's process has exited, so that an election starts without waiting for the timeout. */
   controllerGone(nodeId: number): void {
     this.quorum.reportProcessExit(nodeId)

@@ -12,6 +12,7 @@ class FailureDetectorRig {
   readonly bench = new ClusterMachineRig({}, [null, null, null])
   readonly commands: ClusterCommand[] = []
   isController = true
+  isImageOfCurrentTerm = true
   controller: number | null = 1
   readonly gone: number[] = []
   /** The result of each successive probe. True means that the connection is refused. */
@@ -121,4 +122,13 @@ test('a new controller probes every other live broker', () => {
   watch.failures.checkAllBrokers()
   watch.clock.pass(1_000)
   expect(new Set(watch.asked)).toEqual(new Set([2, 3]))
+})
+
+test('a new controller defers registrations until its image includes the entries of earlier terms', () => {
+  const watch = new FailureDetectorRig()
+  const unknownBroker = { nodeId: 4, incarnationId: 'restarted' }
+  watch.isImageOfCurrentTerm = false
+  expect(watch.failures.defersRegistration(unknownBroker, new Set())).toBe(true)
+  watch.isImageOfCurrentTerm = true
+  expect(watch.failures.defersRegistration(unknownBroker, new Set())).toBe(false)
 })
