@@ -260,7 +260,7 @@ export class ArchivedLog implements ArchiveTier {
   async #load(): Promise<void> {
     const { timers } = this.#context
     while (!this.#isEnded && !(await this.#tryLoad())) {
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + LOAD_RETRY_INTERVAL_MS, { expire: resolve }))
+      await timers.sleep(LOAD_RETRY_INTERVAL_MS)
     }
   }
 

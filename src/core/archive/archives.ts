@@ -270,9 +270,7 @@ export class ArchiveService {
         ask,
       )
     }
-    const pause = new Promise<void>((resolve) =>
-      timers.at(timers.nowMs() + RESTORE_RESPONSE_WAIT_MS, { expire: resolve }),
-    )
+    const pause = timers.sleep(RESTORE_RESPONSE_WAIT_MS)
     await Promise.race([this.#restore.ended, pause])
     return this.#restore.progress
   }

@@ -244,8 +244,7 @@ export class ArchiveUploader implements Expirable {
         return true
       }
       if (added.kind === 'not-begun' || added.kind === 'stale-leader') return false
-      const { timers } = this.#context
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + BACKOFF_MS_MIN, { expire: resolve }))
+      await this.#context.timers.sleep(BACKOFF_MS_MIN)
     }
     return false
   }

@@ -13,6 +13,11 @@ export interface YieldingClock {
   yieldToEventLoop(run: () => void): void
 }
 
+/** Resolves after the event loop has processed the input that is already pending. */
+export function yieldToEventLoop(clock: Pick<YieldingClock, 'yieldToEventLoop'>): Promise<void> {
+  return new Promise((resolve) => clock.yieldToEventLoop(resolve))
+}
+
 export class TimeSlicer {
   readonly #clock: YieldingClock
   #endMs: number

@@ -3,6 +3,7 @@
 // them. Wake-ups are spread over several ticks, so that thousands of polls with the same topic or deadline do not block
 // the event loop.
 
+import { yieldToEventLoop } from '../base/index.ts'
 import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
@@ -145,7 +146,7 @@ export class FetchWaitManager {
 
   /** Resolves in a later tick of the event loop. */
   yieldToEventLoop(): Promise<void> {
-    return new Promise((resolve) => this.#clock.yieldToEventLoop(resolve))
+    return yieldToEventLoop(this.#clock)
   }
 
   #scheduleWake(): void {

@@ -124,7 +124,6 @@ export class BrokerFailureDetector {
   }
 
   #wait(): Promise<void> {
-    const { timers } = this.#context
-    return new Promise((resolve) => timers.at(timers.nowMs() + PROBE_INTERVAL_MS, { expire: () => resolve() }))
+    return this.#context.timers.sleep(PROBE_INTERVAL_MS)
   }
 }

@@ -158,9 +158,7 @@ export class ClusterMember {
         )
       }
       if (!isWaiting) events.warn('waiting-for-controller', { why: reply.kind })
-      await new Promise<void>((resolve) => {
-        timers.at(timers.nowMs() + REGISTER_RETRY_INTERVAL_MS, { expire: resolve })
-      })
+      await timers.sleep(REGISTER_RETRY_INTERVAL_MS)
     }
   }
 
@@ -186,9 +184,7 @@ export class ClusterMember {
     const { cluster, timers } = this.#deps
     if (cluster === null) return
     let isLate = false
-    const late = new Promise<void>((resolve) => {
-      timers.at(timers.nowMs() + RESIGN_TIMEOUT_MS, { expire: () => resolve() })
-    }).then(() => void (isLate = true))
+    const late = timers.sleep(RESIGN_TIMEOUT_MS).then(() => void (isLate = true))
     await Promise.race([late, this.#resignLeaderships(() => isLate)])
   }
 

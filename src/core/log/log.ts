@@ -6,7 +6,7 @@
 // leader's start offset (`startAt`). Truncation and reset are recorded in the recovery checkpoint first, which makes
 // them atomic across crashes.
 
-import { assert, SerialExecutor, type BorrowedBytesCallback } from '../base/index.ts'
+import { assert, SerialExecutor, type BorrowedBytesCallback, yieldToEventLoop } from '../base/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import { LogTail } from './append/log-tail.ts'
@@ -255,7 +255,7 @@ export class Log implements CompactableLog, RepairableLog {
    */
   async scansFinished(): Promise<void> {
     await Promise.allSettled(this.#scans)
-    await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
+    await yieldToEventLoop(this.#context.clock)
   }
 
   offsetAtTime(ms: number): Promise<number> {
@@ -491,7 +491,7 @@ export class Log implements CompactableLog, RepairableLog {
     this.#damages.keep((damage) => damage.nextReadableOffset > offset)
     for (const segment of gone) {
       segment.remove()
-      if (gone.length > 1) await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
+      if (gone.length > 1) await yieldToEventLoop(this.#context.clock)
     }
   }
 

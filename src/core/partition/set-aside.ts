@@ -1,6 +1,7 @@
 // Copies committed records to a file before they are truncated because an operator accepted their loss. The file holds
 // the stored batches back to back, like a segment. The broker never reads or deletes it.
 
+import { yieldToEventLoop } from '../base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
 
@@ -33,7 +34,7 @@ export async function backUpDivergentLogTail(
         file.write(read.bytes, position)
         position += read.bytes.length
         offset = read.nextOffset
-        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+        await yieldToEventLoop(clock)
       }
       await commits.syncNow([file], [FOLDER, ROOT])
     } finally {

@@ -6,6 +6,7 @@
 // covers are deleted, because it then becomes the only source of their producer state. A synced snapshot is therefore
 // stored twice, as `<offset>.producers` and `<offset>.producers.copy`, so that one flipped bit cannot lose that state.
 
+import { yieldToEventLoop } from '../base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
@@ -164,7 +165,7 @@ export class ProducerSnapshotStore {
         const count = file.read(slice, position)
         copy.write(slice.subarray(0, count), position)
         if (count < slice.length) return copy
-        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+        await yieldToEventLoop(clock)
       }
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
@@ -200,7 +201,7 @@ export class ProducerSnapshotStore {
         position += chunk.length
         if (position < pauseAt) continue
         pauseAt += WRITTEN_PER_TURN_BYTES
-        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+        await yieldToEventLoop(clock)
       }
       return true
     } catch (error) {
@@ -234,7 +235,7 @@ export class ProducerSnapshotStore {
       const step = steps.next()
       if (step.done === true) return step.value
       if (clock.monotonic() < sliceEndMs) continue
-      await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+      await yieldToEventLoop(clock)
       sliceEndMs = clock.monotonic() + RESTORE_SLICE_MS
     }
   }

@@ -2,7 +2,7 @@
 // performs the checks that need no records (unknown topic, unallocated producer id, too few replicas) and serializes
 // requests that share an Idempotency-Key. It also implements `ProduceSessionDependencies` for its sessions.
 
-import { isInternalName, type TopicId } from '../base/index.ts'
+import { isInternalName, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import type { TopicCommand, TopicImage } from '../cluster/index.ts'
 import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -143,7 +143,7 @@ export class ProduceService implements ProduceSessionDependencies {
   }
 
   #yieldToEventLoop(): Promise<void> {
-    return new Promise((resolve) => this.#context.clock.yieldToEventLoop(resolve))
+    return yieldToEventLoop(this.#context.clock)
   }
 
   /** Checks the producer id and epoch of each validated batch. Returns an error if the caller may not use them. */

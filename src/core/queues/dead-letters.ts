@@ -65,8 +65,7 @@ export class DeadLetterWriter {
         backoffMs = BACKOFF_MS_MIN
         continue
       }
-      const { timers } = this.#context
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + backoffMs, { expire: resolve }))
+      await this.#context.timers.sleep(backoffMs)
       backoffMs = Math.min(backoffMs * 2, BACKOFF_MS_MAX)
     }
   }

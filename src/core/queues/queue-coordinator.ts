@@ -246,7 +246,7 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
       else {
         // The failure is temporary, such as a full disk or a disconnected broker, so retry.
         this.#isStale = true
-        await new Promise<void>((resolve) => timers.at(timers.nowMs() + REFRESH_RETRY_MS, { expire: resolve }))
+        await timers.sleep(REFRESH_RETRY_MS)
       }
     }
     this.#isRefreshing = false

@@ -373,7 +373,7 @@ export class QueueService {
   async #waitForCopies(deadlineMs: number): Promise<boolean> {
     const timers = this.#timers
     if (timers.nowMs() >= deadlineMs) return false
-    await new Promise<void>((resolve) => timers.at(timers.nowMs() + DEAD_LETTER_POLL_INTERVAL_MS, { expire: resolve }))
+    await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
     return true
   }
 

@@ -8,6 +8,7 @@
 // under a temporary name, synced and renamed, and then the folder is synced. Any defect in a `.snapshot` file is
 // therefore corruption, not an incomplete write.
 
+import { yieldToEventLoop } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
@@ -84,7 +85,7 @@ export class RaftSnapshots {
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       if (isControlBatch(bytes, at) || !reader.open(bytes, at, codec)) continue
       for (let record = reader.next(); record !== null; record = reader.next()) visit(copyStoredRecord(record))
-      await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+      await yieldToEventLoop(clock)
     }
     return head
   }
@@ -229,7 +230,7 @@ export class RaftSnapshots {
         if (some.length < RECORDS_PER_TURN) continue
         put(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
         some = []
-        await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+        await yieldToEventLoop(clock)
       }
       if (some.length > 0) put(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
       put(encodeControlBatch({ kind: 'end' }, index, term, codec))

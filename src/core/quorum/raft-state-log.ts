@@ -3,7 +3,7 @@
 // and voter changes) also take offsets. This class translates Raft roles into leadership events, and the commit index
 // into a committed end offset.
 
-import { assert, TimeSlicer } from '../base/index.ts'
+import { assert, TimeSlicer, yieldToEventLoop } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
 import type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal, StoredRecord } from '../machine/index.ts'
 import { NO_PEERS, type Peers, type Random } from '../ports/index.ts'
@@ -192,7 +192,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
         await slices.pause()
       }
       from = lastIndexOf(entries.at(-1)!) + 1
-      if (from < upTo) await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+      if (from < upTo) await yieldToEventLoop(clock)
     }
   }
 

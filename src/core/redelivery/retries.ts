@@ -159,7 +159,7 @@ export class GroupRetries {
         return copied.result === '' ? to : (JSON.parse(copied.result) as typeof to)
       }
       if (timers.nowMs() >= deadlineMs) return { kind: 'not-copied', topic: to.topic, refusal: null, hasOthers }
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + COPY_RETRY_INTERVAL_MS, { expire: resolve }))
+      await timers.sleep(COPY_RETRY_INTERVAL_MS)
     }
   }
 }

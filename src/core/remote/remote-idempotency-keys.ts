@@ -112,9 +112,7 @@ export class RemoteIdempotencyKeys {
       if (refusal !== null && !isTransient(refusal)) return refusal
       if (timers.nowMs() >= reachByMs || !this.#context.locator.hasSamePartitionCount(topic))
         return this.#context.locator.notLeaderRefusal(topic.id, topic.name, partition)
-      await new Promise<void>(
-        (resolve) => void timers.at(timers.nowMs() + LEADER_RETRY_INTERVAL_MS, { expire: resolve }),
-      )
+      await timers.sleep(LEADER_RETRY_INTERVAL_MS)
     }
   }
 

@@ -1,7 +1,7 @@
 // Repairs corrupt local replicas from the other replicas of their partitions, serves intact batches to other brokers,
 // and verifies replicas on request. The README in this folder describes the policy.
 
-import { Budget, type TopicId } from '../base/index.ts'
+import { Budget, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { RepairSource } from '../log/index.ts'
@@ -148,7 +148,7 @@ export class ReplicaRepairManager {
 
   async #run(replica: LocalPartition, job: RepairJob): Promise<void> {
     // Yield first, because the read that found the corruption is still on the stack.
-    await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
+    await yieldToEventLoop(this.#context.clock)
     const isActive = (): boolean => this.#jobs.get(replica) === job && this.#isRepairable(replica)
     let verifiedLeader: number | null = null
     while (isActive()) {
@@ -159,8 +159,7 @@ export class ReplicaRepairManager {
       }
       if (!isActive()) break
       replica.setRepair({ allowsRebuild: verifiedLeader !== null })
-      const { timers } = this.#context
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + job.retryMs, { expire: resolve }))
+      await this.#context.timers.sleep(job.retryMs)
       job.retryMs = Math.min(2 * job.retryMs, RETRY_MS_MAX)
     }
     this.#finish(replica, job)

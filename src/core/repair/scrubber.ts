@@ -110,7 +110,7 @@ export class Scrubber {
     const { timers } = this.#context
     do {
       const wakeMs = Math.min(deadlineMs, timers.nowMs() + SLEEP_MS_MAX)
-      await new Promise<void>((resolve) => timers.at(wakeMs, { expire: resolve }))
+      await timers.sleepUntil(wakeMs)
     } while (timers.nowMs() < deadlineMs)
   }
 }

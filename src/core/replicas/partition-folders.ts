@@ -7,7 +7,7 @@
 //
 // The latest folder is in use. Partition folders are not renamed, because the disk journal may refer to their files.
 
-import { isTopicId, SerialExecutor, type TopicId } from '../base/index.ts'
+import { isTopicId, SerialExecutor, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import type { ClusterImage, TopicImage } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
@@ -180,7 +180,7 @@ export class PartitionFolders {
     for (const file of disk.list(folder)) {
       if (this.#isClosing) return
       disk.remove(`${folder}/${file}`)
-      await new Promise<void>((resolve) => clock.yieldToEventLoop(resolve))
+      await yieldToEventLoop(clock)
     }
     if (!this.#isClosing) disk.remove(folder)
   }

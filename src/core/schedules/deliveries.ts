@@ -1,6 +1,6 @@
 // Runs all deliveries of one schedule state machine, from its load until it is reloaded or leadership ends.
 
-import type { TopicId } from '../base/index.ts'
+import { type TopicId, yieldToEventLoop } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import { CronTrigger } from './cron-clock.ts'
 import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from './delivery-host.ts'
@@ -35,11 +35,7 @@ export class ScheduledDeliveries {
       get isOver() {
         return isOver()
       },
-      wait: (ms) =>
-        new Promise((resolve) => {
-          if (ms === 0) clock.yieldToEventLoop(resolve)
-          else timers.at(timers.nowMs() + ms, { expire: resolve })
-        }),
+      wait: (ms) => (ms === 0 ? yieldToEventLoop(clock) : timers.sleep(ms)),
     }
     this.#crons = new CronTrigger(this.#host)
   }

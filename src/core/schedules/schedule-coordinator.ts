@@ -2,6 +2,7 @@
 // of each topic. If the state machine is reloaded after a lost append, the deliveries restart and resume unfinished
 // work from its state.
 
+import { yieldToEventLoop } from '../base/index.ts'
 import { SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { Disk } from '../ports/index.ts'
 import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
@@ -39,11 +40,7 @@ export class ScheduleCoordinator {
   constructor(replica: Replica, context: ScheduleCoordinatorContext) {
     this.#context = context
     const { clock, timers, codec, events, batchEncoder, disk, snapshotBytes, notCoordinator, hasLease } = context
-    this.stored = new ScheduledRecordReader(
-      replica,
-      codec,
-      () => new Promise((resolve) => clock.yieldToEventLoop(resolve)),
-    )
+    this.stored = new ScheduledRecordReader(replica, codec, () => yieldToEventLoop(clock))
     this.#machine = new ScheduleMachine(clock.now())
     this.#coordinator = new Coordinator({
       topic: SCHEDULES_TOPIC,

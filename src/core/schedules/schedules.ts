@@ -4,7 +4,7 @@
 // Any broker accepts new records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
 // the edge is responsible for forwarding them.
 
-import { isBugInjected, limits, type TopicId } from '../base/index.ts'
+import { isBugInjected, limits, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import {
   REMOTE_SCHEDULING_FEATURE_LEVEL,
   SCHEDULES_FEATURE_LEVEL,
@@ -325,7 +325,7 @@ export class ScheduleService {
       if (waiting.length >= limit * 2 + 1_000) sort()
       return true
     })
-    for (const _ of steps ?? []) await new Promise<void>((resolve) => this.#options.clock.yieldToEventLoop(resolve))
+    for (const _ of steps ?? []) await yieldToEventLoop(this.#options.clock)
     sort()
     return waiting
   }

@@ -8,7 +8,7 @@
 // The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
 // README.md.
 
-import { Deque, isBugInjected, limits } from '../base/index.ts'
+import { Deque, isBugInjected, limits, yieldToEventLoop } from '../base/index.ts'
 import { RecordFieldSpans } from '../record/index.ts'
 import {
   decodeScheduledRecord,
@@ -158,7 +158,7 @@ export class ScheduledPartitionDelivery {
    * waiting for that assignment to commit.
    */
   async #whenApplied(binding: Promise<Reply>): Promise<Reply> {
-    await new Promise<void>((resolve) => this.#host.clock.yieldToEventLoop(resolve))
+    await yieldToEventLoop(this.#host.clock)
     const target = this.#host.machine.topic(this.#name.topicId)?.targets.get(this.#name.partition)
     return target === undefined || target.places.length === 0 ? binding : { kind: 'handing-over', target }
   }

@@ -28,6 +28,16 @@ export class Timers {
     return this.#clock.monotonic()
   }
 
+  /** Resolves after `ms`. Never resolves if the timers are closed first. */
+  sleep(ms: number): Promise<void> {
+    return this.sleepUntil(this.nowMs() + ms)
+  }
+
+  /** Resolves at the monotonic time `deadlineMs`. Never resolves if the timers are closed first. */
+  sleepUntil(deadlineMs: number): Promise<void> {
+    return new Promise((resolve) => this.at(deadlineMs, { expire: resolve }))
+  }
+
   /** Resolves to the promise's value, or to null if it takes longer than `ms`. */
   within<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
     return new Promise((resolve, reject) => {

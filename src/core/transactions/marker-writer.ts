@@ -64,7 +64,7 @@ export class TransactionMarkerWriter {
     const { timers } = this.#context
     for (let waitMs = BACKOFF_MS_MIN; !isOver(); waitMs = Math.min(waitMs * 2, BACKOFF_MS_MAX)) {
       if (await notifyParticipants()) return
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + waitMs, { expire: resolve }))
+      await timers.sleep(waitMs)
     }
   }
 

@@ -229,9 +229,7 @@ export class TransactionService {
         reply.kind === 'not-coordinator' ||
         reply.kind === 'coordinator-loading'
       if (!isTransient || timers.nowMs() >= untilMs) return reply
-      await new Promise<void>((resolve) =>
-        timers.at(timers.nowMs() + COORDINATOR_RETRY_INTERVAL_MS, { expire: resolve }),
-      )
+      await timers.sleep(COORDINATOR_RETRY_INTERVAL_MS)
     }
   }
 

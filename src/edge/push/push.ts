@@ -1,7 +1,7 @@
 // Serves push delivery over WebSockets and event streams, which share one set of feeds. The HTTP server routes the
 // relevant requests here.
 
-import { BrokenInvariant, limits } from '../../core/base/index.ts'
+import { BrokenInvariant, limits, yieldToEventLoop } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Clock, Events, Meter } from '../../core/ports/index.ts'
 import type { AuditLog, Caller, RequestAuthenticator } from '../auth/index.ts'
@@ -80,7 +80,7 @@ export class PushServer {
   constructor(options: PushServerOptions) {
     const { broker, gate, audit = null, clock, meter, nodeId, slowMs, heartbeatMs } = options
     this.#options = options
-    const turn = (): Promise<void> => new Promise((resolve) => clock.yieldToEventLoop(resolve))
+    const turn = (): Promise<void> => yieldToEventLoop(clock)
     const slow = new SlowReaderTracker(limits.PUSH_BUFFERED_BYTES_MAX)
     this.#context = {
       broker,

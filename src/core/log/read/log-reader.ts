@@ -6,7 +6,7 @@
 // The next position of a sequential reader is cached. Other reads start at the sparse index and scan forward.
 // Corruption is reported together with the next readable offset.
 
-import type { Borrowed, BorrowedBytesCallback } from '../../base/index.ts'
+import { type Borrowed, type BorrowedBytesCallback, yieldToEventLoop } from '../../base/index.ts'
 import { type Codec, DiskError } from '../../ports/index.ts'
 import {
   appendedAtOf,
@@ -188,7 +188,7 @@ export class LogReader {
         return
       }
       if (this.#context.clock.monotonic() < sliceEndMs) continue
-      await new Promise<void>((resolve) => this.#context.clock.yieldToEventLoop(resolve))
+      await yieldToEventLoop(this.#context.clock)
       sliceEndMs = this.#context.clock.monotonic() + SCAN_SLICE_MS
     }
   }
