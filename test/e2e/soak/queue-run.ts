@@ -5,6 +5,7 @@
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { killAndRestartBroker, pauseAndResumeBroker } from './broker-faults.ts'
 import { JobLedger } from './job-ledger.ts'
 import { UnreliableQueueReceiver } from './job-receiver.ts'
 import { SeededRandom } from './seeded-random.ts'
@@ -40,8 +41,6 @@ const TOPIC = 'jobs'
 const QUEUE = `/v1/topics/${TOPIC}/queues/q`
 const ATTEMPTS_MAX = 5
 const BODY_RECORDS = 1_000
-const DOWN_MS_MAX = 1_500
-const PAUSE_MS_MAX = 2_500
 const IDLE_MS_MAX = 120_000
 const COMPLETION_TIMEOUT_MS = 180_000
 
@@ -74,15 +73,10 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
       const kind = random.next()
       const id = random.pick(NODES)
       if (kind < 0.3) {
-        await cluster.kill(id)
-        await Bun.sleep(random.between(0, DOWN_MS_MAX))
-        await cluster.startBroker(id)
+        await killAndRestartBroker(cluster, id, random)
         figures.brokersKilled++
       } else if (kind < 0.45) {
-        const { pid } = cluster.broker(id)
-        process.kill(pid, 'SIGSTOP')
-        await Bun.sleep(random.between(100, PAUSE_MS_MAX))
-        process.kill(pid, 'SIGCONT')
+        await pauseAndResumeBroker(cluster, id, random)
         figures.brokersHeldUp++
       } else {
         const i = random.between(0, receivers - 1)

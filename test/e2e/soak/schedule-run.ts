@@ -4,6 +4,7 @@
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { killAndRestartBroker, pauseAndResumeBroker } from './broker-faults.ts'
 import { SeededRandom } from './seeded-random.ts'
 
 export interface ScheduleSoakOptions {
@@ -38,8 +39,6 @@ const PATH = `/v1/topics/${TOPIC}`
 const BODY_RECORDS = 1_000
 /** Time allowed for scheduling the records before the first one is due. */
 const SCHEDULING_LEAD_MS = 5_000
-const DOWN_MS_MAX = 1_500
-const PAUSE_MS_MAX = 2_500
 /** How long after a fault partitions may have no leader, which delays the records due in that period. */
 const FAULT_RECOVERY_MS = 12_000
 /** A record that is due this shortly before a fault may still be in flight when the fault occurs. */
@@ -73,15 +72,10 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
       const id = random.pick(NODES)
       const from = Date.now()
       if (random.next() < 0.6) {
-        await cluster.kill(id)
-        await Bun.sleep(random.between(0, DOWN_MS_MAX))
-        await cluster.startBroker(id)
+        await killAndRestartBroker(cluster, id, random)
         figures.brokersKilled++
       } else {
-        const { pid } = cluster.broker(id)
-        process.kill(pid, 'SIGSTOP')
-        await Bun.sleep(random.between(100, PAUSE_MS_MAX))
-        process.kill(pid, 'SIGCONT')
+        await pauseAndResumeBroker(cluster, id, random)
         figures.brokersHeldUp++
       }
       shocks.push({ from: from - IN_FLIGHT_MARGIN_MS, to: Date.now() + FAULT_RECOVERY_MS })

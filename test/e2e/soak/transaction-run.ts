@@ -4,6 +4,7 @@
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { killAndRestartBroker, pauseAndResumeBroker } from './broker-faults.ts'
 import { ClientCopyWorker } from './client-copier.ts'
 import { HttpCopyWorker, type CopiedRecordValue, COPY_WORKER_SESSION_MS } from './copier.ts'
 import { SeededRandom } from './seeded-random.ts'
@@ -34,8 +35,6 @@ const PARTITIONS = 4
 const KEYS = 97
 const POLL_RECORDS_MAX = 200
 const BODY_RECORDS = 1_000
-const DOWN_MS_MAX = 1_500
-const PAUSE_MS_MAX = 2_500
 const IDLE_MS_MAX = 60_000
 
 interface FetchResponse {
@@ -81,15 +80,10 @@ export async function runTransactionSoak(run: TransactionSoakOptions): Promise<T
       const id = random.pick(NODES)
       const kind = random.next()
       if (kind < 0.35) {
-        await cluster.kill(id)
-        await Bun.sleep(random.between(0, DOWN_MS_MAX))
-        await cluster.startBroker(id)
+        await killAndRestartBroker(cluster, id, random)
         figures.brokersKilled++
       } else if (kind < 0.5) {
-        const { pid } = cluster.broker(id)
-        process.kill(pid, 'SIGSTOP')
-        await Bun.sleep(random.between(100, PAUSE_MS_MAX))
-        process.kill(pid, 'SIGCONT')
+        await pauseAndResumeBroker(cluster, id, random)
         figures.brokersHeldUp++
       } else {
         const i = random.between(0, workers - 1)
