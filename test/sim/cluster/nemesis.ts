@@ -3,8 +3,8 @@
 import type { TopicId } from '../../../src/core/base/index.ts'
 import type { ClusterImage, OperatorCommand } from '../../../src/core/cluster/index.ts'
 import { replaceBroker } from '../../../src/core/control/index.ts'
-import { loseAllUnsynced, type PowerLossPolicy, randomPowerLossPolicy } from '../disk.ts'
-import { SimRandom } from '../random.ts'
+import type { PowerLossPolicy } from '../disk.ts'
+import { linksBetween, Nemesis } from '../nemesis.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { generateStaleIsrProposals } from './late-proposals.ts'
 import { RollbackInjector } from './rollbacks.ts'
@@ -19,28 +19,23 @@ const STALE_PROPOSAL_POLL_MS = 50
 const HEALED_DISK_BYTES = 2 ** 50
 const STALE_PROPOSAL_PARTITION_MS_MEAN = 3_000
 
-export class ClusterNemesis {
-  readonly counts = new Map<ClusterFaultKind, number>()
+export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
   readonly #cluster: ClusterSimulation
-  readonly #random: SimRandom
   readonly #rollbacks: RollbackInjector
-  /** Callbacks that heal the active faults. */
-  readonly #mends = new Set<() => void>()
   /** The broker whose metadata has a flipped bit. Once it is set, no other broker may lose its disk. */
-  #spoilt: SimBroker | null = null
+  #corruptMetadataBroker: SimBroker | null = null
   /** The only broker on which each partition has been corrupted, keyed by partition folder. */
-  readonly #harmed = new Map<string, number>()
+  readonly #corruptedPartitions = new Map<string, number>()
 
   constructor(cluster: ClusterSimulation) {
+    super({ world: cluster.world, schedule: cluster.swarm, network: cluster.links, trace: (line) => cluster.say(line) })
     this.#cluster = cluster
-    this.#random = new SimRandom(cluster.swarm.seed, 'nemesis')
     this.#rollbacks = new RollbackInjector(cluster, (broker) => this.#startLater(broker))
-    this.#next()
   }
 
   /** Heals all active faults immediately. */
-  heal(): void {
-    for (const mend of [...this.#mends]) mend()
+  override heal(): void {
+    super.heal()
     this.#undrain()
   }
 
@@ -48,33 +43,14 @@ export class ClusterNemesis {
   #undrain(): void {
     const { image, world } = this.#cluster
     for (const { nodeId, drains } of image?.brokers() ?? [])
-      if (drains !== undefined) this.#ask({ kind: 'drain-broker', nodeId, drains: 'none' })
+      if (drains !== undefined) this.#submit({ kind: 'drain-broker', nodeId, drains: 'none' })
     world.after(1_000, () => this.#undrain())
   }
 
-  #next(): void {
-    const { swarm, world } = this.#cluster
-    if (swarm.faults.size === 0) return
-    world.after(this.#random.exponential(swarm.faultMsMean), () => {
-      if (this.#cluster.isCalm) return
-      const fault = this.#draw(swarm.faults)
-      if (this.#commit(fault)) this.counts.set(fault, (this.counts.get(fault) ?? 0) + 1)
-      this.#next()
-    })
-  }
-
-  #draw(faults: ReadonlyMap<ClusterFaultKind, number>): ClusterFaultKind {
-    let total = 0
-    for (const weight of faults.values()) total += weight
-    let at = this.#random.between(0, total)
-    for (const [fault, weight] of faults) if ((at -= weight) <= 0) return fault
-    return [...faults.keys()].at(-1)!
-  }
-
   /** Injects a fault into a random broker. Returns false if the fault was not injected. */
-  #commit(fault: ClusterFaultKind): boolean {
-    const { brokers, world, links, swarm } = this.#cluster
-    const random = this.#random
+  protected inject(fault: ClusterFaultKind): boolean {
+    const { brokers, links, swarm } = this.#cluster
+    const random = this.random
     const running = brokers.filter(({ life }) => life !== null)
     if (running.length === 0) return false
     const victim = random.pick(running)
@@ -89,50 +65,42 @@ export class ClusterNemesis {
         victim.close(() => this.#startLater(victim))
         return true
       case 'power-loss':
-        if (swarm.shape.isLazy && !this.#isWell) return false
-        return this.#end(victim, this.#outcome())
+        if (swarm.shape.isLazy && !this.#isFullyReplicated) return false
+        return this.#end(victim, this.pickPowerLossPolicy())
       case 'power-loss-all':
-        for (const broker of running) this.#end(broker, this.#outcome())
+        for (const broker of running) this.#end(broker, this.pickPowerLossPolicy())
         return true
       case 'rack-lost':
         // With `flush: os`, only one machine at a time may lose power.
         for (const broker of running)
-          if (broker.rack === victim.rack) this.#end(broker, swarm.shape.isLazy ? null : this.#outcome())
+          if (broker.rack === victim.rack) this.#end(broker, swarm.shape.isLazy ? null : this.pickPowerLossPolicy())
         return true
       case 'stall':
         clock.stall()
-        return this.#later(() => clock.goOn(), random.pick([100, 1_000, 5_000]))
-      case 'one-way': {
-        const other = random.pick(others)
-        return this.#cut([random.chance(0.5) ? [victim, other] : [other, victim]])
-      }
+        return this.healLater(() => clock.goOn(), random.pick([100, 1_000, 5_000]))
       case 'isolate':
-        return this.#cut(others.flatMap((other) => bothWays(victim, other)))
-      case 'split': {
-        const side = random.shuffled(brokers).slice(0, random.int(1, others.length))
-        const rest = brokers.filter((broker) => !side.includes(broker))
-        return this.#cut(side.flatMap((a) => rest.flatMap((b) => bothWays(a, b))))
-      }
+      case 'one-way':
+      case 'split':
+        return this.partitionNetwork(fault, victim.nodeId, brokers.map(({ nodeId }) => nodeId))
       case 'broken-link':
         links.break(victim.nodeId, random.pick(others).nodeId)
         return true
       case 'slow-links':
         links.times = { ...links.times, delayMsMean: random.pick([30, 200]) }
-        return this.#later(() => (links.times = swarm.times))
+        return this.healLater(() => (links.times = swarm.times))
       case 'slow-disk':
-        victim.slowness = random.pick([10, 100])
-        return this.#later(() => (victim.slowness = 1))
+        return this.slowDownDisk(victim)
       case 'disk-full':
         victim.excuses++
         victim.disk.totalBytes = victim.disk.usedBytes + random.int(0, 4_000)
-        return this.#later(() => {
+        return this.healLater(() => {
           victim.disk.totalBytes = HEALED_DISK_BYTES
           this.#reviveFrom(victim)
         })
       case 'sync-failure':
         victim.excuses++
         victim.disk.syncsUntilFailure = random.int(1, 20)
-        return this.#later(() => {
+        return this.healLater(() => {
           victim.disk.syncsUntilFailure = 0
           this.#reviveFrom(victim)
         })
@@ -158,9 +126,9 @@ export class ClusterNemesis {
       case 'move-leader':
       case 'reassign':
       case 'drain':
-        return this.#operate(fault, world.now)
+        return this.#operate(fault)
       case 'late-proposal':
-        this.#cut(bothWays(victim, random.pick(others)), STALE_PROPOSAL_PARTITION_MS_MEAN)
+        this.cut(linksBetween([victim.nodeId], [random.pick(others).nodeId]), STALE_PROPOSAL_PARTITION_MS_MEAN)
         return this.#cluster.image !== null && this.#proposeLate(this.#cluster.image)
     }
   }
@@ -180,17 +148,13 @@ export class ClusterNemesis {
     return true
   }
 
-  #outcome(): PowerLossPolicy {
-    return this.#random.chance(0.5) ? loseAllUnsynced : randomPowerLossPolicy(this.#random)
-  }
-
   #end(broker: SimBroker, outcome: PowerLossPolicy | null): boolean {
     broker.end(outcome)
     return this.#startLater(broker)
   }
 
   #startLater(broker: SimBroker): boolean {
-    return this.#later(() => this.#revive(broker))
+    return this.healLater(() => this.#revive(broker))
   }
 
   #reviveFrom(broker: SimBroker): void {
@@ -202,29 +166,10 @@ export class ClusterNemesis {
     if (broker.life === null && this.#cluster.brokers.includes(broker)) broker.start()
   }
 
-  #cut(ways: readonly (readonly [SimBroker, SimBroker])[], meanMs = this.#cluster.swarm.healMsMean): boolean {
-    const { links } = this.#cluster
-    this.#cluster.say(`cut ${ways.map(([a, b]) => `${a.nodeId}>${b.nodeId}`).join(' ')}`)
-    for (const [a, b] of ways) links.cut(a.nodeId, b.nodeId)
-    return this.#later(() => {
-      for (const [a, b] of ways) links.heal(a.nodeId, b.nodeId)
-    }, meanMs)
-  }
-
-  /** Schedules `mend` to run once, after a random delay or when all faults are healed. */
-  #later(mend: () => void, meanMs = this.#cluster.swarm.healMsMean): true {
-    const once = (): void => {
-      if (this.#mends.delete(once)) mend()
-    }
-    this.#mends.add(once)
-    this.#cluster.world.after(this.#random.exponential(meanMs), once)
-    return true
-  }
-
   // --- faults that destroy a replica ---
 
   /** True if all brokers are ready and all partitions are replicated and in sync, so that one replica may be lost. */
-  get #isWell(): boolean {
+  get #isFullyReplicated(): boolean {
     const { image, brokers } = this.#cluster
     if (image === null || !brokers.every(({ isReady }) => isReady)) return false
     if ([...image.brokers()].length !== brokers.length) return false
@@ -237,16 +182,16 @@ export class ClusterNemesis {
   #flip({ nodeId, disk }: SimBroker): boolean {
     const segments = disk.paths().filter((path) => /^topics\/.*\.log$/.test(path) && disk.contentOf(path).length > 0)
     if (segments.length === 0) return false
-    const path = this.#random.pick(segments)
+    const path = this.random.pick(segments)
     const place = path.slice(0, path.lastIndexOf('/'))
     const [, topicId, partition] = place.split('/')
     const image = this.#cluster.image?.topicById(topicId as TopicId)?.partitions[Number(partition)]
     const others = [...(image?.isr ?? []), ...(image?.elr ?? [])].filter((other) => other !== nodeId)
-    if (others.length === 0 || (this.#harmed.get(place) ?? nodeId) !== nodeId) return false
-    this.#harmed.set(place, nodeId)
-    const byte = this.#random.int(0, disk.contentOf(path).length - 1)
+    if (others.length === 0 || (this.#corruptedPartitions.get(place) ?? nodeId) !== nodeId) return false
+    this.#corruptedPartitions.set(place, nodeId)
+    const byte = this.random.int(0, disk.contentOf(path).length - 1)
     this.#cluster.say(`flip ${nodeId} ${path} at ${byte}`)
-    disk.flip(path, byte, this.#random.int(0, 7))
+    disk.flip(path, byte, this.random.int(0, 7))
     return true
   }
 
@@ -254,10 +199,10 @@ export class ClusterNemesis {
   #flipEverywhere(): boolean {
     const topics = [...(this.#cluster.image?.topics() ?? [])]
     const partitions = topics.flatMap((topic) => topic.partitions.map((image) => ({ topic, image })))
-    for (const { topic, image } of this.#random.shuffled(partitions)) {
+    for (const { topic, image } of this.random.shuffled(partitions)) {
       const folder = `topics/${topic.id}/${image.partition}`
-      if (this.#harmed.has(folder) || !corruptEveryReplica(this.#cluster, this.#random, topic, image)) continue
-      this.#harmed.set(folder, EVERY_BROKER)
+      if (this.#corruptedPartitions.has(folder) || !corruptEveryReplica(this.#cluster, this.random, topic, image)) continue
+      this.#corruptedPartitions.set(folder, EVERY_BROKER)
       return true
     }
     return false
@@ -274,7 +219,7 @@ export class ClusterNemesis {
         votersIndex === newest && votersIndex <= commitIndex && voters.length >= 3,
     )
     const isDrained = [...(this.#cluster.image?.brokers() ?? [])].some(({ drains }) => drains !== undefined)
-    return hasThreeVoters && this.#isWell && this.#spoilt === null && !isDrained
+    return hasThreeVoters && this.#isFullyReplicated && this.#corruptMetadataBroker === null && !isDrained
   }
 
   /**
@@ -284,17 +229,17 @@ export class ClusterNemesis {
     const { disk } = victim
     const files = disk.paths().filter((path) => path.startsWith('metadata/') && disk.contentOf(path).length > 0)
     if (files.length === 0 || !this.#mayLoseOne) return false
-    const path = this.#random.pick(files)
-    const byte = this.#random.int(0, disk.contentOf(path).length - 1)
+    const path = this.random.pick(files)
+    const byte = this.random.int(0, disk.contentOf(path).length - 1)
     this.#cluster.say(`flip ${victim.nodeId} ${path} at ${byte}`)
-    disk.flip(path, byte, this.#random.int(0, 7))
-    this.#spoilt = victim
+    disk.flip(path, byte, this.random.int(0, 7))
+    this.#corruptMetadataBroker = victim
     return true
   }
 
   /** Returns true if corrupt metadata explains why the broker halted, and in that case replaces the broker. */
   hasSpoilt(broker: SimBroker): boolean {
-    return this.#spoilt === broker && this.#replace(broker)
+    return this.#corruptMetadataBroker === broker && this.#replace(broker)
   }
 
   /** Permanently removes a broker. An operator unregisters it, and a new broker joins. */
@@ -304,11 +249,11 @@ export class ClusterNemesis {
     brokers.splice(brokers.indexOf(victim), 1)
     const { nodeId } = victim
     const forget = { kind: 'forget-broker', nodeId, isLost: true, acceptDataLoss: false } as const
-    this.#insist(forget, (image) => {
-      this.#takeVote(nodeId)
+    this.#submitUntil(forget, (image) => {
+      this.#removeVoter(nodeId)
       return image.broker(nodeId) === null
     })
-    return this.#later(() => this.#cluster.add(true).start())
+    return this.healLater(() => this.#cluster.add(true).start())
   }
 
   /**
@@ -322,46 +267,46 @@ export class ClusterNemesis {
     const lost = image!.broker(founder.nodeId)!.directoryId
     founder.wipe()
     founder.seeds = brokers.map(({ nodeId }) => nodeId)
-    this.#later(() => this.#insistOnReplacement(founder.nodeId, lost))
+    this.healLater(() => this.#replaceUntilDone(founder.nodeId, lost))
     return this.#startLater(founder)
   }
 
   /** Runs `naru cluster replace` every second until the node id no longer belongs to the lost folder. */
-  #insistOnReplacement(nodeId: number, lostDirectoryId: string): void {
+  #replaceUntilDone(nodeId: number, lostDirectoryId: string): void {
     const { image, world } = this.#cluster
     if (image !== null && image.broker(nodeId)?.directoryId !== lostDirectoryId) return
     const ready = this.#cluster.ready()
     if (ready.length > 0) {
-      const { clock, broker } = this.#random.pick(ready).life!
+      const { clock, broker } = this.random.pick(ready).life!
       clock.turn(() => {
         void replaceBroker(broker!.member, () => broker!.image, nodeId, false).then((reply) => {
           this.#cluster.say(`operator: replace ${nodeId} ${JSON.stringify(reply)}`)
         })
       })
     }
-    world.after(1_000, () => this.#insistOnReplacement(nodeId, lostDirectoryId))
+    world.after(1_000, () => this.#replaceUntilDone(nodeId, lostDirectoryId))
   }
 
   // --- operator commands ---
 
-  #operate(fault: 'move-leader' | 'reassign' | 'drain', _nowMs: number): boolean {
+  #operate(fault: 'move-leader' | 'reassign' | 'drain'): boolean {
     const { image } = this.#cluster
     const command = image === null ? null : this.#command(fault, image)
     if (command === null) return false
-    this.#ask(command)
+    this.#submit(command)
     return true
   }
 
   #command(fault: 'move-leader' | 'reassign' | 'drain', image: ClusterImage): OperatorCommand | null {
-    const random = this.#random
+    const random = this.random
     const nodeIds = this.#cluster.brokers.map(({ nodeId }) => nodeId)
     if (fault === 'drain') {
       const nodeId = random.pick(nodeIds)
-      this.#later(() => this.#ask({ kind: 'drain-broker', nodeId, drains: 'none' }))
+      this.healLater(() => this.#submit({ kind: 'drain-broker', nodeId, drains: 'none' }))
       const drains = random.pick(['leaders', 'replicas'] as const)
       // A topic created during the drain could have its only replica on the broker with corrupt metadata, which may be
       // lost.
-      return this.#spoilt === null ? { kind: 'drain-broker', nodeId, drains } : null
+      return this.#corruptMetadataBroker === null ? { kind: 'drain-broker', nodeId, drains } : null
     }
     const topics = [...image.topics()]
     if (topics.length === 0) return null
@@ -381,23 +326,23 @@ export class ClusterNemesis {
   }
 
   /** Submits the command every second until `isDone` returns true. */
-  #insist(command: OperatorCommand, isDone: (image: ClusterImage) => boolean): void {
+  #submitUntil(command: OperatorCommand, isDone: (image: ClusterImage) => boolean): void {
     const { image, world } = this.#cluster
     if (image !== null && isDone(image)) return
-    this.#ask(command)
-    world.after(1_000, () => this.#insist(command, isDone))
+    this.#submit(command)
+    world.after(1_000, () => this.#submitUntil(command, isDone))
   }
 
-  #takeVote(nodeId: number): void {
+  #removeVoter(nodeId: number): void {
     const [broker] = this.#cluster.ready()
     if (broker === undefined || !broker.life!.broker!.member.voters.includes(nodeId)) return
     broker.life!.clock.turn(() => void broker.life!.broker!.member.changeVoters({ kind: 'remove-voter', nodeId }))
   }
 
-  #ask(command: OperatorCommand): void {
+  #submit(command: OperatorCommand): void {
     const ready = this.#cluster.ready()
     if (ready.length === 0) return
-    const { life, nodeId } = this.#random.pick(ready)
+    const { life, nodeId } = this.random.pick(ready)
     life!.clock.turn(() => {
       void life!.broker!.member.operate(command).then((reply) => {
         const why = 'why' in reply ? reply.why : ''
@@ -405,11 +350,4 @@ export class ClusterNemesis {
       })
     })
   }
-}
-
-function bothWays(a: SimBroker, b: SimBroker): readonly (readonly [SimBroker, SimBroker])[] {
-  return [
-    [a, b],
-    [b, a],
-  ]
 }

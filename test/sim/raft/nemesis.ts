@@ -2,59 +2,30 @@
 // fault is skipped if it would leave no majority with intact data, because the run would then prove nothing.
 
 import { majorityQuorumSize } from '../../../src/core/raft/index.ts'
-import { SimRandom } from '../random.ts'
+import { Nemesis } from '../nemesis.ts'
 import type { SimRaftCluster } from './sim-cluster.ts'
 import type { SimRaftReplica } from './sim-replica.ts'
 import type { RaftFaultKind } from './swarm.ts'
 
-export class RaftNemesis {
-  readonly counts = new Map<RaftFaultKind, number>()
+export class RaftNemesis extends Nemesis<RaftFaultKind> {
   readonly #cluster: SimRaftCluster
-  readonly #random: SimRandom
   readonly #backups = new Map<SimRaftReplica, { readonly restore: () => void; readonly voters: string }>()
   /** Replicas that stay down while their folder is restored. */
   readonly #restoring = new Set<SimRaftReplica>()
-  #active = true
 
   constructor(cluster: SimRaftCluster) {
+    super({ world: cluster.world, schedule: cluster.swarm, network: cluster.network, trace: (line) => cluster.note(line) })
     this.#cluster = cluster
-    this.#random = new SimRandom(cluster.swarm.seed, 'nemesis')
-    this.#next()
-  }
-
-  /** Stops injecting faults. Active faults remain until the caller heals them. */
-  stop(): void {
-    this.#active = false
-  }
-
-  #next(): void {
-    const { faults, faultMsMean } = this.#cluster.swarm
-    if (faults.size === 0) return
-    this.#cluster.world.after(this.#random.exponential(faultMsMean), () => {
-      if (!this.#active) return
-      const fault = this.#draw(faults)
-      if (this.#commit(fault)) this.counts.set(fault, (this.counts.get(fault) ?? 0) + 1)
-      this.#next()
-    })
-  }
-
-  #draw(faults: ReadonlyMap<RaftFaultKind, number>): RaftFaultKind {
-    let total = 0
-    for (const weight of faults.values()) total += weight
-    let at = this.#random.between(0, total)
-    for (const [fault, weight] of faults) if ((at -= weight) <= 0) return fault
-    return [...faults.keys()].at(-1)!
   }
 
   /** Injects a fault into a random replica. Returns false if the fault was not injected. */
-  #commit(fault: RaftFaultKind): boolean {
+  protected inject(fault: RaftFaultKind): boolean {
     const cluster = this.#cluster
-    const random = this.#random
+    const random = this.random
     const running = cluster.running
     if (running.length === 0) return false
     const victim =
       random.chance(0.5) && cluster.leaders.length > 0 ? random.pick(cluster.leaders) : random.pick(running)
-    const others = [...cluster.replicas.keys()].filter((node) => node !== victim.node)
     switch (fault) {
       case 'kill':
         cluster.note(`kill ${victim.id}`)
@@ -74,24 +45,14 @@ export class RaftNemesis {
         return true
       case 'pause':
         victim.pause()
-        this.#later(() => victim.resume())
+        this.healLater(() => victim.resume())
         return true
       case 'isolate':
-        return this.#cut(others.flatMap((other) => [[victim.node, other] as const, [other, victim.node] as const]))
-      case 'one-way': {
-        if (others.length === 0) return false
-        const other = random.pick(others)
-        return this.#cut([random.chance(0.5) ? [victim.node, other] : [other, victim.node]])
-      }
-      case 'split': {
-        const side = random.shuffled([...cluster.replicas.keys()]).slice(0, random.int(1, Math.max(1, others.length)))
-        const rest = [...cluster.replicas.keys()].filter((node) => !side.includes(node))
-        return this.#cut(side.flatMap((a) => rest.flatMap((b) => [[a, b] as const, [b, a] as const])))
-      }
+      case 'one-way':
+      case 'split':
+        return this.partitionNetwork(fault, victim.node, [...cluster.replicas.keys()])
       case 'slow-disk':
-        victim.slowness = random.pick([10, 100])
-        this.#later(() => (victim.slowness = 1))
-        return true
+        return this.slowDownDisk(victim)
       case 'wipe':
         if (!cluster.keepsMajority((id) => id !== victim.id)) return false
         cluster.note(`wipe ${victim.id}`)
@@ -125,21 +86,21 @@ export class RaftNemesis {
   #operate(fault: 'transfer' | 'add-voter' | 'remove-voter'): boolean {
     const { leaders, replicas, swarm } = this.#cluster
     if (leaders.length === 0) return false
-    const leader = this.#random.pick(leaders)
+    const leader = this.random.pick(leaders)
     const raft = leader.raft!
     const ids = [...replicas.values()].map(({ id }) => id)
     const gone = raft.voters.filter((id) => !ids.includes(id))
     let kind: string
-    if (fault === 'transfer') kind = raft.transfer(this.#random.pick(raft.voters)).kind
+    if (fault === 'transfer') kind = raft.transfer(this.random.pick(raft.voters)).kind
     else if (fault === 'add-voter') {
       const outside = ids.filter((id) => !raft.voters.includes(id) && this.#cluster.isIntact(id))
       if (outside.length === 0 || raft.voters.length >= 5) return false
       const following = outside.filter((id) => (raft.progressOf(id)?.match ?? 0) > 0)
-      const replica = this.#random.pick(following.length > 0 ? following : outside)
+      const replica = this.random.pick(following.length > 0 ? following : outside)
       kind = raft.changeMembership({ kind: 'add', replica }).kind
     } else {
       if (raft.voters.length <= Math.min(2, swarm.voters) && gone.length === 0) return false
-      const replica = gone.length > 0 ? gone[0] : this.#random.pick(raft.voters)
+      const replica = gone.length > 0 ? gone[0] : this.random.pick(raft.voters)
       const left = raft.voters.filter((id) => id !== replica)
       if (left.filter((id) => this.#cluster.isIntact(id)).length < majorityQuorumSize(left.length)) return false
       kind = raft.changeMembership({ kind: 'remove', replica }).kind
@@ -157,7 +118,7 @@ export class RaftNemesis {
     victim.losePower()
     const lowest = Math.max(disk.durable.snapshot?.head.index ?? 0, disk.durable.firstIndex) + 1
     if (disk.durable.lastIndex <= lowest) return this.#startLater(victim) && false
-    const at = this.#random.int(lowest + 1, disk.durable.lastIndex)
+    const at = this.random.int(lowest + 1, disk.durable.lastIndex)
     this.#cluster.note(`entries of ${victim.id} from ${at} on are damaged`)
     this.#cluster.checker.ghost(victim.id, disk.durable.copy())
     disk.damage(at)
@@ -192,27 +153,11 @@ export class RaftNemesis {
     return true
   }
 
-  #cut(links: readonly (readonly [number, number])[]): boolean {
-    const { network } = this.#cluster
-    if (links.length === 0) return false
-    this.#cluster.note(`cut ${links.map(([a, b]) => `${a}>${b}`).join(' ')}`)
-    for (const [a, b] of links) network.cut(a, b)
-    this.#later(() => {
-      for (const [a, b] of links) network.heal(a, b)
-    })
-    return true
-  }
-
   #startLater(replica: SimRaftReplica): true {
-    this.#later(() => {
+    this.healLater(() => {
       if (!replica.up && !this.#restoring.has(replica) && this.#cluster.byId(replica.id) === replica) replica.start()
     })
     return true
   }
 
-  #later(run: () => void): void {
-    this.#cluster.world.after(this.#random.exponential(this.#cluster.swarm.healMsMean), () => {
-      if (this.#active) run()
-    })
-  }
 }
