@@ -8,7 +8,7 @@
 //   … --schedules                  does the same for delayed records
 //   … --queues                     does the same for queue receivers
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
-//   … --mistake ack-before-sync    injects a bug and stops at the first seed that detects it
+//   … --bug ack-before-sync    injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
 //
 // Trace columns: virtual time in ms, replica, role, term, commit index, applied index, last index and event. Group
@@ -17,14 +17,11 @@
 import { parseArgs } from 'node:util'
 import { DiskError } from '../src/core/ports/index.ts'
 import * as cluster from '../test/sim/cluster/cluster.ts'
-import {
-  isClusterInjectedBug as isClusterMistake,
-  CLUSTER_INJECTED_BUGS as CLUSTER_MISTAKES,
-} from '../test/sim/cluster/injected-bugs.ts'
 import * as group from '../test/sim/group/run.ts'
+import { type BugDetectedBy, bugsDetectedBy } from '../test/sim/injected-bugs.ts'
 import * as quorum from '../test/sim/quorum/quorum.ts'
 import * as raft from '../test/sim/raft/run.ts'
-import { isRaftInjectedBug, RAFT_INJECTED_BUGS } from '../test/sim/raft/swarm.ts'
+import { RAFT_INJECTED_BUGS, type RaftSimInjectedBug } from '../test/sim/raft/swarm.ts'
 import { watchSeeds } from '../test/sim/watchdog.ts'
 
 interface SimulationOutcome {
@@ -33,58 +30,46 @@ interface SimulationOutcome {
   readonly faults: ReadonlyMap<string, number>
 }
 
-interface World<Of extends SimulationOutcome> {
-  readonly mistakes: readonly string[]
-  readonly run: (seed: number, mistake: string | undefined, print: ((line: string) => void) | undefined) => Of
+interface RunOptions<Bug> {
+  readonly bug?: Bug
+  readonly print?: (line: string) => void
+}
+
+interface World<Of extends SimulationOutcome, Bug extends string = string> {
+  readonly bugs: readonly Bug[]
+  run(seed: number, options: RunOptions<Bug>): Of
   readonly counts: (sum: (of: (outcome: Of) => number) => number) => string
 }
 
-const RAFT: World<raft.RaftSimResult> = {
-  mistakes: RAFT_INJECTED_BUGS,
-  run: (seed, mistake, print) => {
-    const injectedBug = mistake !== undefined && isRaftInjectedBug(mistake) ? { mistake } : {}
-    return raft.runRaftSim(seed, { ...injectedBug, ...(print === undefined ? {} : { print }) })
-  },
+const RAFT: World<raft.RaftSimResult, RaftSimInjectedBug> = {
+  bugs: RAFT_INJECTED_BUGS,
+  run: raft.runRaftSim,
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  committed ${sum((it) => it.committed)}  ` +
     `writes acknowledged ${sum((it) => it.written)}, unknown ${sum((it) => it.unknown)}  reads ${sum((it) => it.reads)}`,
 }
 
-const GROUP: World<group.GroupSimResult> = {
-  mistakes: group.GROUP_INJECTED_BUGS,
-  run: (seed, mistake, print) => {
-    const injectedBug = mistake !== undefined && group.isGroupInjectedBug(mistake) ? { mistake } : {}
-    return group.runGroupSim(seed, { ...injectedBug, ...(print === undefined ? {} : { print }) })
-  },
+const GROUP: World<group.GroupSimResult, BugDetectedBy<'group'>> = {
+  bugs: bugsDetectedBy('group'),
+  run: group.runGroupSim,
   counts: (sum) =>
     `events ${sum((it) => it.events)}  records ${sum((it) => it.records)}  ` +
     `commits acknowledged ${sum((it) => it.commits)}  refusals ${sum((it) => it.refusals)}`,
 }
 
-const QUORUM: World<quorum.QuorumSimResult> = {
-  mistakes: quorum.QUORUM_INJECTED_BUGS,
-  run: (seed, mistake, print) => {
-    const injectedBug = mistake !== undefined && quorum.isQuorumInjectedBug(mistake) ? { mistake } : {}
-    return quorum.runQuorumSim(seed, { ...injectedBug, ...(print === undefined ? {} : { print }) })
-  },
+const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
+  bugs: quorum.QUORUM_INJECTED_BUGS,
+  run: quorum.runQuorumSim,
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  committed ${sum((it) => it.committed)}  ` +
     `acknowledged ${sum((it) => it.acknowledged)}, ${sum((it) => it.unwritten)} of them unwritten, unknown ${sum((it) => it.unknown)}`,
 }
 
-const CLUSTER: World<cluster.ClusterSimResult> = {
-  mistakes: CLUSTER_MISTAKES,
-  run: (seed, mistake, print) => {
-    const injectedBug = mistake !== undefined && isClusterMistake(mistake) ? { mistake } : {}
+const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
+  bugs: bugsDetectedBy('cluster'),
+  run: (seed, options) => {
     const { transactions, schedules, queues, keys } = values
-    return cluster.runClusterSim(seed, {
-      ...injectedBug,
-      transactions,
-      schedules,
-      queues,
-      keys,
-      ...(print === undefined ? {} : { print }),
-    })
+    return cluster.runClusterSim(seed, { ...options, transactions, schedules, queues, keys })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  ` +
@@ -105,7 +90,7 @@ const { values } = parseArgs({
     schedules: { type: 'boolean', default: false },
     queues: { type: 'boolean', default: false },
     keys: { type: 'boolean', default: false },
-    mistake: { type: 'string' },
+    bug: { type: 'string' },
     search: { type: 'boolean', default: false },
   },
 })
@@ -124,11 +109,11 @@ process.on('unhandledRejection', (error) => unhandled.push(error))
 async function runWorld<Of extends SimulationOutcome>(
   world: World<Of>,
   seed: number,
-  mistake: string | undefined,
+  bug: string | undefined,
   print?: (line: string) => void,
 ): Promise<Of> {
   beginSeed(seed)
-  const outcome = world.run(seed, mistake, print)
+  const outcome = world.run(seed, { ...(bug !== undefined && { bug }), ...(print && { print }) })
   await new Promise((resolve) => setImmediate(resolve))
   const errors = unhandled
     .splice(0)
@@ -140,7 +125,7 @@ async function runWorld<Of extends SimulationOutcome>(
 }
 
 async function runSingleSeed<Of extends SimulationOutcome>(world: World<Of>, seed: number): Promise<never> {
-  const outcome = await runWorld(world, seed, values.mistake, (line) => console.log(line))
+  const outcome = await runWorld(world, seed, values.bug, (line) => console.log(line))
   console.log(`\nseed ${seed}: ${outcome.failure ?? 'good'}`)
   console.log(formatTotals(world, [outcome]))
   process.exit(outcome.failure === null ? 0 : 1)
@@ -150,11 +135,11 @@ async function runSeedRange<Of extends SimulationOutcome>(world: World<Of>, from
   const started = performance.now()
   const outcomes: Of[] = []
   for (let seed = from; seed <= to; seed++) {
-    const outcome = await runWorld(world, seed, values.mistake)
+    const outcome = await runWorld(world, seed, values.bug)
     outcomes.push(outcome)
     if (outcome.failure === null) continue
     console.log(`seed ${seed}: ${outcome.failure}`)
-    if (values.mistake !== undefined) break
+    if (values.bug !== undefined) break
   }
   const failures = outcomes.filter(({ failure }) => failure !== null).length
   const seconds = (performance.now() - started) / 1000
@@ -174,14 +159,12 @@ async function searchForInjectedBugs<Of extends SimulationOutcome>(
   to: number,
 ): Promise<never> {
   let missed = 0
-  for (const mistake of world.mistakes) {
+  for (const bug of world.bugs) {
     let seed = from
     let failure: string | null = null
-    while (seed <= to && (failure = (await runWorld(world, seed, mistake)).failure) === null) seed++
+    while (seed <= to && (failure = (await runWorld(world, seed, bug)).failure) === null) seed++
     if (failure === null) missed++
-    console.log(
-      `${mistake.padEnd(32)} ${failure === null ? 'not found' : `${seed - from + 1}  ${firstLineOf(failure)}`}`,
-    )
+    console.log(`${bug.padEnd(32)} ${failure === null ? 'not found' : `${seed - from + 1}  ${firstLineOf(failure)}`}`)
   }
   process.exit(missed === 0 ? 0 : 1)
 }
@@ -199,14 +182,14 @@ function formatTotals<Of extends SimulationOutcome>(world: World<Of>, outcomes: 
 }
 
 function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promise<never> {
-  if (values.mistake !== undefined && !world.mistakes.includes(values.mistake)) {
-    exitWithUsageError(`--mistake is one of: ${world.mistakes.join(' ')}`)
+  if (values.bug !== undefined && !world.bugs.includes(values.bug)) {
+    exitWithUsageError(`--bug is one of: ${world.bugs.join(' ')}`)
   }
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|group] --seed N | --seeds A..B [--transactions] [--mistake NAME | --search]',
+      'usage: scripts/sim [--world raft|quorum|cluster|group] --seed N | --seeds A..B [--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
   return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)

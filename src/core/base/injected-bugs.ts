@@ -2,7 +2,41 @@
 // have occurred in other systems. Each injection site is guarded by `NARU_PLANTS && isBugInjected(…)`, so the build
 // removes both the check and the bug from the executable.
 
-export type InjectedBug =
+export type InjectedBug = RaftBug | GroupBug | BrokerBug
+
+type RaftBug =
+  /** Commit entries of earlier terms by counting copies (Raft §5.4.2, figure 8). */
+  | 'count-old-terms'
+  /** Confirm a new read with the responses to an earlier heartbeat round. */
+  | 'reuse-read-round'
+  /** Apply entries before they are committed. */
+  | 'apply-before-commit'
+  /** Install a snapshot that is older than the local commit index. */
+  | 'install-over-newer'
+  /**
+   * Start a membership change while another is uncommitted, or before the leader has committed an entry of its term.
+   */
+  | 'two-changes'
+  /** Vote for every sufficiently up-to-date candidate in a term. */
+  | 'vote-twice'
+  /** Vote without checking the candidate's log. */
+  | 'vote-blindly'
+  /** Treat a data folder that was rolled back like any other. */
+  | 'trust-rolled-back'
+
+type GroupBug =
+  /** Accepts a commit for any partition from a member with any old generation. */
+  | 'commit-without-fencing'
+  /** Assigns a partition to its next owner before the current owner has released it. */
+  | 'assign-before-revoked'
+  /** Renews the session on a commit that is rejected for its stale generation. */
+  | 'session-reset-by-stale-commit'
+  /** Commits the pending offsets of an aborted transaction. */
+  | 'offsets-applied-on-abort'
+  /** Lets a member read from the committed offset while a transaction has an offset pending in the partition. */
+  | 'older-position-while-pending'
+
+type BrokerBug =
   /** A follower reports a log end offset that it has not synced. */
   | 'count-unsynced'
   /** A follower truncates to its high watermark instead of the point where the logs diverge (KIP-101). */

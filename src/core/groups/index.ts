@@ -24,7 +24,6 @@ export type {
   PollCommand,
 } from './machine/commands.ts'
 export { GroupMachine, type GroupMachineOptions } from './machine/group-machine.ts'
-export type { InjectedGroupBug } from './machine/injected-bugs.ts'
 export { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 export type { GroupTopicLookup } from './machine/state/topics.ts'
 export type { Assignment, Assignor, GroupsView, GroupView, MemberView, GroupStartPolicy } from './machine/view.ts'

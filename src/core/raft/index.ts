@@ -30,7 +30,6 @@ export { decodeRaftMessage, encodeRaftMessage } from './messages/message-codec.t
 export type { RaftMessage, RaftMessageBody, RaftMessageOf } from './messages/message.ts'
 export { voterSetDistance, type RaftMembership } from './membership.ts'
 export { defaultRaftOptions, type RaftOptions } from './replica/options.ts'
-export type { InjectedRaftBug } from './replica/injected-bugs.ts'
 export { majorityQuorumSize } from './replica/quorum.ts'
 export { Raft } from './replica/raft.ts'
 export type { Ready, RaftSoftState, RaftWrite } from './ready.ts'

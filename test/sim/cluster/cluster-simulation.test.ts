@@ -68,9 +68,9 @@ test(
 
 test.each(EASILY_DETECTED_BUGS)(
   'the cluster simulation detects the injected bug %s',
-  (mistake) => {
+  (bug) => {
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 1)
-    expect(seeds.some((one) => runClusterSim(one, { mistake }).failure !== null)).toBe(true)
+    expect(seeds.some((one) => runClusterSim(one, { bug }).failure !== null)).toBe(true)
   },
   TIMEOUT_MS,
 )
@@ -81,7 +81,7 @@ test(
     const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + 1)
     const seed = seeds
       .filter((one) => generateClusterSwarmConfig(one).faults.has('rollback'))
-      .find((one) => runClusterSim(one, { mistake: 'trust-restored-folder' }).failure !== null)
+      .find((one) => runClusterSim(one, { bug: 'trust-restored-folder' }).failure !== null)
     expect(seed).toBeDefined()
     const { failure, faults } = runClusterSim(seed!)
     expect([failure, faults.has('rollback')]).toEqual([null, true])
@@ -94,9 +94,7 @@ test(
   () => {
     // Start at a seed that is known to detect the bug.
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)
-    expect(seeds.some((seed) => runClusterSim(seed, { mistake: 'report-unknown-end' }).failure?.includes('P12'))).toBe(
-      true,
-    )
+    expect(seeds.some((seed) => runClusterSim(seed, { bug: 'report-unknown-end' }).failure?.includes('P12'))).toBe(true)
   },
   TIMEOUT_MS,
 )

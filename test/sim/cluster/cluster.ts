@@ -3,9 +3,10 @@
 // guarantee to clients must hold.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { type InjectedBug, injectBug } from '../../../src/core/base/index.ts'
+import type { InjectedBug } from '../../../src/core/base/index.ts'
 import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
+import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
@@ -41,7 +42,7 @@ export interface ClusterSimResult {
 
 export interface ClusterSimOptions extends RequiredWorkloads {
   /** A bug to inject into every broker. */
-  readonly mistake?: InjectedBug
+  readonly bug?: InjectedBug
   readonly archive?: SimBrokerEnvironment['archive']
   readonly print?: (line: string) => void
 }
@@ -60,14 +61,11 @@ const FORBIDDEN_EVENTS = [
 
 export function runClusterSim(seed: number, options: ClusterSimOptions = {}): ClusterSimResult {
   const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, options), options)
-  injectBug(options.mistake ?? null)
   try {
-    cluster.run()
+    withInjectedBug(options.bug, () => cluster.run())
   } catch (error) {
     const { message, stack = '', name } = error as Error
     cluster.fail(error instanceof ClusterInvariantError || name === 'PromiseBroken' ? message : `${message}\n${stack}`)
-  } finally {
-    injectBug(null)
   }
   return cluster.outcome()
 }

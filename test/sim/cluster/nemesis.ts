@@ -81,7 +81,11 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
       case 'isolate':
       case 'one-way':
       case 'split':
-        return this.partitionNetwork(fault, victim.nodeId, brokers.map(({ nodeId }) => nodeId))
+        return this.partitionNetwork(
+          fault,
+          victim.nodeId,
+          brokers.map(({ nodeId }) => nodeId),
+        )
       case 'broken-link':
         links.break(victim.nodeId, random.pick(others).nodeId)
         return true
@@ -201,7 +205,8 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
     const partitions = topics.flatMap((topic) => topic.partitions.map((image) => ({ topic, image })))
     for (const { topic, image } of this.random.shuffled(partitions)) {
       const folder = `topics/${topic.id}/${image.partition}`
-      if (this.#corruptedPartitions.has(folder) || !corruptEveryReplica(this.#cluster, this.random, topic, image)) continue
+      if (this.#corruptedPartitions.has(folder) || !corruptEveryReplica(this.#cluster, this.random, topic, image))
+        continue
       this.#corruptedPartitions.set(folder, EVERY_BROKER)
       return true
     }

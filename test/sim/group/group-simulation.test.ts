@@ -3,7 +3,7 @@
 // group --seed N`.
 
 import { describe, expect, test } from 'bun:test'
-import type { InjectedGroupBug } from '../../../src/core/groups/index.ts'
+import type { BugDetectedBy } from '../injected-bugs.ts'
 import { testSeeds } from '../seeds.ts'
 import { runGroupSim } from './run.ts'
 
@@ -11,7 +11,7 @@ const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 80)
 const TEST_TIMEOUT_MS = 240_000
 
 /** The first seed that detects each injected bug. */
-const DETECTING_SEEDS: Record<InjectedGroupBug, number> = {
+const DETECTING_SEEDS: Record<BugDetectedBy<'group'>, number> = {
   'assign-before-revoked': 2,
   'commit-without-fencing': 36,
   'offsets-applied-on-abort': 2,
@@ -66,10 +66,10 @@ describe('consumer group simulation', () => {
     TEST_TIMEOUT_MS,
   )
 
-  test.each(Object.entries(DETECTING_SEEDS) as [InjectedGroupBug, number][])(
+  test.each(Object.entries(DETECTING_SEEDS) as [BugDetectedBy<'group'>, number][])(
     'reports an invariant violation for the injected bug %s',
-    (mistake, seed) => {
-      expect(runGroupSim(seed, { mistake }).failure).toMatch(/^(G1|G2|S|C):/)
+    (bug, seed) => {
+      expect(runGroupSim(seed, { bug }).failure).toMatch(/^(G1|G2|S|C):/)
     },
   )
 })

@@ -3,7 +3,7 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
-import type { InjectedGroupBug } from '../../../src/core/groups/index.ts'
+import { type BugDetectedBy, withInjectedBug } from '../injected-bugs.ts'
 import { SimClock } from '../clock.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
@@ -25,21 +25,8 @@ export interface GroupSimResult {
   readonly refusals: number
 }
 
-const GROUP_BUG_SET: Readonly<Record<InjectedGroupBug, true>> = {
-  'commit-without-fencing': true,
-  'assign-before-revoked': true,
-  'session-reset-by-stale-commit': true,
-  'offsets-applied-on-abort': true,
-  'older-position-while-pending': true,
-}
-export const GROUP_INJECTED_BUGS = Object.keys(GROUP_BUG_SET)
-
-export function isGroupInjectedBug(name: string): name is InjectedGroupBug {
-  return Object.hasOwn(GROUP_BUG_SET, name)
-}
-
 export interface GroupSimOptions {
-  mistake?: InjectedGroupBug
+  bug?: BugDetectedBy<'group'>
   print?: (line: string) => void
 }
 
@@ -75,7 +62,7 @@ class GroupWorld {
   #isHealed = false
   #born = 0
 
-  constructor(seed: number, { mistake, print }: GroupSimOptions) {
+  constructor(seed: number, { print }: GroupSimOptions) {
     this.#seed = seed
     this.#print = print ?? null
     this.#swarm = new SimRandom(seed, 'swarm')
@@ -92,10 +79,7 @@ class GroupWorld {
       {
         commitMs: swarm.pick([1, 5, 50, 300]),
         recordsPerPoll: swarm.int(1, 20),
-        planted: {
-          ...(mistake === undefined ? {} : { mistake }),
-          ...(swarm.chance(0.2) ? { draftBytesMax: 1_500 } : {}),
-        },
+        machineLimits: swarm.chance(0.2) ? { draftBytesMax: 1_500 } : {},
         network: {
           delayMs: swarm.pick([1, 10, 100]),
           loss: draw(0.5, 0, 0.2),
@@ -347,7 +331,7 @@ export function runGroupSim(seed: number, options: GroupSimOptions = {}): GroupS
   const world = new GroupWorld(seed, options)
   let failure: string | null = null
   try {
-    world.run()
+    withInjectedBug(options.bug, () => world.run())
   } catch (error) {
     const expected =
       error instanceof GroupInvariantError || error instanceof BrokenInvariant || error instanceof LivenessError

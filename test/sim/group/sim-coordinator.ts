@@ -100,7 +100,7 @@ export interface CoordinatorNetworkRates {
 
 export interface SimCoordinatorOptions {
   commitMs: number
-  planted: NonNullable<GroupMachineOptions['planted']>
+  machineLimits: Pick<GroupMachineOptions, 'draftBytesMax'>
   recordsPerPoll: number
   network: CoordinatorNetworkRates
 }
@@ -348,7 +348,7 @@ export class SimGroupCoordinator {
       groupCount: () => machine.count,
       offsetsRetentionMs: 7 * 86_400_000,
       knowsBegun: () => true,
-      planted: this.options.planted,
+      ...this.options.machineLimits,
     })
     const checker = this.#checker
     checker.created()

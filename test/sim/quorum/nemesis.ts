@@ -57,7 +57,11 @@ export class QuorumNemesis extends Nemesis<QuorumFaultKind> {
       case 'isolate':
       case 'one-way':
       case 'split':
-        return this.partitionNetwork(fault, victim.nodeId, quorum.nodes.map(({ nodeId }) => nodeId))
+        return this.partitionNetwork(
+          fault,
+          victim.nodeId,
+          quorum.nodes.map(({ nodeId }) => nodeId),
+        )
       case 'broken-links':
         quorum.wires.breakLinks(victim)
         return true
@@ -91,5 +95,4 @@ export class QuorumNemesis extends Nemesis<QuorumFaultKind> {
     })
     return true
   }
-
 }

@@ -56,6 +56,6 @@ const DETECTING_SEEDS: Partial<Record<QuorumInjectedBug, number>> = {
   unconfirmed: 61,
 }
 
-test.each(Object.entries(DETECTING_SEEDS))('the quorum simulation detects the injected bug %s', (mistake, seed) => {
-  expect(runQuorumSim(seed, { mistake: mistake as QuorumInjectedBug }).failure).not.toBeNull()
+test.each(Object.entries(DETECTING_SEEDS))('the quorum simulation detects the injected bug %s', (bug, seed) => {
+  expect(runQuorumSim(seed, { bug: bug as QuorumInjectedBug }).failure).not.toBeNull()
 })

@@ -5,6 +5,7 @@
 import { drainMicrotasks } from 'bun:jsc'
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
 import type { ReplicaId } from '../../../src/core/raft/index.ts'
+import { withInjectedBug } from '../injected-bugs.ts'
 import { SimWorld } from '../world.ts'
 import { QuorumInvariantChecker, serializeClusterImage } from './checker.ts'
 import { QuorumClientHistory } from './history.ts'
@@ -22,10 +23,6 @@ export const QUORUM_INJECTED_BUGS = [
   'lying-disk',
 ] as const
 export type QuorumInjectedBug = (typeof QUORUM_INJECTED_BUGS)[number]
-
-export function isQuorumInjectedBug(name: string): name is QuorumInjectedBug {
-  return QUORUM_INJECTED_BUGS.some((mistake) => mistake === name)
-}
 
 export interface QuorumSimResult {
   readonly seed: number
@@ -58,25 +55,20 @@ export class QuorumSimulation {
   readonly history: QuorumClientHistory
   fingerprint = 0
   readonly #print: ((line: string) => void) | null
-  readonly #mistake: QuorumInjectedBug | undefined
+  readonly #bug: QuorumInjectedBug | undefined
   readonly #votersSeen = new Map<ReplicaId, readonly ReplicaId[]>()
   #failure: string | null = null
 
-  constructor(
-    swarm: QuorumSwarmConfig,
-    mistake: QuorumInjectedBug | undefined,
-    print: ((line: string) => void) | null,
-  ) {
+  constructor(swarm: QuorumSwarmConfig, bug: QuorumInjectedBug | undefined, print: ((line: string) => void) | null) {
     this.swarm = swarm
-    this.#mistake = mistake
+    this.#bug = bug
     this.#print = print
     this.wires = new QuorumPeerNetwork(this.world, swarm, (message) => this.checker.onSend(message))
     const around = {
       world: this.world,
       swarm,
       wires: this.wires,
-      planted: mistake === 'lying-disk' || mistake === 'unconfirmed' ? undefined : mistake,
-      isUnconfirmed: mistake === 'unconfirmed',
+      isUnconfirmed: bug === 'unconfirmed',
       note: (node: SimQuorumNode, event: string) => this.note(node, event),
       fail: (why: string) => this.fail(why),
     }
@@ -96,7 +88,7 @@ export class QuorumSimulation {
   /** Starts a node. Only node 1 forms a cluster, and only with its original data folder. */
   start(node: SimQuorumNode): void {
     node.start(node.nodeId !== 1 || this.wiped.has(1))
-    if (this.#mistake === 'lying-disk') node.disk.lies = 'sync'
+    if (this.#bug === 'lying-disk') node.disk.lies = 'sync'
   }
 
   /** Returns the last observed voter set of each replica, including replicas that are down. */
@@ -178,9 +170,14 @@ export class QuorumSimulation {
 
 export function runQuorumSim(
   seed: number,
-  { mistake, print }: { mistake?: QuorumInjectedBug; print?: (line: string) => void } = {},
+  { bug, print }: { bug?: QuorumInjectedBug; print?: (line: string) => void } = {},
 ): QuorumSimResult {
-  const quorum = new QuorumSimulation(generateQuorumSwarmConfig(seed), mistake, print ?? null)
+  return withInjectedBug(bug, () =>
+    simulate(seed, new QuorumSimulation(generateQuorumSwarmConfig(seed), bug, print ?? null)),
+  )
+}
+
+function simulate(seed: number, quorum: QuorumSimulation): QuorumSimResult {
   const { world, swarm, history, checker } = quorum
   const nemesis = new QuorumNemesis(quorum)
   let failure: string | null = null

@@ -3,7 +3,7 @@
 
 import { MetadataService } from '../../../src/core/control/metadata.ts'
 import type { Meter, Peer } from '../../../src/core/ports/index.ts'
-import { type InjectedRaftBug, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
+import { type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
@@ -25,7 +25,6 @@ export interface QuorumNodeEnvironment {
   readonly world: SimWorld
   readonly swarm: QuorumSwarmConfig
   readonly wires: QuorumPeerNetwork
-  readonly planted: InjectedRaftBug | undefined
   /** Injected bug: the node responds to read-only requests without confirming its leadership. */
   readonly isUnconfirmed: boolean
   readonly note: (node: SimQuorumNode, event: string) => void
@@ -65,7 +64,7 @@ export class SimQuorumNode {
 
   /** Starts the process. If `joins` is true, the node joins an existing quorum instead of forming one. */
   start(joins: boolean): void {
-    const { swarm, wires, planted, note } = this.#around
+    const { swarm, wires, note } = this.#around
     const life = ++this.life
     const { disk } = this
     const { clock } = disk
@@ -86,7 +85,7 @@ export class SimQuorumNode {
       peers: this.peers,
       defaults: { partitions: 1, replicationFactor: 3, config: {} },
       snapshotBytes: swarm.snapshotBytes,
-      options: { ...swarm.options, ...(planted === undefined ? {} : { planted }) },
+      options: swarm.options,
       halt,
     }).then(
       (metadata) => {

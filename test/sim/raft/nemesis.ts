@@ -14,7 +14,12 @@ export class RaftNemesis extends Nemesis<RaftFaultKind> {
   readonly #restoring = new Set<SimRaftReplica>()
 
   constructor(cluster: SimRaftCluster) {
-    super({ world: cluster.world, schedule: cluster.swarm, network: cluster.network, trace: (line) => cluster.note(line) })
+    super({
+      world: cluster.world,
+      schedule: cluster.swarm,
+      network: cluster.network,
+      trace: (line) => cluster.note(line),
+    })
     this.#cluster = cluster
   }
 
@@ -159,5 +164,4 @@ export class RaftNemesis extends Nemesis<RaftFaultKind> {
     })
     return true
   }
-
 }

@@ -80,7 +80,7 @@ describe('Raft cluster simulation', () => {
 })
 
 describe('Raft invariant checker with injected bugs', () => {
-  test.each(RAFT_INJECTED_BUGS)('fails the simulation if the bug %s is injected', (mistake) => {
-    expect(runRaftSim(DETECTING_SEEDS[mistake], { mistake }).failure).not.toBeNull()
+  test.each(RAFT_INJECTED_BUGS)('fails the simulation if the bug %s is injected', (bug) => {
+    expect(runRaftSim(DETECTING_SEEDS[bug], { bug }).failure).not.toBeNull()
   })
 })

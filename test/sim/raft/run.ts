@@ -3,6 +3,7 @@
 // leader, commit and serve reads. The other replicas then restart, and all must converge to the same state.
 
 import { BrokenInvariant } from '../../../src/core/base/index.ts'
+import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { RaftInvariantError } from './checker.ts'
 import { RaftSimClients } from './clients.ts'
@@ -32,14 +33,18 @@ const EVENTS_MAX = 400_000
 
 export function runRaftSim(
   seed: number,
-  o: { mistake?: RaftSimInjectedBug; print?: (line: string) => void; safetyMs?: number } = {},
+  o: { bug?: RaftSimInjectedBug; print?: (line: string) => void; safetyMs?: number } = {},
 ): RaftSimResult {
-  const cluster = new SimRaftCluster(generateRaftSwarmConfig(seed, o.mistake), o.print ?? null)
+  const swarm = generateRaftSwarmConfig(seed, o.bug)
+  return withInjectedBug(o.bug, () => simulate(seed, new SimRaftCluster(swarm, o.print ?? null), o.safetyMs))
+}
+
+function simulate(seed: number, cluster: SimRaftCluster, safetyMs = cluster.swarm.safetyMs): RaftSimResult {
   const clients = new RaftSimClients(cluster)
   const nemesis = new RaftNemesis(cluster)
   let failure: string | null = null
   try {
-    cluster.world.runUntil(o.safetyMs ?? cluster.swarm.safetyMs, () => cluster.world.events > EVENTS_MAX)
+    cluster.world.runUntil(safetyMs, () => cluster.world.events > EVENTS_MAX)
     clients.stop()
     nemesis.stop()
     assertRaftLiveness(cluster)

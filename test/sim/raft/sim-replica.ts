@@ -169,7 +169,7 @@ export class SimRaftReplica {
     const proposed = this.raft!.propose(bytes, count)
     if (proposed.kind === 'proposed') {
       const index = proposed.index + count - 1
-      if (this.#around.swarm.driverMistake === 'reply-before-commit') this.#around.checker.onAcknowledged(index)
+      if (this.#around.swarm.driverBug === 'reply-before-commit') this.#around.checker.onAcknowledged(index)
       this.#proposals.set(index, { term: proposed.term, done })
       this.pump()
     }
@@ -223,7 +223,7 @@ export class SimRaftReplica {
   #saveVote(vote: VoteState): void {
     this.#votesToSave.push(vote)
     if (this.#votesToSave.length === 1) this.#saveNextVote()
-    if (this.#around.swarm.driverMistake === 'skip-vote-sync') this.raft!.voteSaved()
+    if (this.#around.swarm.driverBug === 'skip-vote-sync') this.raft!.voteSaved()
   }
 
   #saveNextVote(): void {
@@ -237,7 +237,7 @@ export class SimRaftReplica {
         disk.copySynced()
         this.#votesToSave.shift()
         if (this.#votesToSave.length > 0) this.#saveNextVote()
-        if (this.#around.swarm.driverMistake !== 'skip-vote-sync') this.raft!.voteSaved()
+        if (this.#around.swarm.driverBug !== 'skip-vote-sync') this.raft!.voteSaved()
         this.#around.trace(this, 'vote saved')
         this.pump()
       })
@@ -252,7 +252,7 @@ export class SimRaftReplica {
     if (write.kind === 'append') checker.onAppended(this, write.entries)
     else checker.onSnapshot(this)
     this.#writesToSync = write.seq
-    if (this.#around.swarm.driverMistake === 'ack-before-sync') this.raft!.stored(write.seq)
+    if (this.#around.swarm.driverBug === 'ack-before-sync') this.raft!.stored(write.seq)
     this.#sync()
   }
 
@@ -267,7 +267,7 @@ export class SimRaftReplica {
       this.#syncing = false
       if (seq > this.#stored) {
         this.#stored = seq
-        if (this.#around.swarm.driverMistake !== 'ack-before-sync') this.raft!.stored(seq)
+        if (this.#around.swarm.driverBug !== 'ack-before-sync') this.raft!.stored(seq)
         this.#around.trace(this, 'stored')
       }
       if (this.disk.unsynced > 0) this.#sync()

@@ -2,7 +2,8 @@
 // frequencies, the number of replicas, the tick rate and the limits. Each seed enables only some faults, because
 // enabling all of them would hide bugs that need a quiet cluster.
 
-import { defaultRaftOptions, type InjectedRaftBug, type RaftOptions } from '../../../src/core/raft/index.ts'
+import { defaultRaftOptions, type RaftOptions } from '../../../src/core/raft/index.ts'
+import { type BugDetectedBy, bugsDetectedBy } from '../injected-bugs.ts'
 import type { PacketNetworkRates } from '../network.ts'
 import { SimRandom } from '../random.ts'
 
@@ -29,17 +30,6 @@ export const RAFT_FAULT_KINDS = [
 
 export type RaftFaultKind = (typeof RAFT_FAULT_KINDS)[number]
 
-const CORE_INJECTED_BUGS: readonly InjectedRaftBug[] = [
-  'count-old-terms',
-  'reuse-read-round',
-  'apply-before-commit',
-  'install-over-newer',
-  'two-changes',
-  'vote-twice',
-  'vote-blindly',
-  'trust-rolled-back',
-]
-
 /** Bugs that can be injected into the driver instead of the Raft state machine. */
 export type RaftDriverInjectedBug = 'ack-before-sync' | 'skip-vote-sync' | 'reply-before-commit'
 const DRIVER_INJECTED_BUGS: readonly RaftDriverInjectedBug[] = [
@@ -48,12 +38,8 @@ const DRIVER_INJECTED_BUGS: readonly RaftDriverInjectedBug[] = [
   'reply-before-commit',
 ]
 
-export type RaftSimInjectedBug = InjectedRaftBug | RaftDriverInjectedBug
-export const RAFT_INJECTED_BUGS: readonly RaftSimInjectedBug[] = [...CORE_INJECTED_BUGS, ...DRIVER_INJECTED_BUGS]
-
-export function isRaftInjectedBug(name: string): name is RaftSimInjectedBug {
-  return RAFT_INJECTED_BUGS.some((mistake) => mistake === name)
-}
+export type RaftSimInjectedBug = BugDetectedBy<'raft'> | RaftDriverInjectedBug
+export const RAFT_INJECTED_BUGS: readonly RaftSimInjectedBug[] = [...bugsDetectedBy('raft'), ...DRIVER_INJECTED_BUGS]
 
 export interface RaftSwarmConfig {
   readonly seed: number
@@ -77,15 +63,15 @@ export interface RaftSwarmConfig {
   /** Mean time until a fault is healed. */
   readonly healMsMean: number
   readonly safetyMs: number
-  readonly driverMistake: RaftDriverInjectedBug | null
+  readonly driverBug: RaftDriverInjectedBug | null
 }
 
-export function generateRaftSwarmConfig(seed: number, mistake: RaftSimInjectedBug | null = null): RaftSwarmConfig {
+export function generateRaftSwarmConfig(seed: number, bug: RaftSimInjectedBug | null = null): RaftSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
   const electionTicks = random.int(3, 15)
   const voters = random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5])
   const observers = random.int(0, 2)
-  const driverMistake = DRIVER_INJECTED_BUGS.find((known) => known === mistake) ?? null
+  const driverBug = DRIVER_INJECTED_BUGS.find((known) => known === bug) ?? null
   // One seed in five changes leaders so often that they lose leadership before their first entry is replicated.
   const churn = random.chance(0.2)
   const faults: readonly RaftFaultKind[] = churn
@@ -93,7 +79,6 @@ export function generateRaftSwarmConfig(seed: number, mistake: RaftSimInjectedBu
     : RAFT_FAULT_KINDS.filter((fault) => fault !== 'roll-back')
   // Use a separate random stream, so that the histories of seeds without rollbacks do not change.
   const rollbacks: [RaftFaultKind, number][] = new SimRandom(seed, 'rollback').chance(0.3) ? [['roll-back', 1]] : []
-  const planted = CORE_INJECTED_BUGS.find((known) => known === mistake)
   const tickMs = random.pick([20, 50, 100])
   const election = electionTicks * tickMs
   const drawn = new Map(faults.filter(() => random.chance(churn ? 0.8 : 0.4)).map((it) => [it, random.between(0.2, 1)]))
@@ -108,7 +93,6 @@ export function generateRaftSwarmConfig(seed: number, mistake: RaftSimInjectedBu
     drift: random.pick([0, 0.05, 0.3]),
     options: {
       ...defaultRaftOptions,
-      ...(planted === undefined ? {} : { planted }),
       electionTicks,
       heartbeatTicks: random.int(1, Math.min(3, electionTicks - 1)),
       quorumTicks: random.int(electionTicks, 3 * electionTicks),
@@ -143,6 +127,6 @@ export function generateRaftSwarmConfig(seed: number, mistake: RaftSimInjectedBu
     faultMsMean: random.pick(churn ? [0.2, 0.4] : [0.3, 0.8, 2]) * election,
     healMsMean: random.pick(churn ? [0.4, 1] : [0.5, 1.5, 4]) * election,
     safetyMs: 30 * election,
-    driverMistake,
+    driverBug,
   }
 }

@@ -24,7 +24,6 @@ import { decideJoin } from './commands/joining.ts'
 import { decideMemberExpiry, decideHeartbeat, decideLeave, decideRenewSession } from './commands/membership.ts'
 import { decideResolvePendingOffsets, isPendingInTransaction } from './commands/pending.ts'
 import { decidePoll } from './commands/polling.ts'
-import type { InjectedGroupBug } from './injected-bugs.ts'
 import { groupTimerChanges, cancelGroupTimers, memberTimerChanges, cancelMemberTimers } from './state/timers.ts'
 import { ConsumerGroupState, GroupMemberState } from './state/group.ts'
 import type { GroupRecord } from './state/records.ts'
@@ -40,8 +39,8 @@ export interface GroupMachineOptions {
   offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   knowsBegun: () => boolean
-  /** Simulator only: a bug to inject and a lower size limit for drafts. */
-  planted?: { mistake?: InjectedGroupBug; draftBytesMax?: number }
+  /** Simulator only: a lower size limit for drafts. */
+  draftBytesMax?: number
 }
 
 export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
@@ -51,9 +50,8 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   /** Groups that have changed since the view was last built. */
   readonly #outdated = new Set<string>()
 
-  constructor({ planted = {}, ...options }: GroupMachineOptions) {
-    const { mistake = null, draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX } = planted
-    this.#context = { ...options, mistake, draftBytesMax }
+  constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, ...options }: GroupMachineOptions) {
+    this.#context = { ...options, draftBytesMax }
   }
 
   /** Number of groups in this state machine. It contributes to `groupCount`. */
@@ -220,7 +218,7 @@ function decideKnown(
     case 'commit':
       return decideCommit(group, command, now, context)
     case 'settle':
-      return decideResolvePendingOffsets(group, command, now, context)
+      return decideResolvePendingOffsets(group, command, now)
     case 'claim-offsets':
       return decideClaimOffsets(group, command, now, context)
     case 'put-plan':

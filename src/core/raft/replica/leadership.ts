@@ -4,7 +4,7 @@
 // Appends are built when the driver requests work, so all proposals of one event-loop tick are sent together. They may
 // be sent before the leader has synced them, because it counts itself only for durable entries.
 
-import { assert } from '../../base/index.ts'
+import { assert, isBugInjected } from '../../base/index.ts'
 import type { ReplicaId } from '../replica-id.ts'
 import { type RaftEntry, type RaftEntryBody, entryBytes, lastIndexOf } from '../log/entry.ts'
 import type { RaftLog } from '../raft-log.ts'
@@ -129,14 +129,14 @@ export class Leadership {
 
   read(id: number): { readonly kind: 'reading' } | Extract<LeaderRefusal, { kind: 'not-ready' }> {
     if (!this.established) return { kind: 'not-ready' }
-    this.#reads.add(id, this.#log.commit, NARU_PLANTS && this.#context.options.planted === 'reuse-read-round')
+    this.#reads.add(id, this.#log.commit, NARU_PLANTS && isBugInjected('reuse-read-round'))
     return { kind: 'reading' }
   }
 
   change(change: MembershipChange): ProposedEntry | MembershipChangeRefusal {
     if (this.#transfer !== null) return { kind: 'transferring', to: this.#transfer.to }
     const { index, voters } = this.#log.members.current
-    if (!(NARU_PLANTS && this.#context.options.planted === 'two-changes')) {
+    if (!(NARU_PLANTS && isBugInjected('two-changes'))) {
       if (!this.established) return { kind: 'not-ready' }
       if (index > this.#log.commit) return { kind: 'change-in-flight', index }
     }
@@ -298,7 +298,7 @@ export class Leadership {
   #advanceCommit(): void {
     const reached = highestValueReachedByMajority(this.#mapVoters((progress) => progress.match, this.#log.durable))
     if (reached <= this.#log.commit) return
-    const countsOldTerms = NARU_PLANTS && this.#context.options.planted === 'count-old-terms'
+    const countsOldTerms = NARU_PLANTS && isBugInjected('count-old-terms')
     if (!this.#log.matches(reached, this.#context.term) && !countsOldTerms) return
     this.#log.commitTo(reached)
     let done = 0

@@ -1,7 +1,6 @@
 // Raft timeouts in ticks and limits in bytes. The driver sets the tick duration, and the defaults assume 50 ms.
 
 import { assert } from '../../base/index.ts'
-import type { InjectedRaftBug } from './injected-bugs.ts'
 
 export interface RaftOptions {
   /** The minimum election timeout. Each actual timeout is chosen randomly from [electionTicks, 2 × electionTicks). */
@@ -31,8 +30,6 @@ export interface RaftOptions {
   /** Maximum size of the committed entries in one `Ready`. */
   readonly applyBytesMax: number
   readonly observersMax: number
-  /** A bug to inject. Only tests set it. */
-  readonly planted?: InjectedRaftBug
 }
 
 const MIB = 1024 * 1024

@@ -12,7 +12,7 @@
 // ready.ts defines the driver's contract, and leadership.ts contains the leader's state. Non-voters (observers) receive
 // the same appends, capped at the commit index. A replica that may not campaign requests the log instead.
 
-import { assert, unreachable } from '../../base/index.ts'
+import { assert, isBugInjected, unreachable } from '../../base/index.ts'
 import type { Random } from '../../ports/index.ts'
 import type { ReplicaId } from '../replica-id.ts'
 import { isPositionBefore, type RaftLogPosition, type RaftStorage, type VoteState } from '../driver/storage.ts'
@@ -251,7 +251,7 @@ export class Raft {
 
   /** Applies the restrictions of `RollbackGuard` until this replica has caught up. A leader steps down. */
   suspectRollback(evidence: RollbackEvidence): void {
-    if (NARU_PLANTS && this.#options.planted === 'trust-rolled-back') return
+    if (NARU_PLANTS && isBugInjected('trust-rolled-back')) return
     if (this.#rollback !== null) {
       if (evidence !== 'copied-folder') this.#rollback.noteUnknownVoter()
       return
@@ -503,10 +503,9 @@ export class Raft {
   }
 
   #onVote(message: RaftMessageOf<'vote'>): void {
-    const { planted } = this.#options
     const free = this.votedFor === null && this.#leader === null
     const granted =
-      (free || this.votedFor === message.from || (NARU_PLANTS && planted === 'vote-twice')) &&
+      (free || this.votedFor === message.from || (NARU_PLANTS && isBugInjected('vote-twice'))) &&
       this.#maySupport(message) &&
       this.#isCandidateUpToDate(message)
     if (granted) {
@@ -517,7 +516,7 @@ export class Raft {
   }
 
   #isCandidateUpToDate({ lastIndex, lastTerm }: RaftMessageOf<'pre-vote' | 'vote'>): boolean {
-    return this.#log.isUpToDate(lastIndex, lastTerm) || (NARU_PLANTS && this.#options.planted === 'vote-blindly')
+    return this.#log.isUpToDate(lastIndex, lastTerm) || (NARU_PLANTS && isBugInjected('vote-blindly'))
   }
 
   #onVoteCounted(tally: ElectionResult): void {
@@ -636,7 +635,7 @@ export class Raft {
   }
 
   #onInstall({ head }: RaftMessageOf<'install'>): void {
-    if (head.index <= this.#log.commit && !(NARU_PLANTS && this.#options.planted === 'install-over-newer'))
+    if (head.index <= this.#log.commit && !(NARU_PLANTS && isBugInjected('install-over-newer')))
       return this.#recordMatch(this.#log.commit)
     if (this.#log.matches(head.index, head.term) && head.index > this.#log.commit) this.#log.commitTo(head.index)
     else this.#log.restore(head)
@@ -763,7 +762,7 @@ export class Raft {
   }
 
   #applyLimit(): number {
-    return NARU_PLANTS && this.#options.planted === 'apply-before-commit' ? this.#log.lastIndex : this.#log.commit
+    return NARU_PLANTS && isBugInjected('apply-before-commit') ? this.#log.lastIndex : this.#log.commit
   }
 
   #currentSoftState(): RaftSoftState {

@@ -9,7 +9,7 @@ const ORDERS = topicIdFromLetter('o')
 
 describe('group rebalance that exceeds the batch size limit', () => {
   test('a rebalance that is too large for one record batch is written in several batches and still completes', () => {
-    const rig = new GroupMachineRig({ planted: { draftBytesMax: 3_000 } })
+    const rig = new GroupMachineRig({ draftBytesMax: 3_000 })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
       rig.join(`m${i}`)
@@ -27,7 +27,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
   })
 
   test('resumes a split rebalance after the state machine is reloaded', () => {
-    const rig = new GroupMachineRig({ planted: { draftBytesMax: 3_000 } })
+    const rig = new GroupMachineRig({ draftBytesMax: 3_000 })
     rig.topics.create('orders', 60)
     for (let i = 0; i < 20; i++) {
       rig.join(`m${i}`)

@@ -7,9 +7,8 @@
 // A decision must fit in one batch. If changes do not fit, the group record sets `isCut` and a later refresh applies
 // the rest.
 
-import { limits } from '../../../base/index.ts'
+import { isBugInjected, limits } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
-import type { InjectedGroupBug } from '../injected-bugs.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
 import { OwnedPartitions } from '../state/owned-partitions.ts'
 import type { GroupStateRecord, GroupRecord, AssignedPartitions, MemberStateRecord } from '../state/records.ts'
@@ -29,7 +28,6 @@ export interface GroupChangeSetOptions {
   topics: GroupTopicLookup
   /** Size limit of the records that one decision changes. Further changes are left for a later `refresh` command. */
   draftBytesMax: number
-  mistake: InjectedGroupBug | null
 }
 
 /** Collects the changes of one decision to a group and is discarded afterwards. */
@@ -227,7 +225,7 @@ export class GroupChangeSet {
     for (const { topicId, partitions } of member.target) {
       for (const partition of partitions) {
         if (own.since(topicId, partition) !== null) continue
-        if (held.add(topicId, partition) || (NARU_PLANTS && this.#options.mistake === 'assign-before-revoked'))
+        if (held.add(topicId, partition) || (NARU_PLANTS && isBugInjected('assign-before-revoked')))
           gained.push({ topicId, partition })
       }
     }

@@ -1,7 +1,7 @@
 // Decides offset commands: commit validation, the initial offsets of `from: latest`, and the removal of offsets when
 // their group or topic is deleted or their retention expires.
 
-import { limits } from '../../../base/index.ts'
+import { isBugInjected, limits } from '../../../base/index.ts'
 import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
@@ -62,7 +62,7 @@ export function validateOffsetCommit(
   let metadataBytes = 0
   for (const { topicId, partition, nextOffset, leaderEpoch = null, metadata = null, from = null } of offsets) {
     const refusal = member === null ? null : validateOwnership(group, member, topicId, partition, generation, context)
-    if (refusal !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return refusal
+    if (refusal !== null && !(NARU_PLANTS && isBugInjected('commit-without-fencing'))) return refusal
     // Reject offsets and epochs that are not non-negative integers. If one were stored, the coordinator could not
     // decode the record at its next load.
     if (!isOffset(nextOffset) || (leaderEpoch !== null && !isOffset(leaderEpoch))) {
@@ -148,9 +148,9 @@ export function decideCommit(
   const { generation } = command
   const fence = validateGeneration(member, generation)
   const timers = renewSessionTimers(member.record, 0, true)
-  if (NARU_PLANTS && fence !== null && context.mistake === 'session-reset-by-stale-commit')
+  if (NARU_PLANTS && isBugInjected('session-reset-by-stale-commit') && fence !== null)
     return { ...rejectGroupCommand(fence), timers }
-  if (fence !== null && !(NARU_PLANTS && context.mistake === 'commit-without-fencing')) return rejectGroupCommand(fence)
+  if (fence !== null && !(NARU_PLANTS && isBugInjected('commit-without-fencing'))) return rejectGroupCommand(fence)
   const decision = decideOffsets(group, member, command, now, context)
   return 'kind' in decision ? rejectGroupCommand(decision) : { ...decision, timers }
 }

@@ -2,7 +2,7 @@
 // offset, so the order in which transactions settle does not matter. While an offset is pending, no consumer outside
 // the transaction receives a position for the partition.
 
-import { limits } from '../../../base/index.ts'
+import { isBugInjected, limits } from '../../../base/index.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { GroupRecord, CommittedOffsetRecord, PendingOffsetRecord } from '../state/records.ts'
 import type {
@@ -11,7 +11,7 @@ import type {
   ResolvePendingOffsetsCommand,
   PartitionWithPendingOffset,
 } from '../commands.ts'
-import type { GroupDecisionContext, GroupDecision } from './decision.ts'
+import type { GroupDecision } from './decision.ts'
 
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
 
@@ -94,10 +94,9 @@ export function decideResolvePendingOffsets(
   group: ConsumerGroupState,
   command: ResolvePendingOffsetsCommand,
   now: number,
-  { mistake }: GroupDecisionContext,
 ): GroupDecision {
   const { producerId, producerEpoch } = command
-  const isCommitted = command.isCommitted || (NARU_PLANTS && mistake === 'offsets-applied-on-abort')
+  const isCommitted = command.isCommitted || (NARU_PLANTS && isBugInjected('offsets-applied-on-abort'))
   const isLate = (group.settled.get(producerId)?.producerEpoch ?? -1) >= producerEpoch
   const records: GroupRecord[] = isLate
     ? []

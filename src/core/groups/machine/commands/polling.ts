@@ -1,7 +1,7 @@
 // Decides a poll. One decision renews the session, commits offsets, completes revocations and returns the position of
 // each assigned partition. A member polls sequentially, so it is not processing any records during a poll.
 
-import type { TopicId } from '../../../base/index.ts'
+import { isBugInjected, type TopicId } from '../../../base/index.ts'
 import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import type { CommittedOffsetRecord } from '../state/records.ts'
@@ -46,7 +46,7 @@ export function decidePoll(
   const commits = validateOffsetCommit(group, member, further, generation, now, context)
   if (!Array.isArray(commits)) return rejectGroupCommand(commits)
   const polled = (status: Membership): GroupReply => {
-    return { kind: 'polled', ...resolvePositions(group, member, status, commits, command, context), ...status }
+    return { kind: 'polled', ...resolvePositions(group, member, status, commits, command), ...status }
   }
   const timers = renewSessionTimers(member.record, waitMs, true)
   if (!hasReleasedRevokedPartitions(member, generation, owned) || commits.length > COMMITS_WITH_REVOCATION_MAX) {
@@ -66,7 +66,6 @@ function resolvePositions(
   membership: Membership,
   commits: readonly CommittedOffsetRecord[],
   { transaction }: PollCommand,
-  { mistake }: GroupDecisionContext,
 ) {
   const fresh = new Map(commits.map((offset) => [`${offset.topicId}/${offset.partition}`, offset]))
   const committedIn = (topicId: TopicId, partition: number): CommittedOffsetRecord | null => {
@@ -79,7 +78,7 @@ function resolvePositions(
     for (const partition of partitions) {
       const pending = group.pending.get(topicId, partition)
       const isUndecided = pending !== null && !isPendingInTransaction(pending, transaction)
-      if (isUndecided && !(NARU_PLANTS && mistake === 'older-position-while-pending')) {
+      if (isUndecided && !(NARU_PLANTS && isBugInjected('older-position-while-pending'))) {
         undecided.push(describePartitionWithPendingOffset(pending, member))
         continue
       }
