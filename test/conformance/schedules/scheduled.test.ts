@@ -262,6 +262,8 @@ forEachTarget((target) => {
     }
     const past = await sendPost(target(), `${path}?at=@2020-01-01T00:00:00Z`, 'x')
     expect(past.json['detail']).toContain('2020-01-01T00:00:00.000Z is in the past')
+    const undated = await sendPost(target(), `${path}?scheduleId=a`, 'x')
+    expect(undated.json['detail']).toContain('or a scheduleId, every record needs a delivery time')
     const records: readonly object[][] = [
       [{ value: 1, delayMs: 1_000 }, { value: 2 }],
       [{ value: 1 }, { value: 2, delayMs: 1_000 }],

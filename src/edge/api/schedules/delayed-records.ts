@@ -198,8 +198,8 @@ class DelayedRecordSink implements RecordSink {
 function validateDeliveryTime(dueMs: number, nowMs: number): string | null {
   if (Number.isNaN(dueMs)) {
     return (
-      'has no delivery time, but other records in the request are delayed. Send this record separately, or pass ' +
-      '?delay=0s.'
+      'has no delivery time. If a request contains a delayed record or a scheduleId, every record needs a delivery ' +
+      'time. Send this record separately, or pass ?delay=0s.'
     )
   }
   if (dueMs > nowMs + limits.SCHEDULE_MS_MAX) return 'the delivery time must be at most one year in the future'
