@@ -10,6 +10,7 @@ export const ReassignRequestSchema = z
       .array(z.int().min(1).max(1_000_000))
       .min(1)
       .max(7)
+      .openapi({ uniqueItems: true })
       .describe('Ids of the brokers that should have the replicas. The first is the preferred leader.'),
   })
   .openapi('ReassignRequest')
