@@ -21,7 +21,6 @@ import {
   type Connection,
   type RequestHeaderMap,
   type PushUpgradeHandler,
-  isUnimplementedPath,
   ResponseBufferPool,
   ResponseMemoryBudget,
   type ProcessMonitor,
@@ -339,8 +338,6 @@ class HttpApp implements HttpApplication {
       if (method === 'OPTIONS') return new Response(null, { status: 204, headers: allow })
       return this.#reject(call, methodNotAllowedProblem(method, methods, allow))
     }
-    if (isUnimplementedPath(path))
-      return this.#reject(call, new Problem('unsupported', 'This operation is not supported'))
     const nothing = new Problem(
       'not-found',
       'No route matches this path. See /docs or GET /openapi.json for the available routes.',

@@ -259,6 +259,8 @@ forEachTarget((target) => {
       '/v1/topics/a/records/',
       '/etc/passwd',
       '/v1/topics/',
+      '/v1/brokers/1/nope',
+      '/v1/reassignments/nope',
     ]) {
       expectProblem(await sendGet(target(), path), 404, 'not-found')
     }
