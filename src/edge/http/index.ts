@@ -32,6 +32,19 @@ export {
   topicResponse,
 } from './operation/topic-command.ts'
 export { omitUndefined } from './operation/omit-undefined.ts'
+export {
+  durationParameter,
+  enumParameter,
+  flagParameter,
+  integerParameter,
+  listQueryParameters,
+  parseQueryValues,
+  type QueryValues,
+  requiredTextParameter,
+  textParameter,
+  timeParameter,
+  withQuery,
+} from './operation/query-definition.ts'
 export type { ControlRequestContext, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
 export { relayToBroker, fanOutToBrokers, BROKER_ID_MAX, isForwardedRequest, brokerNotLiveProblem } from './fan-out.ts'
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'

@@ -79,7 +79,7 @@ export class QueryParams {
     return text === 'true' ? true : new Problem('malformed', `${name} must be true or false`, { parameter: name })
   }
 
-  integer(name: string, fallback: number, min: number, max: number): number | Problem {
+  integer<Fallback>(name: string, fallback: Fallback, min: number, max: number): number | Fallback | Problem {
     const text = this.#values.get(name)
     if (text === undefined) return fallback
     const value = /^[0-9]{1,16}$/.test(text) ? Number(text) : -1
@@ -105,7 +105,11 @@ export class QueryParams {
       : new Problem('malformed', `${name} must be at most ${maxBytes}B`, { parameter: name })
   }
 
-  oneOf<Choice extends string>(name: string, choices: readonly Choice[], fallback: Choice): Choice | Problem {
+  oneOf<Choice extends string, Fallback extends Choice | undefined>(
+    name: string,
+    choices: readonly Choice[],
+    fallback: Fallback,
+  ): Choice | Fallback | Problem {
     const text = this.#values.get(name)
     if (text === undefined) return fallback
     const choice = choices.find((candidate) => candidate === text)

@@ -44,6 +44,10 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  integerParameter,
+  textParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
@@ -62,6 +66,11 @@ const ACCESS_CHANGE_PROBLEMS = [
   'access-would-lock-out',
   'outcome-unknown',
 ] as const
+
+const LIST_KEYS_QUERY = {
+  after: textParameter('Pagination token: the `after` value of the previous page.'),
+  limit: integerParameter('Maximum number of keys to return.', z.int().min(1).max(PAGE_MAX), PAGE_DEFAULT),
+}
 
 export const accessOperations: readonly ControlOperation[] = [
   {
@@ -144,17 +153,9 @@ export const accessOperations: readonly ControlOperation[] = [
     needs: REQUIRED_PERMISSIONS,
     tag: 'access',
     summary: 'List API keys',
-    query: [
-      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
-      {
-        name: 'limit',
-        about: 'Maximum number of keys to return.',
-        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
-      },
-    ],
     responses: { 200: { about: 'One page of keys, without their secrets.', shape: ApiKeyListSchema } },
     problems: ['malformed', 'unknown-parameter'],
-    run: listKeys,
+    ...withQuery(LIST_KEYS_QUERY, listKeys),
   },
   {
     id: 'createKey',
@@ -286,10 +287,11 @@ async function putAccess(path: ControlPathDeps, { caller, body }: ControlRequest
   return (await awaitPropagation(path, caller)) ?? jsonResponse(accessView(reply.mode, reply.anonymous))
 }
 
-function listKeys({ broker }: ControlPathDeps, { query }: ControlRequestContext): Response {
-  const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemResponse(limit)
-  const after = query.get('after') ?? ''
+function listKeys(
+  { broker }: ControlPathDeps,
+  { query }: ControlRequestContext<QueryValues<typeof LIST_KEYS_QUERY>>,
+): Response {
+  const { after = '', limit } = query
   const remaining = [...broker.image.access.keys.values()].filter(({ id }) => id > after)
   const keys = remaining.sort((a, b) => (a.id < b.id ? -1 : 1)).slice(0, limit)
   return jsonResponse({ keys: keys.map(keyView), after: remaining.length > limit ? keys.at(-1)!.id : null })

@@ -2,16 +2,25 @@
 // host, so the route requires the `operate` permission, as the event log does.
 
 import { z } from '@hono/zod-openapi'
-import { Problem, BrokerSettingsSchema, type SettingsView } from '../../wire/index.ts'
+import { BrokerSettingsSchema, type SettingsView } from '../../wire/index.ts'
 import {
   jsonResponse,
-  problemResponse,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
   relayToBroker,
   BROKER_ID_MAX,
+  integerParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
+
+const SETTINGS_QUERY = {
+  broker: integerParameter(
+    'Id of the broker to query. Defaults to the broker that receives the request.',
+    z.int().min(1).max(BROKER_ID_MAX),
+  ),
+}
 
 export const settingsOperations: readonly ControlOperation[] = [
   {
@@ -22,22 +31,17 @@ export const settingsOperations: readonly ControlOperation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'Get the settings and build information of a broker',
-    query: [
-      {
-        name: 'broker',
-        about: 'Id of the broker to query. Defaults to the broker that receives the request.',
-        shape: z.int().min(1).max(BROKER_ID_MAX),
-      },
-    ],
     responses: { 200: { about: 'The settings that the broker was started with.', shape: BrokerSettingsSchema } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
-    run: getSettings,
+    ...withQuery(SETTINGS_QUERY, getSettings),
   },
 ]
 
-function getSettings(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response> {
-  const broker = call.query.integer('broker', path.nodeId, 1, BROKER_ID_MAX)
-  if (broker instanceof Problem) return problemResponse(broker)
+function getSettings(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof SETTINGS_QUERY>>,
+): Response | Promise<Response> {
+  const { broker = path.nodeId } = call.query
   if (broker !== path.nodeId) return relayToBroker(path, call, broker)
   return jsonResponse({ broker, ...path.monitor.settings } satisfies SettingsView)
 }

@@ -2,7 +2,6 @@
 
 import { z } from '@hono/zod-openapi'
 import {
-  durationTextSchema,
   EVENT_LEVELS,
   EventListSchema,
   type EventListView,
@@ -21,12 +20,50 @@ import {
   BROKER_ID_MAX,
   isForwardedRequest,
   brokerNotLiveProblem,
+  durationParameter,
+  enumParameter,
+  integerParameter,
+  textParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 
-const STATS_WINDOW_DEFAULT_MS = 10 * 60_000
 const STATS_WINDOW_MAX_MS = 7 * 24 * 60 * 60_000
 const EVENTS_DEFAULT = 100
 const EVENTS_MAX = 1_000
+
+const STATS_QUERY = {
+  broker: integerParameter('Return only the series of this broker.', z.int().min(1).max(BROKER_ID_MAX)),
+  topic: textParameter(
+    'Return the time series of this topic. Each broker reports only its own share, so add up the values of ' +
+      'all brokers to get the total.',
+  ),
+  group: textParameter(
+    'Return the time series of this consumer group. Only the broker that coordinates the group has this data.',
+  ),
+  since: durationParameter(
+    'Time range to return, counted back from now. Data points are 2 seconds apart for a range of up to 10 ' +
+      'minutes, 30 seconds apart for up to 4 hours, and 5 minutes apart for up to 7 days.',
+    STATS_WINDOW_MAX_MS,
+    '10m',
+  ),
+}
+
+const EVENTS_QUERY = {
+  broker: integerParameter(
+    'Id of the broker to query. Defaults to the broker that receives the request.',
+    z.int().min(1).max(BROKER_ID_MAX),
+  ),
+  after: textParameter(
+    'Pagination token that selects only newer events. Pass the `after` value of the previous response.',
+  ),
+  level: enumParameter('Minimum severity of the events to return.', EVENT_LEVELS, 'info'),
+  limit: integerParameter(
+    'Maximum number of events to return. If more match, the most recent are returned.',
+    z.int().min(1).max(EVENTS_MAX),
+    EVENTS_DEFAULT,
+  ),
+}
 
 export const statsOperations: readonly ControlOperation[] = [
   {
@@ -37,32 +74,9 @@ export const statsOperations: readonly ControlOperation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'operations',
     summary: 'Get recent statistics as time series',
-    query: [
-      { name: 'broker', about: 'Return only the series of this broker.', shape: z.int().min(1).max(BROKER_ID_MAX) },
-      {
-        name: 'topic',
-        about:
-          'Return the time series of this topic. Each broker reports only its own share, so add up the values of ' +
-          'all brokers to get the total.',
-        shape: z.string(),
-      },
-      {
-        name: 'group',
-        about:
-          'Return the time series of this consumer group. Only the broker that coordinates the group has this data.',
-        shape: z.string(),
-      },
-      {
-        name: 'since',
-        about:
-          'Time range to return, counted back from now. Data points are 2 seconds apart for a range of up to 10 ' +
-          'minutes, 30 seconds apart for up to 4 hours, and 5 minutes apart for up to 7 days.',
-        shape: durationTextSchema(STATS_WINDOW_MAX_MS).default('10m'),
-      },
-    ],
     responses: { 200: { about: 'The time series of each broker.', shape: StatsSchema } },
     problems: ['malformed', 'unknown-parameter', 'not-allowed', 'unknown-broker'],
-    run: getStats,
+    ...withQuery(STATS_QUERY, getStats),
   },
   {
     id: 'listEvents',
@@ -72,41 +86,18 @@ export const statsOperations: readonly ControlOperation[] = [
     needs: [['operate', 'cluster']],
     tag: 'operations',
     summary: 'List recent log events of a broker',
-    query: [
-      {
-        name: 'broker',
-        about: 'Id of the broker to query. Defaults to the broker that receives the request.',
-        shape: z.int().min(1).max(BROKER_ID_MAX),
-      },
-      {
-        name: 'after',
-        about: 'Pagination token that selects only newer events. Pass the `after` value of the previous response.',
-        shape: z.string(),
-      },
-      {
-        name: 'level',
-        about: 'Minimum severity of the events to return.',
-        shape: z.enum(EVENT_LEVELS).default('info'),
-      },
-      {
-        name: 'limit',
-        about: 'Maximum number of events to return. If more match, the most recent are returned.',
-        shape: z.int().min(1).max(EVENTS_MAX).default(EVENTS_DEFAULT),
-      },
-    ],
     responses: { 200: { about: 'The log events, oldest first.', shape: EventListSchema } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
-    run: listEvents,
+    ...withQuery(EVENTS_QUERY, listEvents),
   },
 ]
 
-async function getStats(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
-  const { query, caller } = call
-  const only = query.integer('broker', 0, 1, BROKER_ID_MAX)
-  if (only instanceof Problem) return problemResponse(only)
-  const sinceMs = query.duration('since', STATS_WINDOW_DEFAULT_MS, STATS_WINDOW_MAX_MS)
-  if (sinceMs instanceof Problem) return problemResponse(sinceMs)
-  const [topic, group] = [query.get('topic'), query.get('group')]
+async function getStats(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof STATS_QUERY>>,
+): Promise<Response> {
+  const { caller } = call
+  const { broker: only = null, since: sinceMs, topic, group } = call.query
   if (topic !== undefined && group !== undefined) {
     return problemResponse(
       new Problem('malformed', 'The "topic" and "group" parameters cannot be used together', { parameter: 'group' }),
@@ -124,7 +115,7 @@ async function getStats(path: ControlPathDeps, call: ControlRequestContext): Pro
       : group === undefined
         ? null
         : { kind: 'group' as const, name: group }
-  const isOwn = (only === 0 || only === path.nodeId) && topicExists
+  const isOwn = (only === null || only === path.nodeId) && topicExists
   const own = isOwn ? path.monitor.stats.since({ of, sinceMs: Date.now() - sinceMs }) : null
   const view: StatsView = { stepMs: own?.stepMs ?? 0, brokers: [] }
   if (own !== null) {
@@ -134,8 +125,8 @@ async function getStats(path: ControlPathDeps, call: ControlRequestContext): Pro
   }
   if (isForwardedRequest(call) || only === path.nodeId) return jsonResponse(view)
   const silent: number[] = []
-  const responses = await fanOutToBrokers<StatsView>(path, call, only === 0 ? {} : { only })
-  if (only !== 0 && responses.length === 0) return problemResponse(brokerNotLiveProblem(only))
+  const responses = await fanOutToBrokers<StatsView>(path, call, { only })
+  if (only !== null && responses.length === 0) return problemResponse(brokerNotLiveProblem(only))
   for (const { broker, view: other } of responses) {
     if (other === null) silent.push(broker)
     view.brokers.push(...(other?.brokers ?? []))
@@ -152,17 +143,13 @@ function roundForChart(value: number): number | null {
   return Math.abs(value) >= 1_000 ? Math.round(value) : Math.round(value * 1_000) / 1_000
 }
 
-async function listEvents(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
-  const { query } = call
-  const only = query.integer('broker', path.nodeId, 1, BROKER_ID_MAX)
-  if (only instanceof Problem) return problemResponse(only)
-  const limit = query.integer('limit', EVENTS_DEFAULT, 1, EVENTS_MAX)
-  if (limit instanceof Problem) return problemResponse(limit)
-  const level = query.oneOf('level', EVENT_LEVELS, 'info')
-  if (level instanceof Problem) return problemResponse(level)
+async function listEvents(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof EVENTS_QUERY>>,
+): Promise<Response> {
+  const { broker: only = path.nodeId, after = '', level, limit } = call.query
   if (only !== path.nodeId) return relayToBroker(path, call, only)
   const minSeverity = EVENT_LEVELS.indexOf(level)
-  const after = query.get('after') ?? ''
   const found = [...path.monitor.events.after(after)].filter((one) => EVENT_LEVELS.indexOf(one.level) >= minSeverity)
   const events = found.slice(-limit).map(({ id, atMs, level: of, event, fields }) => {
     return { id, time: new Date(atMs).toISOString(), level: of, event, fields: { ...fields } }

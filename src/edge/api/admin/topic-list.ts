@@ -23,6 +23,12 @@ import {
   type ControlOperation,
   fanOutToBrokers,
   isForwardedRequest,
+  enumParameter,
+  flagParameter,
+  integerParameter,
+  textParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
@@ -42,6 +48,21 @@ interface TopicListQuery {
   readonly sort: TopicSort
 }
 
+const LIST_TOPICS_QUERY = {
+  prefix: textParameter('Return only topics whose name starts with this prefix. Use `__` to list internal topics.'),
+  q: textParameter('Return only topics whose name contains this text, ignoring case.'),
+  stats: flagParameter('Include the size, throughput and health of each topic.'),
+  sort: enumParameter(
+    'Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing ' +
+      'bytes per second) sort in descending order. Sorting by a statistic implies `stats=true`, and fails if ' +
+      `more than ${SORTED_TOPICS_MAX} topics match.`,
+    TOPIC_SORTS,
+    'name',
+  ),
+  after: textParameter('Pagination token: the `after` value of the previous page.'),
+  limit: integerParameter('Maximum number of topics to return.', z.int().min(1).max(PAGE_MAX), PAGE_DEFAULT),
+}
+
 export const topicListOperations: readonly ControlOperation[] = [
   {
     id: 'listTopics',
@@ -51,51 +72,18 @@ export const topicListOperations: readonly ControlOperation[] = [
     needs: [['describe', 'listed-topics']],
     tag: 'topics',
     summary: 'List topics',
-    query: [
-      {
-        name: 'prefix',
-        about: 'Return only topics whose name starts with this prefix. Use `__` to list internal topics.',
-        shape: z.string(),
-      },
-      { name: 'q', about: 'Return only topics whose name contains this text, ignoring case.', shape: z.string() },
-      { name: 'stats', about: 'Include the size, throughput and health of each topic.', shape: z.boolean() },
-      {
-        name: 'sort',
-        about:
-          'Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing ' +
-          'bytes per second) sort in descending order. Sorting by a statistic implies `stats=true`, and fails if ' +
-          `more than ${SORTED_TOPICS_MAX} topics match.`,
-        shape: z.enum(TOPIC_SORTS).default('name'),
-      },
-      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
-      {
-        name: 'limit',
-        about: 'Maximum number of topics to return.',
-        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
-      },
-    ],
     responses: { 200: { about: 'One page of topics.', shape: TopicListSchema } },
     problems: ['malformed', 'unknown-parameter', 'limit-reached'],
-    run: listTopics,
+    ...withQuery(LIST_TOPICS_QUERY, listTopics),
   },
 ]
 
-async function listTopics(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
-  const { query } = call
-  const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemResponse(limit)
-  const hasStats = query.flag('stats')
-  if (hasStats instanceof Problem) return problemResponse(hasStats)
-  const sort = query.oneOf('sort', TOPIC_SORTS, 'name')
-  if (sort instanceof Problem) return problemResponse(sort)
-  const q = (query.get('q') ?? '').toLowerCase()
-  const listQuery: TopicListQuery = {
-    prefix: query.get('prefix') ?? '',
-    q,
-    after: query.get('after') ?? '',
-    limit,
-    sort,
-  }
+async function listTopics(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof LIST_TOPICS_QUERY>>,
+): Promise<Response> {
+  const { prefix = '', q = '', stats: hasStats, sort, after: pageToken = '', limit } = call.query
+  const listQuery: TopicListQuery = { prefix, q: q.toLowerCase(), after: pageToken, limit, sort }
   if (sort !== 'name') return listSortedTopics(path, call, listQuery)
   const found = await findMatchingTopics(path, call, listQuery, limit + 1)
   const topics = found.slice(0, limit)

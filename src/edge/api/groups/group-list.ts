@@ -4,7 +4,6 @@
 import { z } from '@hono/zod-openapi'
 import type { GroupsRefusal } from '../../../core/groups/index.ts'
 import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView } from './schemas.ts'
-import { Problem } from '../../wire/index.ts'
 import { groupRefusalToProblem } from './group-problems.ts'
 import {
   jsonResponse,
@@ -13,12 +12,31 @@ import {
   type ControlPathDeps,
   type ControlOperation,
   isForwardedRequest,
+  enumParameter,
+  flagParameter,
+  integerParameter,
+  textParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
 
 type ListedGroup = GroupListView['groups'][number]
+
+const LIST_GROUPS_QUERY = {
+  prefix: textParameter('Return only groups whose name starts with this prefix.'),
+  q: textParameter('Return only groups whose name contains this text, ignoring case.'),
+  stats: flagParameter('Include the lag of each group.'),
+  sort: enumParameter(
+    'Sort order. `name` is ascending. `lag` puts the largest lag first and implies `stats=true`.',
+    GROUP_SORT_ORDERS,
+    'name',
+  ),
+  after: textParameter('Pagination token: the `after` value of the previous page.'),
+  limit: integerParameter('Maximum number of groups to return.', z.int().min(1).max(PAGE_MAX), PAGE_DEFAULT),
+}
 
 export const groupListOperations: readonly ControlOperation[] = [
   {
@@ -29,36 +47,18 @@ export const groupListOperations: readonly ControlOperation[] = [
     needs: [['describe', 'listed-groups']],
     tag: 'groups',
     summary: 'List consumer groups',
-    query: [
-      { name: 'prefix', about: 'Return only groups whose name starts with this prefix.', shape: z.string() },
-      { name: 'q', about: 'Return only groups whose name contains this text, ignoring case.', shape: z.string() },
-      { name: 'stats', about: 'Include the lag of each group.', shape: z.boolean() },
-      {
-        name: 'sort',
-        about: 'Sort order. `name` is ascending. `lag` puts the largest lag first and implies `stats=true`.',
-        shape: z.enum(GROUP_SORT_ORDERS).default('name'),
-      },
-      { name: 'after', about: 'Pagination token: the `after` value of the previous page.', shape: z.string() },
-      {
-        name: 'limit',
-        about: 'Maximum number of groups to return.',
-        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
-      },
-    ],
     responses: { 200: { about: 'One page of groups.', shape: GroupListSchema } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
-    run: listGroups,
+    ...withQuery(LIST_GROUPS_QUERY, listGroups),
   },
 ]
 
-async function listGroups(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+async function listGroups(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof LIST_GROUPS_QUERY>>,
+): Promise<Response> {
   const { query, caller, request } = call
-  const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemResponse(limit)
-  const hasStats = query.flag('stats')
-  if (hasStats instanceof Problem) return problemResponse(hasStats)
-  const sort = query.oneOf('sort', GROUP_SORT_ORDERS, 'name')
-  if (sort instanceof Problem) return problemResponse(sort)
+  const { prefix = '', stats: hasStats, sort, limit } = query
   const { groups: own } = path.broker
   const others = isForwardedRequest(call) ? { addresses: [] } : own.otherCoordinators()
   if ('kind' in others) return groupErrorResponse(path, others)
@@ -68,9 +68,8 @@ async function listGroups(path: ControlPathDeps, call: ControlRequestContext): P
     ...others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
   ])
   if ('kind' in listed) return groupErrorResponse(path, listed)
-  const prefix = query.get('prefix') ?? ''
-  const q = (query.get('q') ?? '').toLowerCase()
-  const isAfterToken = afterTokenFilter(query.get('after') ?? '', isByLag)
+  const q = (query.q ?? '').toLowerCase()
+  const isAfterToken = afterTokenFilter(query.after ?? '', isByLag)
   const found = listed.filter((one) => {
     const { group } = one
     const isMatch = group.startsWith(prefix) && group.toLowerCase().includes(q) && isAfterToken(one)

@@ -28,13 +28,23 @@ import type { Caller } from '../../auth/index.ts'
 import {
   jsonResponse,
   problemResponse,
+  omitUndefined,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  integerParameter,
+  requiredTextParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 import { groupErrorResponse } from './groups.ts'
 
 type GroupResetBody = ReturnType<typeof OffsetResetRequestSchema.parse>
+
+const DELETE_OFFSETS_QUERY = {
+  topic: requiredTextParameter('Topic whose offsets are deleted.', TopicNameSchema),
+  partition: integerParameter('Delete only the offset of this partition.', PartitionNumberSchema),
+}
 
 export const groupOffsetOperations: readonly ControlOperation[] = [
   {
@@ -74,10 +84,6 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     needs: [['alter', 'group']],
     tag: 'groups',
     summary: 'Delete the committed offsets of a group for one topic',
-    query: [
-      { name: 'topic', about: 'Topic whose offsets are deleted.', shape: TopicNameSchema, isRequired: true },
-      { name: 'partition', about: 'Delete only the offset of this partition.', shape: PartitionNumberSchema },
-    ],
     responses: { 200: { about: 'The offsets were deleted.', shape: OffsetsDeletedSchema } },
     problems: [
       ...([
@@ -91,7 +97,7 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
       ...(['group-not-empty', 'offsets-pending', 'loading', 'not-coordinator', 'partition-offline'] as const),
       ...(['disk-low', 'shutting-down', 'outcome-unknown'] as const),
     ],
-    run: deleteOffsets,
+    ...withQuery(DELETE_OFFSETS_QUERY, deleteOffsets),
   },
   {
     id: 'resetGroupOffsets',
@@ -180,20 +186,16 @@ export function parseOffsetCommits(
 
 async function deleteOffsets(
   path: ControlPathDeps,
-  { address, query, caller }: ControlRequestContext,
+  { address, query, caller }: ControlRequestContext<QueryValues<typeof DELETE_OFFSETS_QUERY>>,
 ): Promise<Response> {
   const { group } = address
-  const topic = query.get('topic') ?? ''
-  if (topic === '')
-    return problemResponse(new Problem('malformed', 'The topic query parameter is required', { parameter: 'topic' }))
-  const partition = query.integer('partition', -1, 0, Number.MAX_SAFE_INTEGER)
-  if (partition instanceof Problem) return problemResponse(partition)
-  const only = resolvePartitionFilter(path, caller, { topic, ...(partition < 0 ? null : { partition }) })
+  const { topic, partition } = query
+  const only = resolvePartitionFilter(path, caller, { topic, ...omitUndefined({ partition }) })
   if (only instanceof Problem) return problemResponse(only)
   const { topicId } = only![0]
-  const reply = await path.broker.groups.deleteOffsets(group, topicId, partition < 0 ? null : partition)
+  const reply = await path.broker.groups.deleteOffsets(group, topicId, partition ?? null)
   if (reply.kind !== 'offsets-deleted') return groupErrorResponse(path, reply)
-  return jsonResponse({ group, topic, ...(partition < 0 ? null : { partition }), count: reply.count })
+  return jsonResponse({ group, topic, partition, count: reply.count })
 }
 
 async function resetOffsets(

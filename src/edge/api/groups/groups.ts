@@ -5,7 +5,7 @@ import { limits } from '../../../core/base/index.ts'
 import type { GroupsRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/groups/index.ts'
 import { retryTopicsOf } from '../../../core/redelivery/index.ts'
 import type { Caller } from '../../auth/index.ts'
-import { durationTextSchema, Problem, parseJsonWithSchema } from '../../wire/index.ts'
+import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import {
   MemberGenerationSchema,
   GroupDeletedSchema,
@@ -32,7 +32,30 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  durationParameter,
+  integerParameter,
+  listQueryParameters,
+  parseQueryValues,
+  type QueryParams,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
+
+const HEARTBEAT_QUERY = {
+  wait: durationParameter(
+    'How long to wait for the state or assignment of the member to change, at most 60s. By default, the ' +
+      'broker responds immediately.',
+    limits.FETCH_WAIT_MS_MAX,
+  ),
+}
+
+const LEAVE_GROUP_QUERY = {
+  generation: integerParameter(
+    'Generation of the leaving member. If another process has since joined under the same name, the request ' +
+      'fails with `fenced`.',
+    MemberGenerationSchema,
+  ),
+}
 
 export const groupOperations: readonly ControlOperation[] = [
   {
@@ -97,21 +120,13 @@ export const groupOperations: readonly ControlOperation[] = [
     label: 'heartbeat',
     tag: 'groups',
     summary: 'Send a heartbeat for a group member',
-    query: [
-      {
-        name: 'wait',
-        about:
-          'How long to wait for the state or assignment of the member to change, at most 60s. By default, the ' +
-          'broker responds immediately.',
-        shape: durationTextSchema(limits.FETCH_WAIT_MS_MAX),
-      },
-    ],
     body: { shape: GroupHeartbeatRequestSchema, isOptional: true },
     responses: { 200: { about: 'The generation, state and assignment of the member.', shape: GroupMembershipSchema } },
     problems: [
       ...(['malformed', 'unknown-parameter', 'invalid', 'fenced'] as const),
       ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
     ],
+    query: listQueryParameters(HEARTBEAT_QUERY),
     run: heartbeat,
   },
   {
@@ -146,15 +161,6 @@ export const groupOperations: readonly ControlOperation[] = [
     needs: [['consume', 'group']],
     tag: 'groups',
     summary: 'Leave a consumer group',
-    query: [
-      {
-        name: 'generation',
-        about:
-          'Generation of the leaving member. If another process has since joined under the same name, the request ' +
-          'fails with `fenced`.',
-        shape: MemberGenerationSchema,
-      },
-    ],
     responses: { 200: { about: 'The member has left the group.', shape: LeaveGroupResponseSchema } },
     problems: [
       ...(['malformed', 'unknown-parameter'] as const),
@@ -166,7 +172,7 @@ export const groupOperations: readonly ControlOperation[] = [
       'shutting-down',
       'outcome-unknown',
     ],
-    run: leaveGroup,
+    ...withQuery(LEAVE_GROUP_QUERY, leaveGroup),
   },
   {
     id: 'putPlan',
@@ -224,12 +230,13 @@ async function joinGroup(path: ControlPathDeps, { address, caller, body }: Contr
   )
 }
 
-async function heartbeat(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
-  const { address, query, body } = call
+async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<QueryParams>): Promise<Response> {
+  const { address, body } = call
   const given = body.length === 0 ? {} : parseJsonWithSchema(GroupHeartbeatRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const waitMs = query.duration('wait', 0, limits.FETCH_WAIT_MS_MAX)
-  if (waitMs instanceof Problem) return problemResponse(waitMs)
+  // An error in the body takes precedence over one in the query, so this operation does not use `withQuery`.
+  const query = parseQueryValues(HEARTBEAT_QUERY, call.query, path)
+  if (query instanceof Problem) return problemResponse(query)
   const { generation = null, owned } = given
   const request = {
     group: address.group,
@@ -238,7 +245,7 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext): Pr
     owned: owned === undefined ? null : resolveOwnedPartitions(path, owned),
     ...principalField(path, call.caller),
   }
-  const parked = waitMs === 0 ? null : new ParkedHeartbeat(path, call, waitMs)
+  const parked = query.wait === 0 ? null : new ParkedHeartbeat(path, call, query.wait)
   try {
     const result = await path.broker.groups.heartbeat(request, parked)
     const denied = parked?.denied ?? null
@@ -291,11 +298,13 @@ async function retryRecords(
   return problemResponse(retryRefusalToProblem(reply, path.broker.image))
 }
 
-async function leaveGroup(path: ControlPathDeps, { address, caller, query }: ControlRequestContext): Promise<Response> {
+async function leaveGroup(
+  path: ControlPathDeps,
+  { address, caller, query }: ControlRequestContext<QueryValues<typeof LEAVE_GROUP_QUERY>>,
+): Promise<Response> {
   const { group, member } = address
-  const generation = query.integer('generation', -1, 0, Number.MAX_SAFE_INTEGER)
-  if (generation instanceof Problem) return problemResponse(generation)
-  const of = generation < 0 ? {} : { generation }
+  const { generation } = query
+  const of = generation === undefined ? {} : { generation }
   const reply = await path.broker.groups.leave(group, member, { ...of, ...principalField(path, caller) })
   if (reply.kind === 'left') return jsonResponse({ group, member })
   return problemResponse(memberRefusalToProblem(reply, member, path.broker.image))

@@ -2,7 +2,6 @@
 // require feature level 2. The controller decides each change, and the corresponding GET route reports the progress of
 // long-running ones.
 
-import { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { PartitionStatus } from '../../../core/partition/index.ts'
 import type {
@@ -43,6 +42,9 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  flagParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 import { voterChangeProblem } from '../admin/index.ts'
 
@@ -60,6 +62,15 @@ const operatorRouteDefaults = { leader: 'any', needs: [['operate', 'cluster']], 
 const partitionResponse = {
   about: 'The leader and replicas of the partition after the change.',
   shape: PartitionReplicasSchema,
+}
+
+const FORGET_BROKER_QUERY = {
+  lost: flagParameter(
+    'Set to true if the broker and its data are gone permanently. Its replicas are removed from all partitions.',
+  ),
+  acceptDataLoss: flagParameter(
+    'Set to true to remove the broker even if it has the last up-to-date replica of a partition.',
+  ),
 }
 
 export const replicaOperations: readonly ControlOperation[] = [
@@ -171,19 +182,6 @@ export const replicaOperations: readonly ControlOperation[] = [
     path: '/v1/brokers/{broker}',
     ...operatorRouteDefaults,
     summary: 'Remove a broker from the cluster',
-    query: [
-      {
-        name: 'lost',
-        about:
-          'Set to true if the broker and its data are gone permanently. Its replicas are removed from all partitions.',
-        shape: z.boolean(),
-      },
-      {
-        name: 'acceptDataLoss',
-        about: 'Set to true to remove the broker even if it has the last up-to-date replica of a partition.',
-        shape: z.boolean(),
-      },
-    ],
     responses: {
       200: {
         about:
@@ -193,7 +191,7 @@ export const replicaOperations: readonly ControlOperation[] = [
       },
     },
     problems: ['malformed', 'unknown-parameter', ...CHANGE_PROBLEMS, 'unknown-broker'],
-    run: forgetBroker,
+    ...withQuery(FORGET_BROKER_QUERY, forgetBroker),
   },
   {
     id: 'replaceBroker',
@@ -356,11 +354,11 @@ export async function brokerView(broker: Broker, nodeId: number): Promise<Broker
   return view
 }
 
-async function forgetBroker({ broker }: ControlPathDeps, { address, query }: ControlRequestContext): Promise<Response> {
-  const isLost = query.flag('lost')
-  const acceptDataLoss = query.flag('acceptDataLoss')
-  if (isLost instanceof Problem) return problemResponse(isLost)
-  if (acceptDataLoss instanceof Problem) return problemResponse(acceptDataLoss)
+async function forgetBroker(
+  { broker }: ControlPathDeps,
+  { address, query }: ControlRequestContext<QueryValues<typeof FORGET_BROKER_QUERY>>,
+): Promise<Response> {
+  const { lost: isLost, acceptDataLoss } = query
   const reply = await broker.member.operate({ kind: 'forget-broker', nodeId: address.broker, isLost, acceptDataLoss })
   if (reply.kind !== 'forgotten') return problemResponse(operatorReplyToProblem(reply))
   return jsonResponse({ broker: reply.nodeId, left: reply.left } satisfies BrokerRemovalView)

@@ -9,7 +9,7 @@ import {
   parseScheduledId,
   formatScheduledRecordJson,
 } from './scheduled-format.ts'
-import { Problem, type ProblemCode, parseTimeParam, RecordsJsonWriter, TimeTextSchema } from '../../wire/index.ts'
+import { Problem, type ProblemCode, RecordsJsonWriter } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 import {
   CancelScheduledRecordResponseSchema,
@@ -23,6 +23,11 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  integerParameter,
+  textParameter,
+  timeParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 
 const SCHEDULED_RECORD_PATH = '/v1/topics/{topic}/scheduled/{scheduled}'
@@ -40,6 +45,19 @@ const SINGLE_RECORD_PROBLEMS: readonly ProblemCode[] = [
   ...COMMON_PROBLEMS,
 ]
 
+const LIST_SCHEDULED_QUERY = {
+  until: timeParameter('Return only records that are due before this time, such as @2026-12-24T08:00:00Z.'),
+  after: textParameter(
+    'Pagination token: the `after` value of the previous page.',
+    z.string().regex(/^([0-9]{1,15}\.[0-9]{1,15})?$/),
+  ),
+  limit: integerParameter(
+    'Maximum number of records to return. A page is also limited to about 1 MiB.',
+    z.int().min(1).max(limits.FETCH_RECORDS_DEFAULT),
+    LIMIT_DEFAULT,
+  ),
+}
+
 export const scheduledRecordOperations: readonly ControlOperation[] = [
   {
     id: 'listScheduled',
@@ -49,26 +67,9 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     needs: READ_PERMISSIONS,
     tag: 'schedules',
     summary: 'List the delayed records of a topic',
-    query: [
-      {
-        name: 'until',
-        about: 'Return only records that are due before this time, such as @2026-12-24T08:00:00Z.',
-        shape: TimeTextSchema.openapi({ example: '@2026-12-24T08:00:00Z' }),
-      },
-      {
-        name: 'after',
-        about: 'Pagination token: the `after` value of the previous page.',
-        shape: z.string().regex(/^([0-9]{1,15}\.[0-9]{1,15})?$/),
-      },
-      {
-        name: 'limit',
-        about: 'Maximum number of records to return. A page is also limited to about 1 MiB.',
-        shape: z.int().min(1).max(limits.FETCH_RECORDS_DEFAULT),
-      },
-    ],
     responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledRecordListSchema } },
     problems: ['malformed', ...COMMON_PROBLEMS],
-    run: listScheduled,
+    ...withQuery(LIST_SCHEDULED_QUERY, listScheduled),
   },
   {
     id: 'getScheduled',
@@ -98,14 +99,9 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
 
 async function listScheduled(
   { broker }: ControlPathDeps,
-  { address: { topic }, query }: ControlRequestContext,
+  { address: { topic }, query }: ControlRequestContext<QueryValues<typeof LIST_SCHEDULED_QUERY>>,
 ): Promise<Response> {
-  const until = query.get('until')
-  const untilMs = until === undefined ? Infinity : parseTimeParam(until.replace(/^@/, ''), broker.nowMs(), 'until')
-  if (untilMs instanceof Problem) return problemResponse(untilMs)
-  const limit = query.integer('limit', LIMIT_DEFAULT, 1, limits.FETCH_RECORDS_DEFAULT)
-  if (limit instanceof Problem) return problemResponse(limit)
-  const pageToken = query.get('after') ?? ''
+  const { until: untilMs = Infinity, after: pageToken = '', limit } = query
   const after = pageToken === '' ? null : parseScheduledPageToken(pageToken)
   if (after === null && pageToken !== '') {
     return problemResponse(

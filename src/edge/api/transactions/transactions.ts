@@ -7,7 +7,6 @@ import type { DescribedTransaction } from '../../../core/transactions/index.ts'
 import type { TransactionsRefusal } from '../../../core/contracts/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import {
-  durationTextSchema,
   parseOwnedTransactionId,
   formatFullTransactionId,
   Problem,
@@ -41,6 +40,11 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  durationParameter,
+  enumParameter,
+  integerParameter,
+  type QueryValues,
+  withQuery,
 } from '../../http/index.ts'
 
 /**
@@ -54,13 +58,6 @@ const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
 const STATES = ['open', 'committing', 'aborting', 'committed', 'aborted'] as const
 
-const WAIT_PARAMETER = {
-  name: 'wait',
-  about:
-    'How long to wait for the commit or abort to reach every partition and consumer group in the transaction. ' +
-    'The maximum is 60s.',
-  shape: durationTextSchema(limits.FETCH_WAIT_MS_MAX).default('5s'),
-}
 const COORDINATOR_PROBLEMS = [
   ...(['loading', 'not-coordinator', 'partition-offline', 'disk-low', 'shutting-down', 'outcome-unknown'] as const),
 ] as const
@@ -70,6 +67,24 @@ const SINGLE_TRANSACTION_PROBLEMS = [
   'transaction-expired',
   ...COORDINATOR_PROBLEMS,
 ] as const
+
+const END_TRANSACTION_QUERY = {
+  wait: durationParameter(
+    'How long to wait for the commit or abort to reach every partition and consumer group in the transaction. ' +
+      'The maximum is 60s.',
+    limits.FETCH_WAIT_MS_MAX,
+    `${TRANSACTION_WAIT_MS / 1_000}s`,
+  ),
+}
+
+const LIST_TRANSACTIONS_QUERY = {
+  state: enumParameter(
+    'Return only transactions in this state. By default, returns those that are open, committing or aborting.',
+    STATES,
+  ),
+  olderThan: durationParameter('Return only transactions that began at least this long ago, such as 5m.', AGE_MS_MAX),
+  limit: integerParameter('Maximum number of transactions to return.', z.int().min(1).max(PAGE_MAX), PAGE_DEFAULT),
+}
 
 export const transactionOperations: readonly ControlOperation[] = [
   {
@@ -93,27 +108,9 @@ export const transactionOperations: readonly ControlOperation[] = [
     needs: [['monitor', 'cluster']],
     tag: 'transactions',
     summary: 'List transactions',
-    query: [
-      {
-        name: 'state',
-        about:
-          'Return only transactions in this state. By default, returns those that are open, committing or aborting.',
-        shape: z.enum(STATES),
-      },
-      {
-        name: 'olderThan',
-        about: 'Return only transactions that began at least this long ago, such as 5m.',
-        shape: durationTextSchema(AGE_MS_MAX),
-      },
-      {
-        name: 'limit',
-        about: 'Maximum number of transactions to return.',
-        shape: z.int().min(1).max(PAGE_MAX).default(PAGE_DEFAULT),
-      },
-    ],
     responses: { 200: { about: 'The matching transactions, oldest first.', shape: TransactionListSchema } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'shutting-down'],
-    run: listTransactions,
+    ...withQuery(LIST_TRANSACTIONS_QUERY, listTransactions),
   },
   {
     id: 'getTransaction',
@@ -162,10 +159,9 @@ export const transactionOperations: readonly ControlOperation[] = [
     needs: [['write', 'any-topic']],
     tag: 'transactions',
     summary: 'Commit a transaction',
-    query: [WAIT_PARAMETER],
     responses: { 200: { about: 'The transaction is committed.', shape: TransactionOutcomeSchema } },
     problems: ['unknown-parameter', 'fenced', 'transaction-ended', ...SINGLE_TRANSACTION_PROBLEMS],
-    run: (path, call) => endTransaction(path, call, true),
+    ...withQuery(END_TRANSACTION_QUERY, (path, call) => endTransaction(path, call, true)),
   },
   {
     id: 'abortTransaction',
@@ -175,10 +171,9 @@ export const transactionOperations: readonly ControlOperation[] = [
     needs: 'admitted',
     tag: 'transactions',
     summary: 'Abort a transaction',
-    query: [WAIT_PARAMETER],
     responses: { 200: { about: 'The transaction is aborted.', shape: TransactionOutcomeSchema } },
     problems: ['unknown-parameter', 'transaction-ended', ...SINGLE_TRANSACTION_PROBLEMS],
-    run: (path, call) => endTransaction(path, call, false),
+    ...withQuery(END_TRANSACTION_QUERY, (path, call) => endTransaction(path, call, false)),
   },
 ]
 
@@ -217,18 +212,16 @@ function ownerField({ broker }: ControlPathDeps, caller: Caller): { readonly own
 
 async function endTransaction(
   { broker }: ControlPathDeps,
-  { address, caller, query }: ControlRequestContext,
+  { address, caller, query }: ControlRequestContext<QueryValues<typeof END_TRANSACTION_QUERY>>,
   isCommitted: boolean,
 ): Promise<Response> {
-  const waitMs = query.duration('wait', TRANSACTION_WAIT_MS, limits.FETCH_WAIT_MS_MAX)
-  if (waitMs instanceof Problem) return problemResponse(waitMs)
   const given = isCommitted
     ? parseOwnedTransactionId(address.transaction, caller)
     : authorizeTransactionId('operate', address.transaction, caller)
   if (given instanceof Problem) return problemResponse(given)
   const { coordinator, ...id } = given
   const by = id.token === null ? 'operator' : 'holder'
-  const ended = await broker.transactions.end(coordinator, { id, by, isCommitted, result: null, waitMs })
+  const ended = await broker.transactions.end(coordinator, { id, by, isCommitted, result: null, waitMs: query.wait })
   if (ended.kind !== 'ended') return transactionErrorResponse(ended)
   const view: TransactionOutcomeView = {
     transaction: address.transaction,
@@ -303,18 +296,9 @@ async function getTransaction(path: ControlPathDeps, { address, caller }: Contro
 /** Lists transactions by merging the results of all transaction coordinators. */
 async function listTransactions(
   path: ControlPathDeps,
-  { query, caller, headers, request }: ControlRequestContext,
+  { query, caller, headers, request }: ControlRequestContext<QueryValues<typeof LIST_TRANSACTIONS_QUERY>>,
 ): Promise<Response> {
-  const limit = query.integer('limit', PAGE_DEFAULT, 1, PAGE_MAX)
-  if (limit instanceof Problem) return problemResponse(limit)
-  const state = query.get('state')
-  if (state !== undefined && !STATES.some((known) => known === state)) {
-    return problemResponse(
-      new Problem('malformed', `state must be one of ${STATES.join(', ')}`, { parameter: 'state' }),
-    )
-  }
-  const olderThanMs = query.duration('olderThan', 0, AGE_MS_MAX)
-  if (olderThanMs instanceof Problem) return problemResponse(olderThanMs)
+  const { state, olderThan: olderThanMs, limit } = query
   const { transactions: own } = path.broker
   const others = headers[FORWARDED_HEADER] === undefined ? own.otherCoordinators() : { addresses: [] }
   if ('kind' in others) return transactionErrorResponse(others)

@@ -24,10 +24,11 @@ export interface ControlPathDeps {
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
 }
 
-export interface ControlRequestContext {
+export interface ControlRequestContext<Query = unknown> {
   readonly address: RouteParams
   readonly caller: Caller
-  readonly query: QueryParams
+  /** The query parameters. A handler that is wrapped in `withQuery` receives their parsed values. */
+  readonly query: Query
   readonly headers: RequestHeaderMap
   readonly body: Uint8Array
   /** Used by long-polling operations to detect a disconnect and to disable the connection's idle timeout. */
@@ -53,10 +54,11 @@ export interface ControlOperation {
   readonly label?: RouteLabel
   readonly tag: string
   readonly summary: string
+  /** The query parameters. `withQuery` sets this field and `run` from one definition. */
   readonly query?: readonly QueryParameter[]
   readonly body?: { shape: z.ZodType; isOptional: boolean }
   /** The possible responses, by status code. */
   readonly responses: Readonly<Record<number, { about: string; shape?: z.ZodType; mediaType?: string }>>
   readonly problems: readonly ProblemCode[]
-  run(path: ControlPathDeps, call: ControlRequestContext): Response | Promise<Response>
+  readonly run: (path: ControlPathDeps, call: ControlRequestContext<QueryParams>) => Response | Promise<Response>
 }
