@@ -10,7 +10,7 @@
 // A crash before the last step leaves the storage unchanged. No local data is deleted while another cluster owns the
 // storage.
 
-import { isInternalName, limits, type TopicId } from '../base/index.ts'
+import { isInternalName, limits, schema, type TopicId } from '../base/index.ts'
 import {
   archivedPartitionKey,
   type ArchivedPartitionId,
@@ -32,7 +32,7 @@ import {
   type TopicReply,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import { storedFieldValidators, parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
+import { parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
 import { ArchiveError, type Clock, type Codec, type ListedObject } from '../ports/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
@@ -46,6 +46,8 @@ import {
 import { classifyNonContiguousObjects, findContiguousArchiveParts, type ListedArchivePart } from './found-parts.ts'
 import { readLineDelimitedObject } from './line-objects.ts'
 import type { ArchiveOwnership } from './ownership.ts'
+
+const { isCount, isString } = schema
 
 /**
  * The old cluster counts as lost if it has not updated the `seen` object in the archive for this long. A live cluster
@@ -73,9 +75,8 @@ const LINES_OBJECT = /^(groups|starts)\/\d+$/
 /** A producer id that is never assigned to a real producer. */
 const NO_PRODUCER = 0
 
-const { isWhole, isText } = storedFieldValidators
-const START_CHECKS = { topicId: isText, partition: isWhole, startOffset: isWhole }
-const POSITION_CHECKS = { group: isText, topicId: isText, partition: isWhole, nextOffset: isWhole }
+const START_SCHEMA = { topicId: isString, partition: isCount, startOffset: isCount }
+const POSITION_SCHEMA = { group: isString, topicId: isString, partition: isCount, nextOffset: isCount }
 
 export interface ArchiveRestoreRequest {
   /** Restore even if the cluster that owns the archive may still be running. */
@@ -341,7 +342,7 @@ export class ArchiveRestore {
   async #raiseStarts(): Promise<void> {
     for await (const lines of this.#linesOf(START_OFFSETS_OBJECT_PREFIX)) {
       for (const line of lines) {
-        const start = parseStoredJson('start', line, START_CHECKS) as ArchivedStartOffset
+        const start = parseStoredJson('start', line, START_SCHEMA) as ArchivedStartOffset
         const end = this.#ends.get(archivedPartitionKey(start)) ?? 0
         if (end === 0) continue
         const startOffset = Math.min(start.startOffset, end)
@@ -467,7 +468,7 @@ export class ArchiveRestore {
     for await (const lines of this.#linesOf(GROUP_OFFSETS_OBJECT_PREFIX)) {
       const positions = new Map<string, BackedUpGroupOffset[]>()
       for (const line of lines) {
-        const position = parseStoredJson('position', line, POSITION_CHECKS) as BackedUpGroupOffset
+        const position = parseStoredJson('position', line, POSITION_SCHEMA) as BackedUpGroupOffset
         const end = this.#ends.get(archivedPartitionKey(position))
         if (end === undefined) continue
         const nextOffset = Math.min(position.nextOffset, end)

@@ -5,9 +5,9 @@
 // Each command identifies its coordinator. The receiving broker looks it up as it does for its own clients, and replies
 // `not-coordinator` if leadership has moved. The coordinator validates client-supplied names and numbers.
 
-import { assert, isTopicId } from '../base/index.ts'
+import { assert, type Schema } from '../base/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
-import { type StoredFieldValidators, parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
+import { parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
 import { InvalidPeerMessageError } from '../ports/index.ts'
 import { type CommandReply, messageChecks, type PeerDataTransport, type MessageSchema } from '../remote/index.ts'
 
@@ -26,7 +26,7 @@ export type ReplySchemasByKind<Reply extends CommandReply> = { readonly [Kind in
 /** The commands and replies that the coordinators of one feature exchange with other brokers. */
 export interface PeerProtocol<Command extends PeerCommand> {
   /** Field checks by command kind. A command with any other field is malformed. */
-  readonly commands: { readonly [Kind in Command['kind']]: StoredFieldValidators }
+  readonly commands: { readonly [Kind in Command['kind']]: Schema }
   /** Field validators for the replies, excluding `CoordinatorRefusal`, which every coordinator may return. */
   readonly replies: ReplySchemasByKind<CommandReply>
   /** Converts a command to the form that is sent, if the two differ. */
@@ -68,17 +68,10 @@ const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: Mes
 
 const encoder = new TextEncoder()
 
-export function isTopicIdField(value: unknown): boolean {
-  return typeof value === 'string' && isTopicId(value)
-}
-
 /** The registry of the commands that a broker sends and handles. Each feature registers its protocol at startup. */
 export class PeerCommandRegistry {
   readonly #peers: PeerDataTransport
-  readonly #handlers = new Map<
-    string,
-    { readonly checks: StoredFieldValidators; readonly handle: LocalCommandHandler<never> }
-  >()
+  readonly #handlers = new Map<string, { readonly checks: Schema; readonly handle: LocalCommandHandler<never> }>()
 
   constructor(peers: PeerDataTransport) {
     this.#peers = peers
@@ -90,7 +83,7 @@ export class PeerCommandRegistry {
     protocol: PeerProtocol<Commands>,
     handle: LocalCommandHandler<NoInfer<Commands>>,
   ): RemoteCoordinatorCall<Commands, Replies> {
-    for (const [kind, checks] of Object.entries<StoredFieldValidators>(protocol.commands)) {
+    for (const [kind, checks] of Object.entries<Schema>(protocol.commands)) {
       assert(!this.#handlers.has(kind), `the command ${kind} is registered twice`)
       this.#handlers.set(kind, { checks, handle })
     }

@@ -1,6 +1,5 @@
 export {
   type RemoteCoordinatorCall,
-  isTopicIdField,
   PeerCommandRegistry,
   type PeerProtocol,
   type ReplySchemasByKind,

@@ -1,9 +1,11 @@
 // The commands that a broker sends to a group coordinator on another broker.
 
-import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
-import { storedFieldValidators } from '../machine/index.ts'
+import { schema } from '../base/index.ts'
+import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
 import type { GroupsRefusal, TransactionalOffsetCommitRequest, ResolvePendingOffsetsRequest } from './requests.ts'
 import { GROUP_REPLY_SCHEMAS } from './peer-replies.ts'
+
+const { isBoolean, isCount, isNumber, isString, isTopicIdField, listOf, nullable, optional, strictObject } = schema
 
 export type GroupPeerCommand =
   | ({ readonly kind: 'hold' } & TransactionalOffsetCommitRequest)
@@ -16,30 +18,27 @@ export interface GroupPeerReplies {
 
 export type GroupCommandSender = RemoteCoordinatorCall<GroupPeerCommand, GroupPeerReplies>
 
-const { isWhole, isFlag, isText, orNull, optional, listOf, objectOf } = storedFieldValidators
-const isNumber = (value: unknown): boolean => typeof value === 'number'
-
 export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
   commands: {
     hold: {
-      group: isText,
-      member: orNull(isText),
-      generation: orNull(isNumber),
+      group: isString,
+      member: nullable(isString),
+      generation: nullable(isNumber),
       // Sent only at feature levels at which members have owners.
-      by: optional(isText),
+      by: optional(isString),
       offsets: listOf(
-        objectOf({
+        strictObject({
           topicId: isTopicIdField,
           partition: isNumber,
           nextOffset: isNumber,
-          leaderEpoch: orNull(isNumber),
-          metadata: orNull(isText),
-          from: orNull(isNumber),
+          leaderEpoch: nullable(isNumber),
+          metadata: nullable(isString),
+          from: nullable(isNumber),
         }),
       ),
-      transaction: objectOf({ producerId: isWhole, producerEpoch: isWhole, coordinator: isWhole }),
+      transaction: strictObject({ producerId: isCount, producerEpoch: isCount, coordinator: isCount }),
     },
-    settle: { group: isText, producerId: isWhole, producerEpoch: isWhole, isCommitted: isFlag },
+    settle: { group: isString, producerId: isCount, producerEpoch: isCount, isCommitted: isBoolean },
   },
   replies: GROUP_REPLY_SCHEMAS,
   normalize(command) {

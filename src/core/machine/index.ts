@@ -13,5 +13,5 @@ export {
   UnreadableRecordError,
   type ConsecutiveRecordsVisitor,
 } from './machine.ts'
-export { type StoredFieldValidators, storedFieldValidators, parseStoredJson } from './stored-json.ts'
+export { parseStoredJson } from './stored-json.ts'
 export { StateMachineRuntime, type SubmitResult } from './runtime.ts'

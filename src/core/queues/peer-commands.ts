@@ -1,15 +1,16 @@
 // The command with which `AcknowledgedRecordTrimmer` queries a group or queue coordinator on another broker.
 
-import {
-  isTopicIdField,
-  type RemoteCoordinatorCall,
-  type PeerProtocol,
-  type RequiredOffsets,
-  type RequiredOffsetsRequest,
+import { schema } from '../base/index.ts'
+import type {
+  RemoteCoordinatorCall,
+  PeerProtocol,
+  RequiredOffsets,
+  RequiredOffsetsRequest,
 } from '../coordinator/index.ts'
-import { storedFieldValidators } from '../machine/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 import { QUEUE_REPLY_SCHEMAS } from './peer-replies.ts'
+
+const { isCount, isTopicIdField, oneOf } = schema
 
 type QueuePeerCommand = { readonly kind: 'needed-offsets' } & RequiredOffsetsRequest
 
@@ -18,11 +19,9 @@ export type QueueCommandSender = RemoteCoordinatorCall<
   { 'needed-offsets': RequiredOffsets | CoordinatorRefusal }
 >
 
-const { isWhole, oneOf } = storedFieldValidators
-
 export const QUEUE_PROTOCOL: PeerProtocol<QueuePeerCommand> = {
   commands: {
-    'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isWhole, topicId: isTopicIdField },
+    'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isCount, topicId: isTopicIdField },
   },
   replies: QUEUE_REPLY_SCHEMAS,
 }

@@ -1,10 +1,12 @@
 // The command that a broker sends to a schedule coordinator on another broker.
 
-import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
-import { storedFieldValidators } from '../machine/index.ts'
+import { schema } from '../base/index.ts'
+import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
 import type { StoreScheduledRecordsRequest, StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
 import { isValidBase64ScheduledRecord } from './machine/records.ts'
 import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
+
+const { isCount, isTopicIdField, listOf, nullable, strictObject, stringWhere } = schema
 
 type SchedulePeerCommand = { readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest
 
@@ -13,15 +15,14 @@ export type ScheduleCommandSender = RemoteCoordinatorCall<
   { 'keep-scheduled': StoreScheduledRecordsResult | SchedulesRefusal }
 >
 
-const { isWhole, orNull, listOf, objectOf } = storedFieldValidators
-const isScheduled = (value: unknown): boolean => typeof value === 'string' && isValidBase64ScheduledRecord(value)
+const isScheduled = stringWhere(isValidBase64ScheduledRecord)
 
 export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
   commands: {
     // Supported from feature level 5.
     'keep-scheduled': {
       topicId: isTopicIdField,
-      records: listOf(objectOf({ record: isScheduled, delayMs: orNull(isWhole) })),
+      records: listOf(strictObject({ record: isScheduled, delayMs: nullable(isCount) })),
     },
   },
   replies: SCHEDULE_REPLY_SCHEMAS,

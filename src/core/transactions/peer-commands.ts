@@ -1,7 +1,7 @@
 // The commands that a broker sends to a transaction coordinator, on the same broker or another one.
 
-import { isTopicIdField, type RemoteCoordinatorCall, type PeerProtocol } from '../coordinator/index.ts'
-import { storedFieldValidators } from '../machine/index.ts'
+import { schema } from '../base/index.ts'
+import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
 import type {
   BeginTransactionRequest,
@@ -12,6 +12,8 @@ import type {
   JoinTransactionRequest,
 } from './requests.ts'
 import { TRANSACTION_REPLY_SCHEMAS } from './peer-replies.ts'
+
+const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Addresses a command to the coordinator of one partition of `__transactions`. */
 interface CoordinatorAddress {
@@ -35,40 +37,39 @@ export type TransactionPeerReply<Command extends TransactionPeerCommand> = Repli
 
 export type TransactionCommandSender = RemoteCoordinatorCall<TransactionPeerCommand, Replies>
 
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
-const areJoined = listOf(objectOf({ topicId: isTopicIdField, partition: isWhole }))
-const transactionId = { producerId: isWhole, producerEpoch: isWhole, token: isText }
-const isAnyId = objectOf({ ...transactionId, token: orNull(isText) })
+const areJoined = listOf(strictObject({ topicId: isTopicIdField, partition: isCount }))
+const transactionId = { producerId: isCount, producerEpoch: isCount, token: isString }
+const isAnyId = strictObject({ ...transactionId, token: nullable(isString) })
 
 export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
   commands: {
     'begin-transaction': {
-      coordinator: isWhole,
-      name: orNull(isText),
-      timeoutMs: isWhole,
-      waitMs: isWhole,
+      coordinator: isCount,
+      name: nullable(isString),
+      timeoutMs: isCount,
+      waitMs: isCount,
       partitions: areJoined,
-      request: orNull(objectOf({ keyHash: isText, digest: isText })),
+      request: nullable(strictObject({ keyHash: isString, digest: isString })),
       // Sent only at feature levels at which transactions have owners.
-      owner: optional(isText),
+      owner: optional(isString),
       // Sent only at feature levels at which one-shot transactions identify the broker that runs them.
-      runner: optional(objectOf({ nodeId: isWhole, epoch: isWhole, attempt: optional(isWhole) })),
+      runner: optional(strictObject({ nodeId: isCount, epoch: isCount, attempt: optional(isCount) })),
     },
     'join-transaction': {
-      coordinator: isWhole,
-      id: objectOf(transactionId),
+      coordinator: isCount,
+      id: strictObject(transactionId),
       partitions: areJoined,
-      groups: listOf(isText),
+      groups: listOf(isString),
     },
     'end-transaction': {
-      coordinator: isWhole,
+      coordinator: isCount,
       id: isAnyId,
       by: oneOf('holder', 'successor', 'operator'),
-      isCommitted: isFlag,
-      result: orNull(isText),
-      waitMs: isWhole,
+      isCommitted: isBoolean,
+      result: nullable(isString),
+      waitMs: isCount,
     },
-    'describe-transaction': { coordinator: isWhole, id: isAnyId },
+    'describe-transaction': { coordinator: isCount, id: isAnyId },
   },
   replies: TRANSACTION_REPLY_SCHEMAS,
 }

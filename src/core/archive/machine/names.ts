@@ -32,11 +32,11 @@ export function formatArchivedObjectName(name: ArchivedPartitionId, baseOffset: 
   return `${RECORD_OBJECT_PREFIX}${archivedPartitionKey(name)}/${String(baseOffset).padStart(OFFSET_DIGITS, '0')}.${attempt}`
 }
 
-export function isUploadAttemptId(text: unknown): boolean {
+export function isUploadAttemptId(text: unknown): text is string {
   return typeof text === 'string' && ATTEMPT_PATTERN.test(text)
 }
 
-export function isArchivedObjectName(text: unknown): boolean {
+export function isArchivedObjectName(text: unknown): text is string {
   return typeof text === 'string' && parseArchivedObjectName(text) !== null
 }
 

@@ -8,60 +8,64 @@
 // A record without a value is a tombstone. An unknown field was written by a newer version and makes the record
 // unreadable.
 
-import { isTopicId } from '../../base/index.ts'
-import {
-  type StoredFieldValidators,
-  type StoredRecord,
-  storedFieldValidators,
-  parseStoredJson,
-  UnreadableRecordError,
-} from '../../machine/index.ts'
+import { type Infer, isTopicId, schema } from '../../base/index.ts'
+import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../machine/index.ts'
 import { archivedPartitionKey, type ArchivedPartitionId, isUploadAttemptId, parseArchivedObjectName } from './names.ts'
 
+const { integerBetween, isCount, isEpochOrNone, nullable, strictObject } = schema
+
+const isTime = integerBetween(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)
+
+/** The stored fields of a part. Its base offset is in the key. */
+const PART_SCHEMA = {
+  /** The offset after the last record, at which the next part begins. */
+  nextOffset: isCount,
+  /** The upload attempt id, which is the suffix of the object name. */
+  attempt: isUploadAttemptId,
+  /** Total size of the object. */
+  bytes: isCount,
+  /** Size of the batches, which precede the index and the trailer. */
+  batchesBytes: isCount,
+  /** Number of records visible to consumers. */
+  records: isCount,
+  firstAppendedAt: isTime,
+  lastAppendedAt: isTime,
+  /** Leader epoch of the last batch in the object. */
+  epoch: isEpochOrNone,
+}
+
 /** The metadata that a reader needs to open one archived object. */
-export interface ArchivedPart {
+export interface ArchivedPart extends Infer<typeof PART_SCHEMA> {
   /** The first offset served from this object. Its first batch may begin at a lower offset. */
   readonly baseOffset: number
-  /** The offset after the last record, at which the next part begins. */
-  readonly nextOffset: number
-  /** The upload attempt id, which is the suffix of the object name. */
-  readonly attempt: string
-  /** Total size of the object. */
-  readonly bytes: number
-  /** Size of the batches, which precede the index and the trailer. */
-  readonly batchesBytes: number
-  /** Number of records visible to consumers. */
-  readonly records: number
-  readonly firstAppendedAt: number
-  readonly lastAppendedAt: number
-  /** Leader epoch of the last batch in the object. */
-  readonly epoch: number
 }
+
+const UPLOAD_SCHEMA = { baseOffset: isCount, attempt: isUploadAttemptId, startedAt: isCount }
 
 /** An upload that a partition leader has started but not completed. */
-export interface ArchiveUpload {
-  readonly baseOffset: number
-  readonly attempt: string
-  readonly startedAt: number
+export type ArchiveUpload = Infer<typeof UPLOAD_SCHEMA>
+
+const LOG_SCHEMA = {
+  /** Records below this offset are deleted, even if the first part still contains them. */
+  startOffset: isCount,
+  /** The highest leader epoch that has written to this archive. Commands with a lower epoch are rejected. */
+  leaderEpoch: isCount,
+  upload: nullable(strictObject(UPLOAD_SCHEMA)),
 }
 
-export interface ArchivedLogRecord extends ArchivedPartitionId {
+export interface ArchivedLogRecord extends ArchivedPartitionId, Infer<typeof LOG_SCHEMA> {
   readonly kind: 'log'
-  /** Records below this offset are deleted, even if the first part still contains them. */
-  readonly startOffset: number
-  /** The highest leader epoch that has written to this archive. Commands with a lower epoch are rejected. */
-  readonly leaderEpoch: number
-  readonly upload: ArchiveUpload | null
 }
+
+const DELETION_SCHEMA = { until: isCount }
 
 /**
  * Marks an archived object for deletion. The coordinator deletes the object immediately and once more after the time
  * `until`, because an abandoned upload may recreate it until then.
  */
-export interface PendingObjectDeletionRecord {
+export interface PendingObjectDeletionRecord extends Infer<typeof DELETION_SCHEMA> {
   readonly kind: 'dead'
   readonly object: string
-  readonly until: number
 }
 
 export type ArchiveRecord =
@@ -72,33 +76,7 @@ export type ArchiveRecord =
   | PendingObjectDeletionRecord
   | { readonly kind: 'dead-removed'; readonly object: string }
 
-const { isWhole, orNull, objectOf } = storedFieldValidators
-const isEpoch = (value: unknown): boolean => isWhole(value) || value === -1
-const isTime = (value: unknown): boolean => Number.isSafeInteger(value)
-
-/** Validators for all fields of a part except its base offset. */
-const PART_CHECKS = {
-  nextOffset: isWhole,
-  attempt: isUploadAttemptId,
-  bytes: isWhole,
-  batchesBytes: isWhole,
-  records: isWhole,
-  firstAppendedAt: isTime,
-  lastAppendedAt: isTime,
-  epoch: isEpoch,
-} satisfies StoredFieldValidators
-
-export const isArchivedPart = objectOf({ baseOffset: isWhole, ...PART_CHECKS })
-
-const VALUE_CHECKS = {
-  log: {
-    startOffset: isWhole,
-    leaderEpoch: isWhole,
-    upload: orNull(objectOf({ baseOffset: isWhole, attempt: isUploadAttemptId, startedAt: isWhole })),
-  },
-  part: PART_CHECKS,
-  dead: { until: isWhole },
-} satisfies Record<string, StoredFieldValidators>
+export const isArchivedPart = strictObject({ baseOffset: isCount, ...PART_SCHEMA })
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -119,19 +97,11 @@ export const archiveRecordCodec = {
     const isNamed = isTopicId(topicId) && numbers.every((number) => NUMBER.test(number))
     if (isNamed && kind === 'log' && numbers.length === 1) {
       if (value === null) return { kind: 'log-removed', topicId, partition }
-      return {
-        kind,
-        topicId,
-        partition,
-        ...(parseStoredJson(kind, value, VALUE_CHECKS.log) as Omit<
-          ArchivedLogRecord,
-          'kind' | keyof ArchivedPartitionId
-        >),
-      }
+      return { kind, topicId, partition, ...parseStoredJson(kind, value, LOG_SCHEMA) }
     }
     if (isNamed && kind === 'part' && numbers.length === 2) {
       if (value === null) return { kind: 'part-removed', topicId, partition, baseOffset }
-      const part = parseStoredJson(kind, value, VALUE_CHECKS.part) as Omit<ArchivedPart, 'baseOffset'>
+      const part = parseStoredJson(kind, value, PART_SCHEMA)
       return { kind, topicId, partition, baseOffset, ...part }
     }
     throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)
@@ -141,11 +111,7 @@ export const archiveRecordCodec = {
 function decodeDeadObject(object: string, value: Uint8Array | null): ArchiveRecord {
   if (parseArchivedObjectName(object) === null) throw new UnreadableRecordError('its key names no object')
   if (value === null) return { kind: 'dead-removed', object }
-  return {
-    kind: 'dead',
-    object,
-    ...(parseStoredJson('dead', value, VALUE_CHECKS.dead) as Pick<PendingObjectDeletionRecord, 'until'>),
-  }
+  return { kind: 'dead', object, ...parseStoredJson('dead', value, DELETION_SCHEMA) }
 }
 
 function keyOf(record: ArchiveRecord): string {

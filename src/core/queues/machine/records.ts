@@ -8,42 +8,54 @@
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
 // and makes the record unreadable.
 
-import { isValidResourceName, isTopicId } from '../../base/index.ts'
-import {
-  type StoredFieldValidators,
-  type StoredRecord,
-  storedFieldValidators,
-  parseStoredJson,
-  UnreadableRecordError,
-} from '../../machine/index.ts'
-import type { UnacknowledgedState, QueueName } from './commands.ts'
+import { type Infer, isTopicId, isValidResourceName, schema } from '../../base/index.ts'
+import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../machine/index.ts'
+import type { QueueName } from './commands.ts'
 import type { QueueSettings } from './settings.ts'
+
+const { isBoolean, isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
 export const OFFSETS_PER_QUEUE_BLOCK = 64
 
-/** The state of a record that the queue has read but that is not acknowledged yet. */
-export interface UnacknowledgedRecord {
-  readonly state: UnacknowledgedState
+const UNACKNOWLEDGED_SCHEMA = {
+  state: oneOf('ready', 'leased', 'waiting', 'dead'),
   /** Number of counted delivery attempts, including the current one. */
-  readonly attempts: number
+  attempts: isCount,
   /**
    * The lease of the current delivery. A dead record keeps a lease name until it is copied to the dead-letter topic.
    */
-  readonly lease: string | null
+  lease: nullable(isString),
   /** The timer that ends the lease or the backoff, `timerMs` after it was started. */
-  readonly timer: string | null
-  readonly timerMs: number
+  timer: nullable(isString),
+  timerMs: isCount,
   /** The reason for the last failed delivery, if one was given. */
-  readonly reason: string | null
+  reason: nullable(isString),
   /** The hash of the record's key, if the queue preserves key order. Keys with the same hash are treated as one key. */
-  readonly keyHash?: number
+  keyHash: optional(isCount),
 }
 
+/** The state of a record that the queue has read but that is not acknowledged yet. */
+export type UnacknowledgedRecord = Infer<typeof UNACKNOWLEDGED_SCHEMA>
+
+const RUN_SCHEMA = { offset: isCount, count: isCount, ...UNACKNOWLEDGED_SCHEMA }
+
 /** A range of consecutive offsets with the same state. */
-export interface UnacknowledgedRun extends UnacknowledgedRecord {
-  readonly offset: number
-  readonly count: number
+export type UnacknowledgedRun = Infer<typeof RUN_SCHEMA>
+
+/** The stored form of a queue. `storedSettings` omits the optional settings that have their default values. */
+const QUEUE_SCHEMA = {
+  settings: strictObject({
+    tags: listOf(isString),
+    leaseMs: isCount,
+    attemptsMax: isCount,
+    backoffMs: listOf(isCount),
+    order: optional(oneOf('key')),
+    deleteDone: optional(isBoolean),
+    deadLetter: nullable(isString),
+    deadLetterExpired: optional(isBoolean),
+  }),
+  createdAt: isCount,
 }
 
 export interface QueueSettingsRecord extends QueueName {
@@ -52,18 +64,22 @@ export interface QueueSettingsRecord extends QueueName {
   readonly createdAt: number
 }
 
-export interface QueuePositionRecord extends QueueName {
+const POSITION_SCHEMA = { nextOffset: isCount }
+
+export interface QueuePositionRecord extends QueueName, Infer<typeof POSITION_SCHEMA> {
   readonly kind: 'place'
   readonly partition: number
-  readonly nextOffset: number
 }
 
-export interface QueueBlockRecord extends QueueName {
+const BLOCK_SCHEMA = {
+  /** The runs of the block in ascending offset order. */
+  runs: listOf(strictObject(RUN_SCHEMA)),
+}
+
+export interface QueueBlockRecord extends QueueName, Infer<typeof BLOCK_SCHEMA> {
   readonly kind: 'block'
   readonly partition: number
   readonly block: number
-  /** The runs of the block in ascending offset order. */
-  readonly runs: readonly UnacknowledgedRun[]
 }
 
 export type QueueRecord =
@@ -73,40 +89,6 @@ export type QueueRecord =
   | (QueueName & { readonly kind: 'queue-removed' })
   | (QueueName & { readonly kind: 'place-removed'; readonly partition: number })
   | (QueueName & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
-
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
-
-const VALUE_CHECKS = {
-  queue: {
-    settings: objectOf({
-      tags: listOf(isText),
-      leaseMs: isWhole,
-      attemptsMax: isWhole,
-      backoffMs: listOf(isWhole),
-      order: optional(oneOf('key')),
-      deleteDone: optional(isFlag),
-      deadLetter: orNull(isText),
-      deadLetterExpired: optional(isFlag),
-    }),
-    createdAt: isWhole,
-  },
-  place: { nextOffset: isWhole },
-  block: {
-    runs: listOf(
-      objectOf({
-        offset: isWhole,
-        count: isWhole,
-        state: oneOf('ready', 'leased', 'waiting', 'dead'),
-        attempts: isWhole,
-        lease: orNull(isText),
-        timer: orNull(isText),
-        timerMs: isWhole,
-        reason: orNull(isText),
-        keyHash: optional(isWhole),
-      }),
-    ),
-  },
-} satisfies Record<string, StoredFieldValidators>
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -129,16 +111,18 @@ export const queueRecordCodec = {
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt } = parseValue<QueueSettingsRecord>(kind, value)
-      return { kind, topicId, queue, settings: { ...OPTIONAL_SETTING_DEFAULTS, ...settings }, createdAt }
+      const { settings, createdAt } = parseStoredJson(kind, value, QUEUE_SCHEMA)
+      // Parsed JSON contains no undefined values, so every omitted setting takes its default.
+      const complete = { ...OPTIONAL_SETTING_DEFAULTS, ...settings } as QueueSettings
+      return { kind, topicId, queue, settings: complete, createdAt }
     }
     if (kind === 'place' && numbers.length === 1) {
       if (value === null) return { kind: 'place-removed', topicId, queue, partition }
-      return { kind, topicId, queue, partition, ...parseValue<QueuePositionRecord>(kind, value) }
+      return { kind, topicId, queue, partition, ...parseStoredJson(kind, value, POSITION_SCHEMA) }
     }
     if (kind === 'block' && numbers.length === 2) {
       if (value === null) return { kind: 'block-removed', topicId, queue, partition, block }
-      const { runs } = parseValue<QueueBlockRecord>(kind, value)
+      const { runs } = parseStoredJson(kind, value, BLOCK_SCHEMA)
       if (!areWithin(runs, block)) throw new UnreadableRecordError('the offset ranges do not match their block')
       return { kind, topicId, queue, partition, block, runs }
     }
@@ -198,10 +182,4 @@ function areWithin(runs: readonly UnacknowledgedRun[], block: number): boolean {
     end = offset + count
   }
   return end <= blockEnd
-}
-
-type KeyFields = 'kind' | 'topicId' | 'queue' | 'partition' | 'block'
-
-function parseValue<Rec>(kind: keyof typeof VALUE_CHECKS, bytes: Uint8Array): Omit<Rec, KeyFields> {
-  return parseStoredJson(kind, bytes, VALUE_CHECKS[kind]) as Omit<Rec, KeyFields>
 }

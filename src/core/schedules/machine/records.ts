@@ -9,9 +9,8 @@
 // unknown field was written by a newer version and makes the record unreadable. Snapshots contain additional record
 // types (snapshot-records.ts).
 
-import { isTopicId, type TopicId } from '../../base/index.ts'
+import { type Infer, schema, type TopicId } from '../../base/index.ts'
 import {
-  storedFieldValidators,
   type StoredRecord,
   type ConsecutiveStoredRecords,
   parseStoredJson,
@@ -22,6 +21,8 @@ import { RecordFieldSpans } from '../../record/index.ts'
 import { NO_DELAY, ScheduledRecordChunk } from './scheduled-record-buffer.ts'
 import { isScheduledRecordValue, decodeScheduledRecord, decodeScheduledRecordMetadata } from './scheduled-record.ts'
 import { decodeSnapshotRecord, encodeSnapshotRecord, type ScheduleSnapshotRecord } from './snapshot-records.ts'
+
+const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, strictObject } = schema
 
 /** Whether Base64 text from another broker is a scheduled record that this version can deliver. */
 export function isValidBase64ScheduledRecord(text: string): boolean {
@@ -51,20 +52,31 @@ export interface ScheduledRecordsAdded {
   readonly part: ScheduledRecordChunk
 }
 
-/** The outcome of a scheduled record. It is retained for a day if the record had an id or was cancelled. */
-export interface ScheduledOutcomeRecord {
-  readonly kind: 'ended'
-  readonly place: number
-  readonly topicId: TopicId
-  readonly id: string | null
-  readonly endedAt: number
-  readonly isCancelled: boolean
+const OUTCOME_SCHEMA = {
+  topicId: isTopicIdField,
+  id: nullable(isString),
+  endedAt: isCount,
+  isCancelled: isBoolean,
   /**
    * The partition that received the record, or null if it was cancelled. `offset` is also null if it is no longer
    * known.
    */
-  readonly partition: number | null
-  readonly offset: number | null
+  partition: nullable(isCount),
+  offset: nullable(isCount),
+}
+
+/** The outcome of a scheduled record. It is retained for a day if the record had an id or was cancelled. */
+export interface ScheduledOutcomeRecord extends Infer<typeof OUTCOME_SCHEMA> {
+  readonly kind: 'ended'
+  readonly place: number
+}
+
+const TARGET_SCHEMA = {
+  producerId: isCount,
+  producerEpoch: isCount,
+  sequence: isCount,
+  /** Log positions of the records that are assigned to this partition but not yet confirmed as delivered. */
+  places: listOf(isCount),
 }
 
 /**
@@ -73,46 +85,46 @@ export interface ScheduledOutcomeRecord {
  * `places` lists the records of the current batch, which is sent with `producerEpoch` and the base sequence `sequence`.
  * The next batch continues that sequence.
  */
-export interface DeliveryTargetRecord extends DeliveryTargetId {
+export interface DeliveryTargetRecord extends DeliveryTargetId, Infer<typeof TARGET_SCHEMA> {
   readonly kind: 'target'
-  readonly producerId: number
-  readonly producerEpoch: number
-  readonly sequence: number
-  /** Log positions of the records that are assigned to this partition but not yet confirmed as delivered. */
-  readonly places: readonly number[]
+}
+
+const CRON_RULE_SCHEMA = {
+  cron: nullable(isString),
+  everyMs: nullable(isCount),
+  timeZone: isString,
+  /** Inclusive start of the period in which the schedule is active. `until` is its exclusive end. */
+  from: nullable(isCount),
+  until: nullable(isCount),
 }
 
 /**
  * Defines the occurrences of a schedule, either by a cron expression or by a fixed interval counted from the Unix
  * epoch.
  */
-export interface CronRule {
-  readonly cron: string | null
-  readonly everyMs: number | null
-  readonly timeZone: string
-  /** Inclusive start of the period in which the schedule is active. `until` is its exclusive end. */
-  readonly from: number | null
-  readonly until: number | null
-}
+export type CronRule = Infer<typeof CRON_RULE_SCHEMA>
 
 /** The policy for occurrences that were missed while no broker was running. */
-export type MissedOccurrencePolicy = 'skip' | 'once' | 'all'
+export type MissedOccurrencePolicy = CronScheduleRecord['missed']
+
+const CRON_SCHEMA = {
+  rule: strictObject(CRON_RULE_SCHEMA),
+  missed: oneOf('skip', 'once', 'all'),
+  topic: isString,
+  /** The template record in its stored format (scheduled-record.ts), encoded as Base64. */
+  record: isString,
+  isPaused: isBoolean,
+  /** The next occurrence, or null if there is none or the schedule is paused. */
+  nextAt: nullable(isCount),
+  /** The last occurrence that produced a record. */
+  lastAt: nullable(isCount),
+  createdAt: isCount,
+}
 
 /** The stored state of a recurring schedule. */
-export interface CronScheduleRecord {
+export interface CronScheduleRecord extends Infer<typeof CRON_SCHEMA> {
   readonly kind: 'cron'
   readonly name: string
-  readonly rule: CronRule
-  readonly missed: MissedOccurrencePolicy
-  readonly topic: string
-  /** The template record in its stored format (scheduled-record.ts), encoded as Base64. */
-  readonly record: string
-  readonly isPaused: boolean
-  /** The next occurrence, or null if there is none or the schedule is paused. */
-  readonly nextAt: number | null
-  /** The last occurrence that produced a record. */
-  readonly lastAt: number | null
-  readonly createdAt: number
 }
 
 export type ScheduleRecord =
@@ -124,34 +136,6 @@ export type ScheduleRecord =
   | CronScheduleRecord
   | { readonly kind: 'cron-removed'; readonly name: string }
   | ScheduleSnapshotRecord
-
-const { isWhole, isFlag, isText, orNull, oneOf, listOf, objectOf } = storedFieldValidators
-
-const OUTCOME_CHECKS = {
-  topicId: (value: unknown) => typeof value === 'string' && isTopicId(value),
-  id: orNull(isText),
-  endedAt: isWhole,
-  isCancelled: isFlag,
-  partition: orNull(isWhole),
-  offset: orNull(isWhole),
-}
-const TARGET_CHECKS = { producerId: isWhole, producerEpoch: isWhole, sequence: isWhole, places: listOf(isWhole) }
-const CRON_CHECKS = {
-  rule: objectOf({
-    cron: orNull(isText),
-    everyMs: orNull(isWhole),
-    timeZone: isText,
-    from: orNull(isWhole),
-    until: orNull(isWhole),
-  }),
-  missed: oneOf('skip', 'once', 'all'),
-  topic: isText,
-  record: isText,
-  isPaused: isFlag,
-  nextAt: orNull(isWhole),
-  lastAt: orNull(isWhole),
-  createdAt: isWhole,
-}
 
 /** Maximum key length of a scheduled record: `s/` and 16 digits. */
 const KEY_BYTES_MAX = 18
@@ -203,29 +187,18 @@ export const scheduleRecordCodec = {
     const [, placeText, topicText, partitionText, name] = found as unknown as (string | undefined)[]
     if (name !== undefined) {
       if (value === null) return { kind: 'cron-removed', name }
-      return {
-        kind: 'cron',
-        name,
-        ...(parseStoredJson('cron', value, CRON_CHECKS) as Omit<CronScheduleRecord, 'kind' | 'name'>),
-      }
+      return { kind: 'cron', name, ...parseStoredJson('cron', value, CRON_SCHEMA) }
     }
     if (placeText === undefined) {
       const topicId = topicText as TopicId
       const partition = Number(partitionText)
       if (value === null) return { kind: 'target-removed', topicId, partition }
-      const target = parseStoredJson('target', value, TARGET_CHECKS) as Omit<
-        DeliveryTargetRecord,
-        'kind' | keyof DeliveryTargetId
-      >
+      const target = parseStoredJson('target', value, TARGET_SCHEMA)
       return { kind: 'target', topicId, partition, ...target }
     }
     const place = Number(placeText)
     if (value === null) return { kind: 'removed', place }
-    return {
-      kind: 'ended',
-      place,
-      ...(parseStoredJson('ended', value, OUTCOME_CHECKS) as Omit<ScheduledOutcomeRecord, 'kind' | 'place'>),
-    }
+    return { kind: 'ended', place, ...parseStoredJson('ended', value, OUTCOME_SCHEMA) }
   },
 }
 

@@ -10,71 +10,92 @@
 //
 // Names never contain a slash. A record without a value is a tombstone.
 
-import { isValidResourceName, isTopicId } from '../../../base/index.ts'
-import {
-  type StoredFieldValidators,
-  type StoredRecord,
-  storedFieldValidators,
-  parseStoredJson,
-  UnreadableRecordError,
-} from '../../../machine/index.ts'
+import { type Infer, isTopicId, isValidResourceName, schema } from '../../../base/index.ts'
+import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../machine/index.ts'
 import type { CommittedOffset, PendingOffset } from '../commands.ts'
-import type { Assignment, GroupSettings, TopicPartitions } from '../view.ts'
+import type { TopicPartitions } from '../view.ts'
+
+const { isBoolean, isCount, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Partitions that a member has owned continuously since generation `since`. */
 export interface AssignedPartitions extends TopicPartitions {
   readonly since: number
 }
 
-/** The stored state of a group, excluding its members and offsets. */
-export interface GroupStateRecord {
-  readonly kind: 'group'
-  readonly group: string
+const partitions = {
+  topicId: isTopicIdField,
+  partitions: listOf(isCount),
+}
+const isAssignment = listOf(strictObject(partitions))
+const isHolding = listOf(strictObject({ ...partitions, since: isCount }))
+
+const GROUP_SCHEMA = {
   /** Incremented when members, subscriptions or topics change. */
-  readonly epoch: number
+  epoch: isCount,
   /** The epoch for which the members' targets were computed. It is lower than `epoch` while new targets are pending. */
-  readonly plannedEpoch: number
+  plannedEpoch: isCount,
   /** Whether the last decision did not fit in one batch, so that a refresh must apply the remaining changes. */
-  readonly isCut: boolean
+  isCut: isBoolean,
   /** The highest generation assigned to any member. */
-  readonly lastGeneration: number
-  readonly settings: GroupSettings
-  readonly leader: string | null
+  lastGeneration: isCount,
+  settings: strictObject({
+    from: oneOf('earliest', 'latest', 'none'),
+    delivery: oneOf('at-least-once', 'at-most-once'),
+    tags: listOf(isString),
+    assignor: oneOf('sticky', 'range', 'leader'),
+  }),
+  leader: nullable(isString),
   /** How long the group leader may take to submit a plan. */
-  readonly planMs: number
-  readonly emptySince: number | null
+  planMs: isCount,
+  emptySince: nullable(isCount),
   /** The time at which the group was created or an operator last set its offsets. Stored from feature level 5 on. */
-  readonly begunAt?: number
+  begunAt: optional(isCount),
 }
 
-/** The stored state of a group member. */
-export interface MemberStateRecord {
-  readonly kind: 'member'
+/** The stored state of a group, excluding its members and offsets. */
+export interface GroupStateRecord extends Infer<typeof GROUP_SCHEMA> {
+  readonly kind: 'group'
   readonly group: string
-  readonly member: string
-  readonly topics: readonly string[]
-  readonly static: string | null
+}
+
+const MEMBER_SCHEMA = {
+  topics: listOf(isString),
+  static: nullable(isString),
   /**
    * The principal that sent the member's join request. Stored from feature level 4 on. Absent if the broker does not
    * distinguish principals.
    */
-  readonly owner?: string
-  readonly sessionMs: number
-  readonly pollMs: number
-  readonly rebalanceMs: number
-  readonly joinedAt: number
+  owner: optional(isString),
+  sessionMs: isCount,
+  pollMs: isCount,
+  rebalanceMs: isCount,
+  joinedAt: isCount,
   /**
    * The first generation of this membership. A command with a lower generation belongs to an earlier member with the
    * same id.
    */
-  readonly joinedGeneration: number
-  readonly generation: number
-  readonly isAway: boolean
+  joinedGeneration: isCount,
+  generation: isCount,
+  isAway: isBoolean,
   /** The member owns the union of `holding` and `revoking`, which are disjoint. */
-  readonly holding: readonly AssignedPartitions[]
-  readonly revoking: readonly AssignedPartitions[]
-  readonly target: Assignment
-  readonly targetEpoch: number
+  holding: isHolding,
+  revoking: isHolding,
+  target: isAssignment,
+  targetEpoch: isCount,
+}
+
+/** The stored state of a group member. */
+export interface MemberStateRecord extends Infer<typeof MEMBER_SCHEMA> {
+  readonly kind: 'member'
+  readonly group: string
+  readonly member: string
+}
+
+const OFFSET_SCHEMA = {
+  nextOffset: isCount,
+  leaderEpoch: nullable(isCount),
+  metadata: nullable(isString),
+  committedAt: isCount,
 }
 
 /** The stored record of a committed offset. */
@@ -83,19 +104,28 @@ export interface CommittedOffsetRecord extends CommittedOffset {
   readonly group: string
 }
 
+const PENDING_SCHEMA = {
+  nextOffset: isCount,
+  leaderEpoch: nullable(isCount),
+  metadata: nullable(isString),
+  heldAt: isCount,
+  since: nullable(isCount),
+  transaction: strictObject({ producerId: isCount, producerEpoch: isCount, coordinator: isCount }),
+}
+
 /** The stored record of an offset whose transaction is not settled yet. */
 export interface PendingOffsetRecord extends PendingOffset {
   readonly kind: 'pending'
   readonly group: string
 }
 
+const SETTLED_SCHEMA = { producerEpoch: isCount, settledAt: isCount }
+
 /** Marks a transaction as settled. Further offsets from it, or from earlier epochs of its producer id, are rejected. */
-export interface SettledTransactionRecord {
+export interface SettledTransactionRecord extends Infer<typeof SETTLED_SCHEMA> {
   readonly kind: 'settled'
   readonly group: string
   readonly producerId: number
-  readonly producerEpoch: number
-  readonly settledAt: number
 }
 
 export type GroupRecord =
@@ -111,60 +141,6 @@ export type GroupRecord =
       CommittedOffset,
       'topicId' | 'partition'
     >)
-
-const { isWhole, isFlag, isText, orNull, optional, oneOf, listOf, objectOf } = storedFieldValidators
-
-const partitions = {
-  topicId: (value: unknown) => typeof value === 'string' && isTopicId(value),
-  partitions: listOf(isWhole),
-}
-const isAssignment = listOf(objectOf(partitions))
-const isHolding = listOf(objectOf({ ...partitions, since: isWhole }))
-
-const VALUE_CHECKS = {
-  group: {
-    epoch: isWhole,
-    plannedEpoch: isWhole,
-    isCut: isFlag,
-    lastGeneration: isWhole,
-    settings: objectOf({
-      from: oneOf('earliest', 'latest', 'none'),
-      delivery: oneOf('at-least-once', 'at-most-once'),
-      tags: listOf(isText),
-      assignor: oneOf('sticky', 'range', 'leader'),
-    }),
-    leader: orNull(isText),
-    planMs: isWhole,
-    emptySince: orNull(isWhole),
-    begunAt: optional(isWhole),
-  },
-  member: {
-    topics: listOf(isText),
-    static: orNull(isText),
-    owner: optional(isText),
-    sessionMs: isWhole,
-    pollMs: isWhole,
-    rebalanceMs: isWhole,
-    joinedAt: isWhole,
-    joinedGeneration: isWhole,
-    generation: isWhole,
-    isAway: isFlag,
-    holding: isHolding,
-    revoking: isHolding,
-    target: isAssignment,
-    targetEpoch: isWhole,
-  },
-  offset: { nextOffset: isWhole, leaderEpoch: orNull(isWhole), metadata: orNull(isText), committedAt: isWhole },
-  pending: {
-    nextOffset: isWhole,
-    leaderEpoch: orNull(isWhole),
-    metadata: orNull(isText),
-    heldAt: isWhole,
-    since: orNull(isWhole),
-    transaction: objectOf({ producerId: isWhole, producerEpoch: isWhole, coordinator: isWhole }),
-  },
-  settled: { producerEpoch: isWhole, settledAt: isWhole },
-} satisfies Record<string, StoredFieldValidators>
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -182,29 +158,29 @@ export const groupRecordCodec = {
       throw new UnreadableRecordError('the key contains no group name')
     if (kind === 'group' && names.length === 2) {
       if (value === null) return { kind: 'group-removed', group }
-      return { kind, group, ...parseValue<GroupStateRecord>(kind, value) }
+      return { kind, group, ...parseStoredJson(kind, value, GROUP_SCHEMA) }
     }
     if (kind === 'member' && names.length === 3 && isValidResourceName(third)) {
       if (value === null) return { kind: 'member-removed', group, member: third }
-      return { kind, group, member: third, ...parseValue<MemberStateRecord>(kind, value) }
+      return { kind, group, member: third, ...parseStoredJson(kind, value, MEMBER_SCHEMA) }
     }
     if (kind === 'offset' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
       const topicId = third
       const partition = Number(fourth)
       if (value === null) return { kind: 'offset-removed', group, topicId, partition }
       // Copy the fields explicitly for speed, because most records read at startup are offsets.
-      const { nextOffset, leaderEpoch, metadata, committedAt } = parseValue<CommittedOffsetRecord>(kind, value)
+      const { nextOffset, leaderEpoch, metadata, committedAt } = parseStoredJson(kind, value, OFFSET_SCHEMA)
       return { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt }
     }
     if (kind === 'pending' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
       const place = { group, topicId: third, partition: Number(fourth) }
       if (value === null) return { kind: 'pending-removed', ...place }
-      return { kind, ...place, ...parseValue<PendingOffsetRecord>(kind, value) }
+      return { kind, ...place, ...parseStoredJson(kind, value, PENDING_SCHEMA) }
     }
     if (kind === 'settled' && names.length === 3 && /^\d{1,16}$/.test(third)) {
       const producerId = Number(third)
       if (value === null) return { kind: 'settled-removed', group, producerId }
-      return { kind, group, producerId, ...parseValue<Omit<SettledTransactionRecord, 'producerId'>>(kind, value) }
+      return { kind, group, producerId, ...parseStoredJson(kind, value, SETTLED_SCHEMA) }
     }
     throw new UnreadableRecordError(`key ${JSON.stringify(names.join('/'))} is not known to this version`)
   },
@@ -259,10 +235,4 @@ function valueOf(record: GroupRecord): Uint8Array | null {
       return encoder.encode(JSON.stringify(value))
     }
   }
-}
-
-type KeyFields = 'kind' | 'group' | 'member' | 'topicId' | 'partition'
-
-function parseValue<Rec>(kind: keyof typeof VALUE_CHECKS, bytes: Uint8Array): Omit<Rec, KeyFields> {
-  return parseStoredJson(kind, bytes, VALUE_CHECKS[kind]) as Omit<Rec, KeyFields>
 }
