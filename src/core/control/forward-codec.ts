@@ -5,7 +5,7 @@
 // only well-formed commands. An unrecognized kind, as sent by a newer version, is `unknown` and gets no response. A
 // known kind with an invalid field is `malformed` and closes the sender's channel.
 
-import { isValidResourceName, isTopicId, limits } from '../base/index.ts'
+import { limits, type Schema, schema, type SchemasByKind } from '../base/index.ts'
 import { isGrantList, isQuota } from '../access/index.ts'
 import {
   INTERNAL_TOPICS,
@@ -19,6 +19,27 @@ import {
 } from '../cluster/index.ts'
 import type { ControllerResponse, ControllerCommand } from './commands.ts'
 
+const {
+  PARTITION_NUMBER_MAX,
+  findInvalidFieldByKind,
+  integerBetween,
+  isBoolean,
+  isCount,
+  isNumber,
+  isObject,
+  isPartitionNumber,
+  isResourceName,
+  isTopicIdField,
+  listOf,
+  nullable,
+  objectWith,
+  oneOf,
+  optional,
+  parseJson,
+  stringUpTo,
+  stringWhere,
+} = schema
+
 export type ForwardMessage = { readonly id: number } & (
   { readonly command: ControllerCommand } | { readonly answer: ControllerResponse }
 )
@@ -26,15 +47,11 @@ export type ForwardMessage = { readonly id: number } & (
 export type ForwardDecodeResult =
   { kind: 'message'; message: ForwardMessage } | { kind: 'unknown' } | { kind: 'malformed'; why: string }
 
-type Check = (value: unknown) => boolean
-type Schema = Readonly<Record<string, Check>>
-
 const NODE_ID_MAX = 1_000_000
 const TEXT_CHARS_MAX = 512
 const LEVEL_MAX = 1_000_000
 /** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */
 const CONFIG_FIELDS_MAX = 64
-const PARTITION_MAX = 65_535
 /** Maximum epoch of a restored cluster, which leaves half of the epoch range for the new cluster. */
 const EPOCH_MAX = 0x7fff_ffff
 /** Maximum length of a replica list. It must fit both the old and the new replicas of a reassignment. */
@@ -42,47 +59,18 @@ const REPLICAS_MAX = 64
 /** Maximum number of moves in a balancing plan. */
 const MOVES_MAX = 1_000
 
-const integerBetween =
-  (min: number, max: number): Check =>
-  (value) =>
-    Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max
-const optional =
-  (check: Check): Check =>
-  (value) =>
-    value === undefined || check(value)
-const nullable =
-  (check: Check): Check =>
-  (value) =>
-    value === null || check(value)
-const listOf =
-  (check: Check, max: number): Check =>
-  (value) =>
-    Array.isArray(value) && value.length <= max && value.every(check)
-const oneOf =
-  (...values: readonly unknown[]): Check =>
-  (value) =>
-    values.includes(value)
-const anything: Check = () => true
-const isBoolean: Check = (value) => typeof value === 'boolean'
-const isNumber: Check = (value) => typeof value === 'number'
-const isCount = integerBetween(0, Number.MAX_SAFE_INTEGER)
+const anything = (_value: unknown): _value is unknown => true
 const isNodeId = integerBetween(1, NODE_ID_MAX)
-const isText: Check = (value) => typeof value === 'string' && value.length <= TEXT_CHARS_MAX
-const isId: Check = (value) => typeof value === 'string' && isTopicId(value)
-const isTopicName: Check = (value) => typeof value === 'string' && isValidResourceName(value)
-const isConfig: Check = (value) => isObject(value) && Object.keys(value).length <= CONFIG_FIELDS_MAX
+const isText = stringUpTo(TEXT_CHARS_MAX)
+const isConfig = (value: unknown): value is object => isObject(value) && Object.keys(value).length <= CONFIG_FIELDS_MAX
 /**
  * Validates a broker address, which peers later connect to: an origin with an optional path, or empty for a standalone
  * broker.
  */
-const isAddress: Check = (value) => isText(value) && /^$|^https?:\/\/[\w.:[\]-]+(?:\/[!-~]*)?$/.test(String(value))
-const objectWith =
-  (shape: Schema): Check =>
-  (value) =>
-    isObject(value) && Object.entries(shape).every(([member, isGood]) => isGood(value[member]))
+const isAddress = stringWhere((text) => isText(text) && /^$|^https?:\/\/[\w.:[\]-]+(?:\/[!-~]*)?$/.test(text))
 
 const isDrains = oneOf('none', 'leaders', 'replicas')
-const named = { name: isText, partition: integerBetween(0, PARTITION_MAX) }
+const named = { name: isText, partition: isPartitionNumber }
 
 /**
  * Field validators for each command. Out-of-range partition counts, names and settings pass here, so that `decide` can
@@ -97,17 +85,17 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
     isAuto: optional(isBoolean),
   },
   'restore-topic': {
-    id: isId,
-    name: isTopicName,
-    partitionCount: integerBetween(1, PARTITION_MAX + 1),
+    id: isTopicIdField,
+    name: isResourceName,
+    partitionCount: integerBetween(1, PARTITION_NUMBER_MAX + 1),
     replicationFactor: integerBetween(1, 64),
     config: isStoredTopicConfig,
     createdAt: isCount,
     epochAtLeast: integerBetween(1, EPOCH_MAX),
-    begins: listOf(isCount, PARTITION_MAX + 1),
-    removed: listOf(integerBetween(0, PARTITION_MAX), PARTITION_MAX),
+    begins: listOf(isCount, PARTITION_NUMBER_MAX + 1),
+    removed: listOf(isPartitionNumber, PARTITION_NUMBER_MAX),
     retiring: listOf(
-      objectWith({ partition: integerBetween(0, PARTITION_MAX), retiredAt: isCount, removeAt: isCount }),
+      objectWith({ partition: isPartitionNumber, retiredAt: isCount, removeAt: isCount }),
       limits.PARTITIONS_PER_TOPIC_MAX,
     ),
   },
@@ -119,8 +107,8 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
   'allocate-producer-ids': { count: integerBetween(1, 1_000_000) },
   'register-broker': {
     nodeId: isNodeId,
-    incarnationId: isId,
-    directoryId: isId,
+    incarnationId: isTopicIdField,
+    directoryId: isTopicIdField,
     rack: nullable(isText),
     address: isAddress,
     isCaughtUp: isBoolean,
@@ -136,7 +124,7 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
     featureLevel: optional(integerBetween(0, LEVEL_MAX)),
     damaged: optional(
       listOf(
-        objectWith({ topicId: isId, partition: integerBetween(0, PARTITION_MAX), keepIfLast: optional(isBoolean) }),
+        objectWith({ topicId: isTopicIdField, partition: isPartitionNumber, keepIfLast: optional(isBoolean) }),
         1_000,
       ),
     ),
@@ -144,8 +132,8 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
   'alter-partition': {
     nodeId: isNodeId,
     brokerEpoch: isCount,
-    topicId: isId,
-    partition: integerBetween(0, PARTITION_MAX),
+    topicId: isTopicIdField,
+    partition: isPartitionNumber,
     leaderEpoch: isCount,
     partitionEpoch: isCount,
     isr: listOf(isNodeId, REPLICAS_MAX),
@@ -205,13 +193,13 @@ export type LocalCommandKind =
   | 'remove-partition'
   | 'raise-feature-level'
 
-const isNamed = { topic: isText, partition: integerBetween(0, PARTITION_MAX) }
+const isNamed = { topic: isText, partition: isPartitionNumber }
 const balanced = {
   moves: listOf(objectWith({ ...isNamed, from: nullable(isNodeId), to: isNodeId }), MOVES_MAX),
   left: isCount,
 }
 const isPartition = objectWith({
-  partition: integerBetween(0, PARTITION_MAX),
+  partition: isPartitionNumber,
   state: oneOf('active', 'retiring'),
   replicas: listOf(isNodeId, REPLICAS_MAX),
   adding: listOf(isNodeId, REPLICAS_MAX),
@@ -225,10 +213,10 @@ const isPartition = objectWith({
   retirement: optional(objectWith({ retiredAt: isCount, removeAt: isCount })),
 })
 const isTopic = objectWith({
-  id: isId,
-  name: isTopicName,
+  id: isTopicIdField,
+  name: isResourceName,
   partitions: listOf(isPartition, limits.PARTITIONS_PER_TOPIC_MAX),
-  nextPartition: integerBetween(0, PARTITION_MAX + 1),
+  nextPartition: integerBetween(0, PARTITION_NUMBER_MAX + 1),
   replicationFactor: integerBetween(1, 64),
   config: isConfig,
   createdAt: isCount,
@@ -293,10 +281,7 @@ const REPLIES: { readonly [Kind in Extract<ControllerResponse, { kind: 'decided'
   'key-gone': { id: isKeyId },
   access: { mode: isAccessMode, anonymous: isGrantList },
   'access-refused': {
-    why: oneOf(
-      ...(['not-allowed', 'unknown-key', 'bad-grants'] as const),
-      ...(['too-many-keys', 'would-lock-out', 'level-too-low'] as const),
-    ),
+    why: oneOf('not-allowed', 'unknown-key', 'bad-grants', 'too-many-keys', 'would-lock-out', 'level-too-low'),
   },
   done: {},
   voters: { voters: listOf(isNodeId, 64) },
@@ -318,7 +303,6 @@ const REPLIES: { readonly [Kind in Extract<ControllerResponse, { kind: 'decided'
 const REFUSED_WHY = oneOf('not-controller', 'closing', 'no-space', 'busy')
 
 const encoder = new TextEncoder()
-const decoder = new TextDecoder('utf-8', { fatal: true })
 
 export const forwardMessageCodec = {
   encode(message: ForwardMessage): Uint8Array {
@@ -326,14 +310,10 @@ export const forwardMessageCodec = {
   },
 
   decode(bytes: Uint8Array): ForwardDecodeResult {
-    let value: unknown
-    try {
-      value = JSON.parse(decoder.decode(bytes))
-    } catch {
-      return malformed('invalid JSON')
-    }
+    const value = parseJson(bytes)
+    if (value === undefined) return malformed('invalid JSON')
     if (!isObject(value) || !isCount(value['id'])) return malformed('the id field is missing')
-    const { id } = value as { id: number }
+    const id = value['id']
     if ('command' in value) {
       const command = validateByKind(value['command'], COMMANDS)
       return typeof command === 'string'
@@ -349,14 +329,10 @@ export const forwardMessageCodec = {
  * Validates `value` and returns it. Otherwise returns the name of the invalid field, or an empty string for an unknown
  * kind.
  */
-function validateByKind(value: unknown, shapes: Readonly<Record<string, Schema>>): Record<string, unknown> | string {
+function validateByKind(value: unknown, schemas: SchemasByKind): Record<string, unknown> | string {
   if (!isObject(value) || typeof value['kind'] !== 'string') return 'kind'
-  const { kind } = value
-  if (!Object.hasOwn(shapes, kind)) return ''
-  for (const [member, isGood] of Object.entries(shapes[kind])) {
-    if (!isGood(Object.hasOwn(value, member) ? value[member] : undefined)) return `${member} of ${kind}`
-  }
-  return value
+  if (!Object.hasOwn(schemas, value['kind'])) return ''
+  return findInvalidFieldByKind(value, schemas) ?? value
 }
 
 function validateResponse(answer: unknown): ControllerResponse | string {
@@ -390,8 +366,4 @@ function toDecodeFailure(member: string): ForwardDecodeResult {
 
 function malformed(why: string): ForwardDecodeResult {
   return { kind: 'malformed', why }
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
