@@ -1,6 +1,19 @@
 // Messages of the peer subject `repair` (feature level 6): u32 length of the JSON header, the header, then batch bytes.
 
-import { isTopicId, readU32, type TopicId, writeU32 } from '../base/index.ts'
+import { readU32, schema, type TopicId, writeU32 } from '../base/index.ts'
+
+const {
+  isBoolean,
+  isCount,
+  isEpochOrNone,
+  isObject,
+  isTopicIdField,
+  listOf,
+  nullable,
+  objectWith,
+  optional,
+  unionByKind,
+} = schema
 
 export interface RepairRequest {
   /** `read` fetches batches from `offset` on. `verify` verifies part of the log from `offset` on. */
@@ -45,6 +58,28 @@ export interface RepairMessage {
   readonly payload: Uint8Array
 }
 
+const REQUEST_SCHEMA = {
+  topicId: isTopicIdField,
+  partition: isCount,
+  offset: isCount,
+  anchorOffset: optional(nullable(isCount)),
+}
+
+const isBody = unionByKind({
+  read: REQUEST_SCHEMA,
+  verify: REQUEST_SCHEMA,
+  batches: { anchorEpoch: isEpochOrNone },
+  verified: {
+    bytes: isCount,
+    nextOffset: nullable(isCount),
+    repaired: isCount,
+    corrupt: listOf(objectWith({ offset: isCount, endOffset: isCount })),
+    isRebuilding: isBoolean,
+  },
+  missing: {},
+  unavailable: {},
+})
+
 export const CORRUPT_RANGES_MAX = 20
 const HEADER_BYTES_MAX = 4096
 const encoder = new TextEncoder()
@@ -67,36 +102,8 @@ export function decodeRepairMessage(bytes: Uint8Array): RepairMessage | null {
   } catch {
     return null
   }
-  if (!isObject(header) || !isCount(header['id']) || !isValidBody(header)) return null
+  if (!isObject(header)) return null
   const { id, ...body } = header
-  return { id: id as number, body: body as unknown as RepairMessage['body'], payload: bytes.subarray(4 + length) }
-}
-
-function isValidBody(body: Record<string, unknown>): boolean {
-  const { kind, topicId, partition, anchorEpoch, bytes, nextOffset, repaired, corrupt, isRebuilding } = body
-  switch (kind) {
-    case 'read':
-    case 'verify':
-      if (typeof topicId !== 'string' || !isTopicId(topicId)) return false
-      return isCount(partition) && isCount(body['offset']) && isCount(body['anchorOffset'] ?? 0)
-    case 'batches':
-      return anchorEpoch === -1 || isCount(anchorEpoch)
-    case 'verified':
-      if (!Array.isArray(corrupt) || !corrupt.every(isRange) || typeof isRebuilding !== 'boolean') return false
-      return isCount(bytes) && isCount(repaired) && (nextOffset === null || isCount(nextOffset))
-    default:
-      return kind === 'missing' || kind === 'unavailable'
-  }
-}
-
-function isRange(value: unknown): boolean {
-  return isObject(value) && isCount(value['offset']) && isCount(value['endOffset'])
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null
-}
-
-function isCount(value: unknown): boolean {
-  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
+  if (!isCount(id) || !isBody(body)) return null
+  return { id, body: body as RepairMessage['body'], payload: bytes.subarray(4 + length) }
 }
