@@ -117,7 +117,8 @@ const RECORD_SCHEMAS = {
     config: isStoredTopicConfig,
     createdAt: isCount,
     /**
-     * The initial offset of each partition of a topic restored from an archive (level 4). If absent, all logs start at 0.
+     * The initial offset of each partition of a topic restored from an archive (level 4). If absent, all logs start at
+     * 0.
      */
     begins: optional(listOf(isCount)),
   },
@@ -177,7 +178,9 @@ const RECORD_SCHEMAS = {
     id: isTopicIdField,
     partition: isCount,
     replicas: isNodes,
-    /** The replica count that an operator chose for this partition. If absent, the partition keeps its previous value. */
+    /**
+     * The replica count that an operator chose for this partition. If absent, the partition keeps its previous value.
+     */
     replicasWanted: optional(isPositiveInteger),
     adding: isNodes,
     removing: isNodes,
@@ -219,9 +222,9 @@ const RECORD_SCHEMAS = {
   /**
    * Registers a broker that has started. The effect depends on the feature level at this point in the log.
    *
-   * Below level 2, a fenced broker's partitions go offline. An unfenced broker leads the partitions that it led before or
-   * that were waiting for it, with the broker epoch as leader epoch. From level 2 on, the broker first leaves every ISR
-   * as if it had been fenced, and other in-sync replicas take over its leaderships.
+   * Below level 2, a fenced broker's partitions go offline. An unfenced broker leads the partitions that it led before
+   * or that were waiting for it, with the broker epoch as leader epoch. From level 2 on, the broker first leaves every
+   * ISR as if it had been fenced, and other in-sync replicas take over its leaderships.
    */
   'broker-registered': {
     nodeId: isPositiveInteger,
@@ -235,8 +238,8 @@ const RECORD_SCHEMAS = {
     isFenced: isBoolean,
   },
   /**
-   * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR and the next
-   * in-sync replica becomes leader at `epoch`. One record covers all of its partitions.
+   * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR and the
+   * next in-sync replica becomes leader at `epoch`. One record covers all of its partitions.
    */
   'broker-fenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger },
   /** Unfences a broker and elects it for each offline partition for which it is eligible. */
