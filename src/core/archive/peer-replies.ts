@@ -1,12 +1,12 @@
 // Field validators for the replies that an archive coordinator sends to other brokers. `peer-commands.ts` defines the
 // commands.
 
+import { schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
-import { messageChecks } from '../remote/index.ts'
 import type { ArchivedLogReply } from './machine/commands.ts'
 import { isArchivedPart } from './machine/records.ts'
 
-const { isBoolean, isNonNegativeSafeInteger: isCount, listOf } = messageChecks
+const { isBoolean, isCount, listOf } = schema
 
 export const ARCHIVE_REPLY_SCHEMAS: ReplySchemasByKind<ArchivedLogReply> = {
   'archive-read': { startOffset: isCount, parts: listOf(isArchivedPart, 1_000), isMore: isBoolean },

@@ -5,11 +5,13 @@
 // Each command identifies its coordinator. The receiving broker looks it up as it does for its own clients, and replies
 // `not-coordinator` if leadership has moved. The coordinator validates client-supplied names and numbers.
 
-import { assert, type Schema } from '../base/index.ts'
+import { assert, type Schema, schema } from '../base/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 import { parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
 import { InvalidPeerMessageError } from '../ports/index.ts'
-import { type CommandReply, messageChecks, type PeerDataTransport, type MessageSchema } from '../remote/index.ts'
+import { type CommandReply, isPeerText, type PeerDataTransport } from '../remote/index.ts'
+
+const { isCount, isPartitionNumber, nullable, objectWith } = schema
 
 /** Timeout for a remote command. A coordinator that is still loading may take longer than this to reply. */
 const COMMAND_TIMEOUT_MS = 15_000
@@ -21,7 +23,7 @@ export interface PeerCommand {
 }
 
 /** The field validators for each kind of reply. */
-export type ReplySchemasByKind<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: MessageSchema }
+export type ReplySchemasByKind<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: Schema }
 
 /** The commands and replies that the coordinators of one feature exchange with other brokers. */
 export interface PeerProtocol<Command extends PeerCommand> {
@@ -48,21 +50,13 @@ export type RemoteCoordinatorCall<
  */
 type LocalCommandHandler<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
 
-const {
-  isNonNegativeSafeInteger: isCount,
-  isPartitionNumber: isPartition,
-  isText,
-  nullable,
-  objectMatchingSchema: shaped,
-} = messageChecks
-
-const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: MessageSchema } = {
+const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: Schema } = {
   'coordinator-loading': {},
-  'not-coordinator': { leader: nullable(shaped({ nodeId: isCount, address: isText })) },
-  'coordinator-offline': { topic: isText, partition: isPartition, why: isText },
+  'not-coordinator': { leader: nullable(objectWith({ nodeId: isCount, address: isPeerText })) },
+  'coordinator-offline': { topic: isPeerText, partition: isPartitionNumber, why: isPeerText },
   closing: {},
   'no-space': {},
-  undecidable: { why: isText },
+  undecidable: { why: isPeerText },
   'unknown-outcome': {},
 }
 
@@ -87,7 +81,7 @@ export class PeerCommandRegistry {
       assert(!this.#handlers.has(kind), `the command ${kind} is registered twice`)
       this.#handlers.set(kind, { checks, handle })
     }
-    this.#peers.acceptReplies(protocol.replies as Record<string, MessageSchema>)
+    this.#peers.acceptReplies(protocol.replies as Record<string, Schema>)
     return async <Command extends Commands>(remoteCoordinator: NotCoordinatorRefusal, command: Command) =>
       (await this.#send(remoteCoordinator, protocol.normalize?.(command) ?? command)) as Replies[Command['kind']]
   }

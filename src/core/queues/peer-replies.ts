@@ -1,21 +1,14 @@
 // Checks for the replies to the commands in `peer-commands.ts`.
 
-import { limits } from '../base/index.ts'
+import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind, RequiredOffsets } from '../coordinator/index.ts'
-import { messageChecks } from '../remote/index.ts'
+import { isPeerText } from '../remote/index.ts'
 
-const {
-  isBoolean,
-  isNonNegativeSafeInteger: isCount,
-  isPartitionNumber: isPartition,
-  isText,
-  listOf,
-  objectMatchingSchema: shaped,
-} = messageChecks
+const { isBoolean, isCount, isPartitionNumber, listOf, objectWith } = schema
 
 export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<RequiredOffsets> = {
   needed: {
-    offsets: listOf(shaped({ partition: isPartition, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
-    queues: listOf(shaped({ queue: isText, deletesDone: isBoolean }), limits.QUEUES_MAX),
+    offsets: listOf(objectWith({ partition: isPartitionNumber, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
+    queues: listOf(objectWith({ queue: isPeerText, deletesDone: isBoolean }), limits.QUEUES_MAX),
   },
 }

@@ -1,8 +1,7 @@
 export { RemoteAppendStream, type RemoteAppendStreamContext } from './append-pipe.ts'
 export { AppendSendWindows } from './append-windows.ts'
 export { LeaderLocator } from './locator.ts'
-export * as messageChecks from './message-checks.ts'
-export type { MessageSchema } from './message-checks.ts'
+export { isPeerText } from './message-fields.ts'
 export type {
   PeerResponseItem,
   AppendItem,

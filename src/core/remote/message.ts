@@ -5,121 +5,32 @@
 // requesting broker assigns the ids, and each response carries the id of its request. All messages travel in order on
 // the `bulk` channel. None is sent until the cluster's feature level supports this protocol.
 
-import type { TopicId } from '../base/index.ts'
-import type { IdempotencyKeyState, PartitionStatus } from '../partition/index.ts'
-import type { FetchStart, FetchUntil, FetchRefusal, ProduceRefusal } from '../contracts/index.ts'
+import { type Infer, type InferByKind, limits, schema, type Validator } from '../base/index.ts'
+import type { PartitionStatus } from '../partition/index.ts'
+import { isFetchRefusal, isFetchStart, isFetchUntil, isPeerText, isProduceRefusal } from './message-fields.ts'
 
-/**
- * Identifies a forwarded batch within its pipe, which is the ordered stream of one request's batches for one partition.
- * The leader accepts the batches of a pipe in order of `number`, without gaps.
- */
-export interface AppendStreamPosition {
-  readonly id: number
-  readonly number: number
-}
-
-/** Forwards one finished batch that has no offset or timestamp yet. The batch is the item's payload. */
-export interface AppendItem {
-  readonly kind: 'append'
-  readonly id: number
-  readonly topicId: TopicId
-  readonly partition: number
-  readonly acks: 'all' | '1' | '0'
-  /** How long the leader waits for the commit. */
-  readonly timeoutMs: number
-  readonly expectOffset: number | null
-  /** The batch's position in its pipe, or null if it is the request's only batch for this partition. */
-  readonly pipe: AppendStreamPosition | null
-}
-
-/** Opens a streaming fetch of one partition. */
-export interface OpenFetchItem {
-  readonly kind: 'open'
-  readonly id: number
-  readonly topicId: TopicId
-  readonly partition: number
-  readonly start: FetchStart
-  readonly until: FetchUntil | null
-  readonly clamp: boolean
-  /** If true, a follower replica may serve the fetch. */
-  readonly isNearest: boolean
-  /** Includes the records of open and aborted transactions. */
-  readonly isUncommitted?: boolean
-  readonly creditBytes: number
-}
-
-export interface TrimRequestItem {
-  readonly kind: 'trim'
-  readonly id: number
-  readonly topicId: TopicId
-  readonly partition: number
-  readonly beforeOffset: number
-}
-
-/**
- * Moves a streaming fetch to `offset` and resets its credit. `turn` is the seek generation. Responses echo it, so that
- * those sent before the seek can be discarded.
- */
-interface SeekItem {
-  readonly kind: 'seek'
-  readonly id: number
-  readonly offset: number
-  readonly creditBytes: number
-  readonly turn: number
-}
-
-/**
- * Locks an Idempotency-Key at the leader of the topic's lowest partition until `free-key`. Both brokers must agree on
- * the partition count, because it determines routing, and a retry that was routed differently would store duplicates.
- */
-export interface LockIdempotencyKeyItem {
-  readonly kind: 'hold-key'
-  readonly id: number
-  readonly topicId: TopicId
-  readonly partition: number
-  /** The 16-byte key hash in hexadecimal. */
-  readonly keyHash: string
-  /** Number of partitions ever created for the topic, including removed ones. */
-  readonly partitionCount: number
-}
-
-/** Requests the records stored under an Idempotency-Key in the partitions that the receiver leads. */
-export interface KeyLookupRequestItem {
-  readonly kind: 'ask-key'
-  readonly id: number
-  readonly topicId: TopicId
-  readonly keyHash: string
-}
-
-/** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommandRegistry`). */
-export interface CommandItem {
-  readonly kind: 'command'
-  readonly id: number
-  readonly command: string
-}
+const {
+  PARTITION_NUMBER_MAX,
+  integerBetween,
+  isBoolean,
+  isCount,
+  isObject,
+  isPartitionNumber,
+  isTimestampMs,
+  isTopicIdField,
+  listOf,
+  nonEmptyListOf,
+  nullable,
+  objectWith,
+  oneOf,
+  optional,
+  stringMatching,
+} = schema
 
 /** The reply of a coordinator. Its other fields are declared by the feature that owns the command. */
 export interface CommandReply {
   readonly kind: string
 }
-
-/** A request item sent to a partition leader or coordinator. */
-export type PeerRequestItem =
-  | AppendItem
-  /** Ends a pipe, because its request has no more batches to forward to the leader. */
-  | { readonly kind: 'end-pipe'; readonly pipe: number }
-  | OpenFetchItem
-  /** Grants a streaming fetch credit for this many more bytes. */
-  | { readonly kind: 'grant'; readonly id: number; readonly bytes: number }
-  | SeekItem
-  | { readonly kind: 'end'; readonly id: number }
-  | TrimRequestItem
-  | LockIdempotencyKeyItem
-  | { readonly kind: 'free-key'; readonly id: number }
-  | KeyLookupRequestItem
-  /** Requests the status of the topic's partitions that the receiver leads. */
-  | { readonly kind: 'ask-status'; readonly id: number; readonly topicId: TopicId }
-  | CommandItem
 
 /** A partition's status as reported by its leader. Older brokers omit the last stable offset. */
 export type ReportedPartitionStatus = Omit<PartitionStatus, 'lastStableOffset'> & {
@@ -127,102 +38,200 @@ export type ReportedPartitionStatus = Omit<PartitionStatus, 'lastStableOffset'> 
   readonly lastStableOffset?: number
 }
 
-/** The partition offsets that bound a streaming fetch. */
-export interface ReportedOffsets {
-  readonly startOffset: number
-  readonly highWatermark: number
-  /** The end of the readable range. Omitted if it equals the high watermark, as it does without open transactions. */
-  readonly readableEnd?: number
-  /** The offset after the last visible record. Omitted if it equals `readableEnd`. */
-  readonly visibleEnd?: number
-  /** All records below this offset are archived. Omitted if none is. */
-  readonly sealedEnd?: number
-  /** Present while the high watermark of a new leader is only a lower bound. Older brokers ignore it. */
-  readonly isEndUnknown?: boolean
-}
+const REPLICAS_MAX = 100
 
-/** Confirms that a batch was appended, and committed if `acks` requires it. */
-export interface AppendAckItem {
-  readonly kind: 'kept'
-  readonly id: number
-  readonly baseOffset: number
-  readonly lastOffset: number
-  readonly count: number
-  readonly appendedAt: number
-}
+const isCredit = integerBetween(1, limits.PLACE_CREDIT_BYTES_MAX)
+const isKeyHash = stringMatching(/^[0-9a-f]{32}$/)
+const isDigest = stringMatching(/^\d{1,20}$/)
+const isLaggingReplicaList = listOf(objectWith({ nodeId: isCount, left: isCount }), REPLICAS_MAX)
+const isReportedStatus = objectWith({
+  partition: isPartitionNumber,
+  leaderEpoch: isCount,
+  endOffset: isCount,
+  epochStart: isCount,
+  isDamaged: isBoolean,
+  bytes: isCount,
+  behind: isLaggingReplicaList,
+  lastStableOffset: optional(isCount),
+  localStartOffset: optional(isCount),
+  startOffset: isCount,
+  highWatermark: isCount,
+}) as Validator<ReportedPartitionStatus>
+/** Accepts any object. The codec then validates it against the reply schemas that the features have registered. */
+const isCommandReply = (value: unknown): value is CommandReply => isObject(value)
+
+const STREAM_POSITION_SCHEMA = { id: isCount, number: isCount }
 
 /**
- * Reports the resolved start of a streaming fetch. `epoch` is that of the record before `offset`, or null if there is
- * none.
+ * Identifies a forwarded batch within its pipe, which is the ordered stream of one request's batches for one partition.
+ * The leader accepts the batches of a pipe in order of `number`, without gaps.
  */
-export interface FetchPositionResolvedItem extends ReportedOffsets {
-  readonly kind: 'placed'
-  readonly id: number
-  readonly offset: number
-  readonly untilOffset: number | null
-  readonly epoch: number | null
-  /** Set if the requested offset `from` was unreadable and the fetch starts at the nearest readable offset instead. */
-  readonly jump: { readonly from: number; readonly refusal: FetchRefusal } | null
+export type AppendStreamPosition = Infer<typeof STREAM_POSITION_SCHEMA>
+
+const OFFSETS_SCHEMA = {
+  startOffset: isCount,
+  highWatermark: isCount,
+  /** The end of the readable range. Omitted if it equals the high watermark, as it does without open transactions. */
+  readableEnd: optional(isCount),
+  /** The offset after the last visible record. Omitted if it equals `readableEnd`. */
+  visibleEnd: optional(isCount),
+  /** All records below this offset are archived. Omitted if none is. */
+  sealedEnd: optional(isCount),
+  /** Present while the high watermark of a new leader is only a lower bound. Older brokers ignore it. */
+  isEndUnknown: optional(isBoolean),
 }
 
-/** Delivers stored batches as the item's payload. The first batch may start before `fromOffset`. */
-export interface FetchBatchesItem extends ReportedOffsets {
-  readonly kind: 'batches'
-  readonly id: number
-  readonly turn: number
-  readonly fromOffset: number
-  readonly nextOffset: number
-  /** The end offset of a time-bounded fetch, if these batches determined it. */
-  readonly untilOffset: number | null
-}
+/** The partition offsets that bound a streaming fetch. */
+export type ReportedOffsets = Infer<typeof OFFSETS_SCHEMA>
 
-/** Reports that a fetch failed at `offset` or could not start (`offset` is null), or that a trim was rejected. */
-export interface FetchStoppedItem {
-  readonly kind: 'stopped'
-  readonly id: number
-  readonly turn: number
-  readonly offset: number | null
-  readonly refusal: FetchRefusal
+const KEY_RECORDS_SCHEMA = {
+  partition: isPartitionNumber,
+  partitionCount: integerBetween(1, PARTITION_NUMBER_MAX + 1),
+  nextOrdinal: isCount,
+  /** The wall-clock append time of the first record. */
+  firstAppendedMs: isTimestampMs,
+  /** The stored ranges, with each digest as a decimal string. */
+  ranges: nonEmptyListOf(
+    objectWith({
+      firstOrdinal: isCount,
+      count: integerBetween(1, PARTITION_NUMBER_MAX + 1),
+      baseOffset: isCount,
+      lastOffset: isCount,
+      appendedAt: isTimestampMs,
+      digest: isDigest,
+    }),
+    limits.PLACE_KEY_RANGES_MAX,
+  ),
 }
 
 /** The committed records that one partition stores under an Idempotency-Key. */
-export interface WireIdempotencyKeyRecords {
-  readonly partition: number
-  readonly partitionCount: number
-  readonly nextOrdinal: number
-  /** The wall-clock append time of the first record. */
-  readonly firstAppendedMs: number
-  /** The stored ranges, with each digest as a decimal string. */
-  readonly ranges: readonly (Omit<IdempotencyKeyState['ranges'][number], 'digest'> & { readonly digest: string })[]
+export type WireIdempotencyKeyRecords = Infer<typeof KEY_RECORDS_SCHEMA>
+
+const REQUEST_SCHEMAS = {
+  /** Forwards one finished batch that has no offset or timestamp yet. The batch is the item's payload. */
+  append: {
+    id: isCount,
+    topicId: isTopicIdField,
+    partition: isPartitionNumber,
+    acks: oneOf('all', '1', '0'),
+    /** How long the leader waits for the commit. */
+    timeoutMs: integerBetween(0, limits.PRODUCE_TIMEOUT_MS_MAX),
+    expectOffset: nullable(isCount),
+    /** The batch's position in its pipe, or null if it is the request's only batch for this partition. */
+    pipe: nullable(objectWith(STREAM_POSITION_SCHEMA)),
+  },
+  /** Ends a pipe, because its request has no more batches to forward to the leader. */
+  'end-pipe': { pipe: isCount },
+  /** Opens a streaming fetch of one partition. */
+  open: {
+    id: isCount,
+    topicId: isTopicIdField,
+    partition: isPartitionNumber,
+    start: isFetchStart,
+    until: nullable(isFetchUntil),
+    clamp: isBoolean,
+    /** If true, a follower replica may serve the fetch. */
+    isNearest: isBoolean,
+    /** Includes the records of open and aborted transactions. */
+    isUncommitted: optional(isBoolean),
+    creditBytes: isCredit,
+  },
+  /** Grants a streaming fetch credit for this many more bytes. */
+  grant: { id: isCount, bytes: isCredit },
+  /**
+   * Moves a streaming fetch to `offset` and resets its credit. `turn` is the seek generation. Responses echo it, so
+   * that those sent before the seek can be discarded.
+   */
+  seek: { id: isCount, offset: isCount, creditBytes: isCredit, turn: isCount },
+  end: { id: isCount },
+  trim: { id: isCount, topicId: isTopicIdField, partition: isPartitionNumber, beforeOffset: isCount },
+  /**
+   * Locks an Idempotency-Key at the leader of the topic's lowest partition until `free-key`. Both brokers must agree on
+   * the partition count, because it determines routing, and a retry that was routed differently would store duplicates.
+   */
+  'hold-key': {
+    id: isCount,
+    topicId: isTopicIdField,
+    partition: isPartitionNumber,
+    /** The 16-byte key hash in hexadecimal. */
+    keyHash: isKeyHash,
+    /** Number of partitions ever created for the topic, including removed ones. */
+    partitionCount: integerBetween(1, PARTITION_NUMBER_MAX + 1),
+  },
+  'free-key': { id: isCount },
+  /** Requests the records stored under an Idempotency-Key in the partitions that the receiver leads. */
+  'ask-key': { id: isCount, topicId: isTopicIdField, keyHash: isKeyHash },
+  /** Requests the status of the topic's partitions that the receiver leads. */
+  'ask-status': { id: isCount, topicId: isTopicIdField },
+  /** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommandRegistry`). */
+  command: { id: isCount, command: isPeerText },
 }
 
-export interface KeyLookupResponseItem {
-  readonly kind: 'key-told'
-  readonly id: number
-  /** All of the topic's partitions that the sender leads, including those with no records under the key. */
-  readonly partitions: readonly number[]
-  readonly held: readonly WireIdempotencyKeyRecords[]
+const RESPONSE_SCHEMAS = {
+  'key-held': { id: isCount },
+  'key-told': {
+    id: isCount,
+    /** All of the topic's partitions that the sender leads, including those with no records under the key. */
+    partitions: listOf(isPartitionNumber, limits.PARTITIONS_PER_TOPIC_MAX),
+    held: listOf(objectWith(KEY_RECORDS_SCHEMA), limits.PARTITIONS_PER_TOPIC_MAX),
+  },
+  reply: { id: isCount, reply: isCommandReply },
+  'status-told': {
+    id: isCount,
+    partitions: listOf(isReportedStatus, limits.PARTITIONS_PER_TOPIC_MAX),
+  },
+  /** Confirms that a batch was appended, and committed if `acks` requires it. */
+  kept: { id: isCount, baseOffset: isCount, lastOffset: isCount, count: isCount, appendedAt: isTimestampMs },
+  refused: { id: isCount, refusal: isProduceRefusal },
+  /**
+   * Reports the resolved start of a streaming fetch. `epoch` is that of the record before `offset`, or null if there is
+   * none.
+   */
+  placed: {
+    id: isCount,
+    offset: isCount,
+    untilOffset: nullable(isCount),
+    epoch: nullable(isCount),
+    /**
+     * Set if the requested offset `from` was unreadable and the fetch starts at the nearest readable offset instead.
+     */
+    jump: nullable(objectWith({ from: isCount, refusal: isFetchRefusal })),
+    ...OFFSETS_SCHEMA,
+  },
+  /** Delivers stored batches as the item's payload. The first batch may start before `fromOffset`. */
+  batches: {
+    id: isCount,
+    turn: isCount,
+    fromOffset: isCount,
+    nextOffset: isCount,
+    /** The end offset of a time-bounded fetch, if these batches determined it. */
+    untilOffset: nullable(isCount),
+    ...OFFSETS_SCHEMA,
+  },
+  ends: { id: isCount, ...OFFSETS_SCHEMA },
+  /** Reports that a fetch failed at `offset` or could not start (`offset` is null), or that a trim was rejected. */
+  stopped: { id: isCount, turn: isCount, offset: nullable(isCount), refusal: isFetchRefusal },
+  trimmed: { id: isCount, logStartOffset: isCount },
 }
 
-export interface PartitionStatusResponseItem {
-  readonly kind: 'status-told'
-  readonly id: number
-  readonly partitions: readonly ReportedPartitionStatus[]
-}
+/** The fields of each kind of item. Unknown fields are ignored, so that a newer broker can add one. */
+export const ITEM_SCHEMAS = { ...REQUEST_SCHEMAS, ...RESPONSE_SCHEMAS }
+
+export type AppendItem = InferByKind<typeof ITEM_SCHEMAS, 'append'>
+export type OpenFetchItem = InferByKind<typeof ITEM_SCHEMAS, 'open'>
+export type TrimRequestItem = InferByKind<typeof ITEM_SCHEMAS, 'trim'>
+export type LockIdempotencyKeyItem = InferByKind<typeof ITEM_SCHEMAS, 'hold-key'>
+export type KeyLookupRequestItem = InferByKind<typeof ITEM_SCHEMAS, 'ask-key'>
+export type CommandItem = InferByKind<typeof ITEM_SCHEMAS, 'command'>
+export type FetchPositionResolvedItem = InferByKind<typeof ITEM_SCHEMAS, 'placed'>
+export type FetchBatchesItem = InferByKind<typeof ITEM_SCHEMAS, 'batches'>
+export type FetchStoppedItem = InferByKind<typeof ITEM_SCHEMAS, 'stopped'>
+
+/** A request item sent to a partition leader or coordinator. */
+export type PeerRequestItem = InferByKind<typeof REQUEST_SCHEMAS>
 
 /** A response item sent by a partition leader or coordinator. */
-export type PeerResponseItem =
-  | AppendAckItem
-  | { readonly kind: 'refused'; readonly id: number; readonly refusal: ProduceRefusal }
-  | FetchPositionResolvedItem
-  | FetchBatchesItem
-  | ({ readonly kind: 'ends'; readonly id: number } & ReportedOffsets)
-  | FetchStoppedItem
-  | { readonly kind: 'trimmed'; readonly id: number; readonly logStartOffset: number }
-  | { readonly kind: 'key-held'; readonly id: number }
-  | KeyLookupResponseItem
-  | PartitionStatusResponseItem
-  | { readonly kind: 'reply'; readonly id: number; readonly reply: CommandReply }
+export type PeerResponseItem = InferByKind<typeof RESPONSE_SCHEMAS>
 
 export type PeerDataItem = PeerRequestItem | PeerResponseItem
 
@@ -233,21 +242,5 @@ export interface ItemWithPayload<Item extends PeerDataItem = PeerDataItem> {
 }
 
 export function isRequestItem(item: PeerDataItem): item is PeerRequestItem {
-  switch (item.kind) {
-    case 'append':
-    case 'end-pipe':
-    case 'open':
-    case 'grant':
-    case 'seek':
-    case 'end':
-    case 'trim':
-    case 'hold-key':
-    case 'free-key':
-    case 'ask-key':
-    case 'ask-status':
-    case 'command':
-      return true
-    default:
-      return false
-  }
+  return Object.hasOwn(REQUEST_SCHEMAS, item.kind)
 }

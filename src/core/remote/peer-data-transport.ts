@@ -9,7 +9,7 @@
 // dropped. A broker is also its own peer, so a partition whose leadership moves to this broker needs no special
 // handling.
 
-import { Deque, assert } from '../base/index.ts'
+import { assert, Deque, type Schema, type SchemasByKind } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import {
   type Clock,
@@ -27,7 +27,6 @@ import {
   isRequestItem,
   type PeerDataItem,
 } from './message.ts'
-import type { SchemasByKind, MessageSchema } from './message-checks.ts'
 
 /** A message is closed when it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
@@ -89,7 +88,7 @@ export class PeerDataTransport implements PeerListener {
   /** The send queues of the connected brokers. */
   readonly #outboxes = new Map<number, Outbox>()
   readonly #pendingRequests = new Map<number, PendingRequest>()
-  readonly #replies: Record<string, MessageSchema> = {}
+  readonly #replies: Record<string, Schema> = {}
   /**
    * The next request id. It starts at a random value, so that a late response to an earlier process does not match a
    * new request. The start is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.

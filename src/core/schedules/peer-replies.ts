@@ -1,36 +1,26 @@
 // Checks for the replies to the commands in `peer-commands.ts`.
 
-import { limits } from '../base/index.ts'
+import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
-import { messageChecks } from '../remote/index.ts'
+import { isPeerText } from '../remote/index.ts'
 import type { StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
 
-const {
-  isBoolean,
-  isNonNegativeSafeInteger: isCount,
-  isValidTopicIdField: isId,
-  isPartitionNumber: isPartition,
-  isText,
-  isTimestampMs: isTime,
-  listOf,
-  nullable,
-  oneOf,
-  objectMatchingSchema: shaped,
-} = messageChecks
+const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
+  schema
 
-const isEnded = shaped({
+const isEnded = objectWith({
   kind: oneOf('ended'),
   place: isCount,
-  topicId: isId,
-  id: nullable(isText),
-  endedAt: isTime,
+  topicId: isTopicIdField,
+  id: nullable(isPeerText),
+  endedAt: isTimestampMs,
   isCancelled: isBoolean,
-  partition: nullable(isPartition),
+  partition: nullable(isPartitionNumber),
   offset: nullable(isCount),
 })
 
 export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<StoreScheduledRecordsResult | SchedulesRefusal> = {
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
-  'scheduled-ended': { id: nullable(isText), ended: nullable(isEnded) },
+  'scheduled-ended': { id: nullable(isPeerText), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },
 }

@@ -1,48 +1,54 @@
 // Checks for the replies to the commands in `peer-commands.ts`.
 
-import { limits } from '../base/index.ts'
+import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
-import { messageChecks } from '../remote/index.ts'
+import { isPeerText } from '../remote/index.ts'
 import type { TransactionsRefusal } from '../contracts/index.ts'
 import type { TransactionBeginResult, TransactionEndResult } from './requests.ts'
 
 const {
   isBoolean,
-  isNonNegativeSafeInteger: isCount,
-  isValidTopicIdField: isId,
-  isPartitionNumber: isPartition,
-  isText,
-  isTimestampMs: isTime,
+  isCount,
+  isPartitionNumber,
+  isString,
+  isTimestampMs,
+  isTopicIdField,
   listOf,
   nullable,
+  objectWith,
   oneOf,
-  objectMatchingSchema: shaped,
-} = messageChecks
+  stringMatching,
+} = schema
 
-const isToken = (value: unknown): boolean => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)
-const isHandle = shaped({ producerId: isCount, producerEpoch: isCount, token: isToken, coordinator: isPartition })
-const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
-const isDescribed = shaped({
+const isToken = stringMatching(/^[0-9a-f]{16}$/)
+const isHandle = objectWith({
   producerId: isCount,
   producerEpoch: isCount,
-  coordinator: isPartition,
-  name: nullable(isText),
+  token: isToken,
+  coordinator: isPartitionNumber,
+})
+const ENDINGS = [null, 'holder', 'successor', 'time-out', 'operator', 'broker-gone']
+const isDescribed = objectWith({
+  producerId: isCount,
+  producerEpoch: isCount,
+  coordinator: isPartitionNumber,
+  name: nullable(isPeerText),
   state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
   by: oneOf(...ENDINGS),
   partitions: listOf(
-    shaped({ topicId: isId, partitions: listOf(isPartition, limits.TRANSACTION_PARTITIONS_MAX) }),
+    objectWith({ topicId: isTopicIdField, partitions: listOf(isPartitionNumber, limits.TRANSACTION_PARTITIONS_MAX) }),
     limits.TRANSACTION_PARTITIONS_MAX,
   ),
-  groups: listOf(isText, limits.TRANSACTION_GROUPS_MAX),
-  startedAt: isTime,
+  groups: listOf(isPeerText, limits.TRANSACTION_GROUPS_MAX),
+  startedAt: isTimestampMs,
   timeoutMs: isCount,
 })
 
 export const TRANSACTION_REPLY_SCHEMAS: ReplySchemasByKind<
   TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionsRefusal
 > = {
-  begun: { handle: isHandle, expiresAt: isTime },
-  'request-kept': { result: (value) => typeof value === 'string' },
+  begun: { handle: isHandle, expiresAt: isTimestampMs },
+  'request-kept': { result: isString },
   joined: {},
   ended: { isCommitted: isBoolean, isVisible: isBoolean },
   described: { transaction: isDescribed },
