@@ -54,7 +54,7 @@ const decodeLatin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString(
 /** The fuzz targets. `take` receives mutated copies of the valid input `good`. */
 const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (bytes: Uint8Array) => void][] = [
   [
-    'a key',
+    'an API key',
     adminText,
     (bytes) => {
       if (decodeLatin1(bytes) !== adminText && gate.authenticate(`Bearer ${decodeLatin1(bytes)}`) instanceof Caller)
@@ -62,7 +62,7 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
     },
   ],
   [
-    'a ticket',
+    'a read ticket',
     gate.issueTicket(admin, ['orders'], 1_000),
     (bytes) => {
       const admitted = gate.authenticateTicket(decodeLatin1(bytes))
@@ -79,7 +79,7 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
   ],
   ['a forwarded command', forwardMessageCodec.encode(command), (bytes) => void forwardMessageCodec.decode(bytes)],
   [
-    'a request of a peer',
+    'a peer request',
     encodeForwardingHeader(peerRequestHead),
     (bytes) => {
       try {
@@ -99,7 +99,7 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
     },
   ],
   [
-    'a body of records',
+    'a produce body',
     '[{"key":"k","value":{"a":[1,2.50]},"headers":{"h":"v"},"tags":["t"]},{"value":"\\u00e9","timestamp":1}]',
     (bytes) => void readJsonBody(bytes, { add() {} }, hostCodec),
   ],

@@ -126,7 +126,7 @@ forEachTarget((target) => {
       ask: () => sendJson(watched(), 'POST', `${group.member('nobody')}/heartbeat`, {}),
     },
     {
-      what: 'leaving without having joined',
+      what: 'a leave request of a member that never joined',
       status: 409,
       code: 'fenced',
       ask: () => sendRequest(watched(), 'DELETE', group.member('nobody')),
@@ -138,20 +138,20 @@ forEachTarget((target) => {
       ask: () => group.putOffsets({ member: 'nobody', cursor }),
     },
     {
-      what: 'a poll of an earlier generation',
+      what: 'a poll with an earlier generation',
       status: 409,
       code: 'fenced',
       numbers: { generation: 0 },
       ask: () => poll('first', 'generation=0'),
     },
     {
-      what: 'a heartbeat of a future generation',
+      what: 'a heartbeat with a future generation',
       status: 409,
       code: 'fenced',
       ask: () => sendJson(watched(), 'POST', `${group.member('first')}/heartbeat`, { generation: 1_000 }),
     },
     {
-      what: 'a commit of an earlier generation',
+      what: 'a commit with an earlier generation',
       status: 409,
       code: 'fenced',
       ask: () => group.putOffsets({ member: 'first', generation: 0, cursor }),
@@ -173,13 +173,13 @@ forEachTarget((target) => {
     },
     ...(isClusterOnly ? [] : beyondEnd),
     {
-      what: "a cursor of another group's topic",
+      what: 'a cursor for a topic that the group does not subscribe to',
       status: 422,
       code: 'foreign-topic',
       ask: () => poll('first', `commit=${foreignCursor}`),
     },
     {
-      what: "offsets of another group's topic",
+      what: 'offsets for a topic that the group does not subscribe to',
       status: 422,
       code: 'foreign-topic',
       ask: () => group.putOffsets({ member: 'first', offsets: [{ topic: other, partition: 0, nextOffset: 1 }] }),
@@ -205,7 +205,7 @@ forEachTarget((target) => {
       ask: () => group.putOffsets({ cursor }),
     },
     {
-      what: 'a reset while there are members',
+      what: 'an offset reset while the group has members',
       status: 409,
       code: 'group-not-empty',
       ask: () => group.reset({ to: 'earliest' }),
@@ -217,7 +217,7 @@ forEachTarget((target) => {
       ask: () => sendRequest(watched(), 'DELETE', group.path),
     },
     {
-      what: 'metadata over its limit',
+      what: 'oversized commit metadata',
       status: 422,
       code: 'limit-reached',
       numbers: { bytesMax: METADATA_BYTES_MAX },
@@ -290,7 +290,7 @@ forEachTarget((target) => {
       code: 'malformed',
       ask: () => sendJson(watched(), 'POST', `${group.member('first')}/poll`, { commit: cursor }),
     },
-    { what: 'a wait without its unit', status: 400, code: 'malformed', ask: () => poll('first', 'wait=5') },
+    { what: 'a wait duration without a unit', status: 400, code: 'malformed', ask: () => poll('first', 'wait=5') },
     { what: 'a wait above the maximum', status: 400, code: 'malformed', ask: () => poll('first', 'wait=61s') },
     { what: 'a limit of 0', status: 400, code: 'malformed', ask: () => poll('first', 'limit=0') },
     {
@@ -320,7 +320,7 @@ forEachTarget((target) => {
       ask: () => group.putPlan({ member: 'first', epoch: 1, plan: [] }),
     },
     {
-      what: 'an unknown group',
+      what: 'a request for an unknown group',
       status: 404,
       code: 'unknown-group',
       ask: () => sendGet(watched(), '/v1/groups/never'),
@@ -351,7 +351,7 @@ forEachTarget((target) => {
       ask: () => group.reset({ to: 3, partition: 0 }),
     },
     {
-      what: 'a list with a limit too high',
+      what: 'a list request with a limit above the maximum',
       status: 400,
       code: 'malformed',
       ask: () => sendGet(watched(), '/v1/groups?limit=1001'),

@@ -168,19 +168,19 @@ async function groupReader(target: ConformanceTarget, topic: string): Promise<Re
 const WAIT = 'wait=20s'
 
 const readers: Readonly<Record<string, ReaderFactory>> = {
-  'records as JSON': (target, topic) => {
+  'JSON fetch': (target, topic) => {
     const path = `/v1/topics/${topic}/records?${WAIT}`
     return createPollingReader(target, path, (cursor) => `${path}&cursor=${cursor}`)
   },
-  'records of a partition as lines': (target, topic) => {
+  'NDJSON fetch from one partition': (target, topic) => {
     const path = `/v1/topics/${topic}/partitions/0/records?${WAIT}`
     return createPollingReader(target, path, (cursor) => `${path}&cursor=${cursor}`, ACCEPT_NDJSON)
   },
-  'stored batches': (target, topic) => {
+  'binary batch fetch': (target, topic) => {
     const path = `/v1/topics/${topic}/partitions/0/batches?${WAIT}`
     return createPollingReader(target, path, (cursor) => `${path}&cursor=${cursor}`)
   },
-  'several topics': async (target, topic) => {
+  'multi-topic fetch': async (target, topic) => {
     const quiet = uniqueTopicName()
     await makeTopic(target, quiet)
     await sendPost(target, `/v1/topics/${quiet}/records`, 'quiet', RAW)
@@ -191,7 +191,7 @@ const readers: Readonly<Record<string, ReaderFactory>> = {
   'streaming NDJSON': (target, topic) =>
     createStreamingReader(target, `/v1/topics/${topic}/partitions/0/records?follow=true&from=0`, ACCEPT_NDJSON),
   'server-sent events': (target, topic) => createStreamingReader(target, `/v1/topics/${topic}/records/stream`, {}),
-  'polls of a group': groupReader,
+  'consumer group polls': groupReader,
 }
 
 /** Consumers that need a real TCP port. */
@@ -214,11 +214,11 @@ function firstProducedOffset(answer: { status: number; text: string; json: Recor
 const senders: Readonly<Record<string, ProduceFunction>> = {
   'a raw value': async (target, topic, value) =>
     firstProducedOffset(await sendPost(target, `/v1/topics/${topic}/records`, value, RAW)),
-  'an array': async (target, topic, value) =>
+  'a JSON array': async (target, topic, value) =>
     firstProducedOffset(
       await sendPost(target, `/v1/topics/${topic}/records`, JSON.stringify([{ value }]), JSON_CONTENT_TYPE),
     ),
-  lines: async (target, topic, value) =>
+  'an NDJSON body': async (target, topic, value) =>
     firstProducedOffset(
       await sendPost(target, `/v1/topics/${topic}/records`, `${JSON.stringify(value)}\n`, NDJSON_CONTENT_TYPE),
     ),
@@ -229,7 +229,7 @@ const senders: Readonly<Record<string, ProduceFunction>> = {
       await sendPost(target, `/v1/topics/${topic}/partitions/0/records`, body, NDJSON_CONTENT_TYPE),
     )
   },
-  'stored batches': async (target, topic, value) =>
+  'binary batches': async (target, topic, value) =>
     firstProducedOffset(await sendPost(target, `/v1/topics/${topic}/partitions/0/batches`, batchOf(value), BATCH_TYPE)),
 }
 
@@ -340,7 +340,7 @@ forEachTarget(
 // Repeat the tests through arbitrary brokers of a cluster. Group polls go to the coordinator and are covered by other
 // tests.
 describeOnCluster((target) => {
-  const { 'polls of a group': _, ...ofRecords } = readers
+  const { 'consumer group polls': _, ...ofRecords } = readers
   for (const [what, open] of Object.entries({ ...ofRecords, ...portReaders })) {
     test(`concurrent consumers each receive only their own records: ${what}`, () => expectIsolatedReads(target(), open))
   }

@@ -16,12 +16,12 @@ const invalidRequests: readonly [what: string, head: string, body: string][] = [
   ['both Content-Length and Transfer-Encoding', 'Content-Length: 4\r\nTransfer-Encoding: chunked\r\n', '0\r\n\r\n'],
   ['Transfer-Encoding before Content-Length', 'Transfer-Encoding: chunked\r\nContent-Length: 4\r\n', '0\r\n\r\n'],
   ['two Content-Length headers', 'Content-Length: 1\r\nContent-Length: 2\r\n', 'ab'],
-  ['a list of lengths', 'Content-Length: 1, 2\r\n', 'ab'],
-  ['a length with a sign', 'Content-Length: +1\r\n', 'a'],
-  ['a negative length', 'Content-Length: -1\r\n', 'a'],
-  ['a hexadecimal length', 'Content-Length: 0x1\r\n', 'a'],
-  ['a length of 20 digits', 'Content-Length: 99999999999999999999\r\n', 'a'],
-  ['a coding before chunked', 'Transfer-Encoding: gzip, chunked\r\n', '0\r\n\r\n'],
+  ['a list of values in Content-Length', 'Content-Length: 1, 2\r\n', 'ab'],
+  ['a signed Content-Length', 'Content-Length: +1\r\n', 'a'],
+  ['a negative Content-Length', 'Content-Length: -1\r\n', 'a'],
+  ['a hexadecimal Content-Length', 'Content-Length: 0x1\r\n', 'a'],
+  ['a Content-Length of 20 digits', 'Content-Length: 99999999999999999999\r\n', 'a'],
+  ['another transfer coding before chunked', 'Transfer-Encoding: gzip, chunked\r\n', '0\r\n\r\n'],
   ['a space in a header name', 'Transfer-Encoding : chunked\r\n', '0\r\n\r\n'],
   ['an unknown transfer coding', 'Transfer-Encoding: xchunked\r\n', '0\r\n\r\n'],
   ['a chunk length with 0x', CHUNKED, '0x1\r\na\r\n0\r\n\r\n'],
@@ -33,7 +33,7 @@ const invalidRequests: readonly [what: string, head: string, body: string][] = [
   ['a header of 20 KB', `X-A: ${'a'.repeat(20_000)}\r\nContent-Length: 1\r\n`, 'a'],
   ['300 headers', `${Array.from({ length: 300 }, (_, i) => `X-${i}: a\r\n`).join('')}Content-Length: 1\r\n`, 'a'],
   ['two different Host headers', 'Host: b\r\nContent-Length: 1\r\n', 'a'],
-  ['the same Host twice', 'Host: a\r\nContent-Length: 1\r\n', 'a'],
+  ['a duplicate Host header', 'Host: a\r\nContent-Length: 1\r\n', 'a'],
 ]
 
 forEachTarget(

@@ -309,8 +309,8 @@ function throwUnavailable(): never {
 
 test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
   ['is full', (_, { kind }) => void (kind === 'put' && throwUnavailable())],
-  ['keeps nothing', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.delete(name))],
-  ['changes bytes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.get(name)!.fill(7))],
+  ['discards writes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.delete(name))],
+  ['corrupts writes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.get(name)!.fill(7))],
 ])('reports the archive as unavailable until uploads work again if the storage serves reads but %s', (_, fail) => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG)

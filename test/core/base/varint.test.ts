@@ -51,11 +51,11 @@ describe('varint', () => {
 
   test.each([
     ['2^53', encodeWithBigInt(2 ** 53)],
-    ['the largest of eight bytes', [255, 255, 255, 255, 255, 255, 255, 127]],
-    ['nine bytes', [255, 255, 255, 255, 255, 255, 255, 255, 1]],
-    ['a zero in two bytes', [128, 0]],
-    ['a one in three bytes', [129, 128, 0]],
-    ['endless', Array(32).fill(255)],
+    ['the maximum eight-byte value', [255, 255, 255, 255, 255, 255, 255, 127]],
+    ['a nine-byte encoding', [255, 255, 255, 255, 255, 255, 255, 255, 1]],
+    ['zero encoded in two bytes', [128, 0]],
+    ['one encoded in three bytes', [129, 128, 0]],
+    ['no terminating byte', Array(32).fill(255)],
   ])('rejects an oversized or non-canonical encoding: %s', (_, bytes) => {
     expect(readVarint(Uint8Array.from(bytes), 0, bytes.length)).toBe(-1)
   })

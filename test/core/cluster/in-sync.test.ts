@@ -169,7 +169,7 @@ group('alter-partition', () => {
     ['an earlier leader epoch', { leaderEpoch: 1 }, { kind: 'stale-partition' }],
     ['an old broker epoch of the sender', { brokerEpoch: 0 }, { kind: 'stale-broker' }],
     ['an unknown partition', { partition: 7 }, { kind: 'unknown-partition' }],
-    ['members that hold no replica', { isr: [1, 2, 3, 4] }, { kind: 'not-eligible', nodeIds: [4] }],
+    ['ISR members that are not replicas', { isr: [1, 2, 3, 4] }, { kind: 'not-eligible', nodeIds: [4] }],
     ['an empty ISR', { isr: [] }, { kind: 'not-eligible' }],
     ['an old broker epoch of a member', { isr: [1, 2, 3], brokerEpochs: [0, 0, 0] }, { kind: 'not-eligible' }],
   ])('rejects an ISR change with %s and changes nothing', (_, more, expected) => {

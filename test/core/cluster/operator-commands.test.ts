@@ -164,8 +164,8 @@ group('reassignment', () => {
   })
 
   const wrong: [string, Partial<OperatorCommand>, string][] = [
-    ['to no broker', { replicas: [] }, 'bad-replicas'],
-    ['to one broker twice', { replicas: [1, 1] }, 'bad-replicas'],
+    ['to an empty broker list', { replicas: [] }, 'bad-replicas'],
+    ['that lists a broker twice', { replicas: [1, 1] }, 'bad-replicas'],
     ['to too many brokers', { replicas: [1, 2, 3, 4, 5, 6, 7, 8] }, 'bad-replicas'],
     ['to an unknown broker', { replicas: [1, 9] }, 'unknown-broker'],
     ['of an unknown partition', { partition: 7, replicas: [1] }, 'unknown-partition'],

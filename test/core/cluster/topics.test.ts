@@ -47,11 +47,11 @@ group('topic creation', () => {
   const repeats: [string, Partial<CreateTopicCommand>, 'exists' | string[]][] = [
     ['no settings', {}, 'exists'],
     ['the same settings', given, 'exists'],
-    ['a default that is in force', { config: { segmentMs: DAY_MS } }, 'exists'],
-    ['other partitions', { partitions: 3 }, ['/partitions']],
-    ['another replication factor', { replicationFactor: 3 }, ['/replicationFactor']],
-    ['other config', { config: { flush: 'group', retentionMs: DAY_MS } }, ['/config/flush']],
-    ['config that only has a default', { config: { segmentMs: 5_000 } }, ['/config/segmentMs']],
+    ['a value equal to the effective default', { config: { segmentMs: DAY_MS } }, 'exists'],
+    ['a different partition count', { partitions: 3 }, ['/partitions']],
+    ['a different replication factor', { replicationFactor: 3 }, ['/replicationFactor']],
+    ['a different config value', { config: { flush: 'group', retentionMs: DAY_MS } }, ['/config/flush']],
+    ['a config value that differs from the default', { config: { segmentMs: 5_000 } }, ['/config/segmentMs']],
   ]
   test.each(repeats)(
     'create-topic for an existing topic writes nothing and reports any settings that differ (second request has: %s)',
@@ -140,23 +140,23 @@ group('topic creation', () => {
 
 group('topic field validation', () => {
   const cases: [string, Partial<CreateTopicCommand>, [string, string][]][] = [
-    ['unknown key', { config: { retention: 1 } }, [['/config/retention', 'unknown']]],
-    ['a key with a slash', { config: { 'a/b~c': 1 } }, [['/config/a~1b~0c', 'unknown']]],
+    ['an unknown config key', { config: { retention: 1 } }, [['/config/retention', 'unknown']]],
+    ['a config key with a slash', { config: { 'a/b~c': 1 } }, [['/config/a~1b~0c', 'unknown']]],
     [
-      'prototype keys',
+      'config keys named after Object.prototype properties',
       { config: { toString: 1, constructor: 2 } },
       [
         ['/config/toString', 'unknown'],
         ['/config/constructor', 'unknown'],
       ],
     ],
-    ['text for a number', { config: { retentionMs: '7d' } }, [['/config/retentionMs', 'type']]],
-    ['a fraction', { config: { segmentBytes: 1e6 + 0.5 } }, [['/config/segmentBytes', 'type']]],
-    ['null at creation', { config: { retentionMs: null } }, [['/config/retentionMs', 'type']]],
-    ['below bounds', { config: { segmentBytes: 1 } }, [['/config/segmentBytes', 'bounds']]],
+    ['a string in a numeric setting', { config: { retentionMs: '7d' } }, [['/config/retentionMs', 'type']]],
+    ['a fraction in an integer setting', { config: { segmentBytes: 1e6 + 0.5 } }, [['/config/segmentBytes', 'type']]],
+    ['a null setting', { config: { retentionMs: null } }, [['/config/retentionMs', 'type']]],
+    ['a value below the minimum', { config: { segmentBytes: 1 } }, [['/config/segmentBytes', 'bounds']]],
     ['-1 for a setting that cannot be unlimited', { config: { segmentMs: -1 } }, [['/config/segmentMs', 'bounds']]],
     [
-      'above the ceiling',
+      'a value above the maximum',
       { config: { recordBytesMax: limits.RECORD_BYTES_MAX + 1 } },
       [['/config/recordBytesMax', 'bounds']],
     ],
@@ -168,7 +168,7 @@ group('topic field validation', () => {
         ['/config/compression', 'type'],
       ],
     ],
-    ['no partitions', { partitions: 0 }, [['/partitions', 'bounds']]],
+    ['zero partitions', { partitions: 0 }, [['/partitions', 'bounds']]],
     [
       'too many partitions',
       { partitions: 1025, replicationFactor: 9 },

@@ -50,24 +50,32 @@ function runFormation({
 }
 
 test.each<[string, FormationScenario, ClusterFormationDecision | null]>([
-  ['forms if it has no seeds and no member calls', {}, { kind: 'form' }],
-  ['forms if all seeds are empty and it sorts first', { seeds: { b: emptySeed('b'), a: OWN_SEED } }, { kind: 'form' }],
-  ['waits if another empty seed sorts first', { seeds: { b: OWN_SEED, a: emptySeed('a') } }, null],
-  ['waits if it is not in the list', { seeds: { a: emptySeed('a') } }, null],
-  ['waits if a seed is silent', { seeds: { a: OWN_SEED, b: emptySeed('b'), c: UNAVAILABLE_SEED } }, null],
-  ['never forms with --join', { seeds: { a: OWN_SEED }, mayForm: false }, null],
+  ['forms a cluster if it has no seeds and no cluster member connects', {}, { kind: 'form' }],
   [
-    'joins a member although a seed is silent',
+    'forms a cluster if all seeds are empty and its address sorts first',
+    { seeds: { b: emptySeed('b'), a: OWN_SEED } },
+    { kind: 'form' },
+  ],
+  ['waits if the address of another empty seed sorts first', { seeds: { b: OWN_SEED, a: emptySeed('a') } }, null],
+  ['waits if it is not in the seed list', { seeds: { a: emptySeed('a') } }, null],
+  ['waits if a seed does not respond', { seeds: { a: OWN_SEED, b: emptySeed('b'), c: UNAVAILABLE_SEED } }, null],
+  ['never forms a cluster with --join', { seeds: { a: OWN_SEED }, mayForm: false }, null],
+  [
+    'joins an existing cluster although one seed does not respond',
     { seeds: { a: OWN_SEED, b: UNAVAILABLE_SEED, c: memberSeed('x') } },
     { kind: 'join', clusterId: 'x' },
   ],
-  ['joins a member that calls', { callers: { m: memberSeed('x') } }, { kind: 'join', clusterId: 'x' }],
   [
-    'joins a caller that is not a seed',
+    'joins the cluster of a member that connects to it',
+    { callers: { m: memberSeed('x') } },
+    { kind: 'join', clusterId: 'x' },
+  ],
+  [
+    'joins the cluster of a connecting member that is not a seed',
     { seeds: { a: OWN_SEED }, callers: { m: memberSeed('x') } },
     { kind: 'join', clusterId: 'x' },
   ],
-  ['waits if a member called and then fell silent', { callers: { m: UNAVAILABLE_SEED } }, null],
+  ['waits if a cluster member connected and then stopped responding', { callers: { m: UNAVAILABLE_SEED } }, null],
 ])('an empty broker %s', (_, situation, expected) => {
   expect(runFormation(situation)[0]).toEqual(expected)
 })

@@ -39,13 +39,13 @@ describe('fetch start positions', () => {
     ['the first record', { kind: 'earliest' }, ['0.0', '0.1', '0.2', '0.3']],
     ['the end', { kind: 'latest' }, []],
     ['an offset', { kind: 'offset', offset: 2 }, ['0.2', '0.3']],
-    ['the offset of the end', { kind: 'offset', offset: 4 }, []],
+    ['the log end offset', { kind: 'offset', offset: 4 }, []],
     ['the last two records', { kind: 'last', count: 2 }, ['0.2', '0.3']],
-    ['the last nine of four records', { kind: 'last', count: 9 }, ['0.0', '0.1', '0.2', '0.3']],
+    ['the last nine records of a log that has four', { kind: 'last', count: 9 }, ['0.0', '0.1', '0.2', '0.3']],
     ['a time before all records', { kind: 'time', ms: 0 }, ['0.0', '0.1', '0.2', '0.3']],
     ['a time after all records', { kind: 'time', ms: 9e12 }, []],
     ['a cursor', cursorStart(3), ['0.3']],
-    ['a cursor that does not name the partition', cursorStart(3, { partition: 5 }), ['0.0', '0.1', '0.2', '0.3']],
+    ['a cursor that omits the partition', cursorStart(3, { partition: 5 }), ['0.0', '0.1', '0.2', '0.3']],
   ]
 
   test.each(cases)('a fetch returns the expected records when it starts at %s', (_, start, values) => {

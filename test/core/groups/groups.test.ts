@@ -330,9 +330,9 @@ describe('consumer group administration', () => {
 
 describe('consumer group after a broker restart', () => {
   test.each([
-    ['orderly', (rig: GroupRig) => rig.restart()],
-    ['killed', (rig: GroupRig) => rig.crash()],
-    ['without power', (rig: GroupRig) => rig.crash(loseAllUnsynced)],
+    ['clean', (rig: GroupRig) => rig.restart()],
+    ['process kill', (rig: GroupRig) => rig.crash()],
+    ['power loss', (rig: GroupRig) => rig.crash(loseAllUnsynced)],
   ])('preserves members, assignments and committed offsets (shutdown: %s)', (_, end) => {
     const rig = startRigWithOrders(4)
     rig.joined('g', 'a', ['orders'])

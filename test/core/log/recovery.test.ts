@@ -196,7 +196,7 @@ describe('log recovery without a valid checkpoint', () => {
   })
 })
 
-test.each(['lost', 'cut short'])(
+test.each(['lost', 'truncated'])(
   'log recovery keeps later segments if an outdated recovery checkpoint points to a segment that was %s',
   (how) => {
     const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 600 })

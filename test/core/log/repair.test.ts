@@ -46,9 +46,9 @@ test('log repair copies intact batches from a partly corrupt replica, and uses a
 })
 
 test.each([
-  ['another leader epoch', 5, { epochShift: 1 }],
-  ['other content of the same size', 85, { prefix: 'w' }],
-  ['another size', 5, { prefix: 'longer' }],
+  ['a different leader epoch', 5, { epochShift: 1 }],
+  ['different content of the same size', 85, { prefix: 'w' }],
+  ['a different size', 5, { prefix: 'longer' }],
 ])('repair rejects a replacement batch with %s', (_, byte, difference) => {
   const rig = createReplica()
   const [path] = segmentsOf(rig)

@@ -43,7 +43,7 @@ test('retention keeps a segment of unknown age and all later segments', async ()
 
 test.each([
   ['all batches are expired', { retentionMs: 1500 }, 5501, 40, 40],
-  ['its last batch is as old as allowed', { retentionMs: 1500 }, 5500, 40, 30],
+  ['its last batch is exactly at the age limit', { retentionMs: 1500 }, 5500, 40, 30],
   ['it is not synced yet', { retentionMs: 1500 }, 5501, 39, 30],
   ['the log is too large', { retentionBytes: 0 }, 9000, 40, 30],
   ['an earlier segment is retained', { retentionMs: 1500 }, 3501, 40, 20],

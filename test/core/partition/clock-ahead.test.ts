@@ -39,7 +39,7 @@ function appendAndCommit(bench: PartitionRig, value: string): { baseOffset: numb
 }
 
 for (const [when, prepare] of [
-  ['while it is open', (bench: PartitionRig) => (bench.run(bench.partition.maintain()), bench)],
+  ['while the partition is open', (bench: PartitionRig) => (bench.run(bench.partition.maintain()), bench)],
   ['before a restart', (bench: PartitionRig) => bench.reopen()],
   ['before a crash', (bench: PartitionRig) => bench.crash()],
 ] as const) {

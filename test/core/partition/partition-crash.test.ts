@@ -116,9 +116,9 @@ function runUntilCrash(dieAt: number): CrashWorkload {
 }
 
 const outcomes: [string, (seed: number) => PowerLossPolicy | null][] = [
-  ['only the process dies', () => null],
-  ['everything unsynced is lost', () => loseAllUnsynced],
-  ['everything unsynced is kept', () => keepAllUnsynced],
+  ['only the process is killed', () => null],
+  ['all unsynced data is lost', () => loseAllUnsynced],
+  ['all unsynced data survives', () => keepAllUnsynced],
   ['unsynced data is randomly lost, kept or torn', (seed) => randomPowerLossPolicy(new SimRandom(seed, 'power'))],
 ]
 

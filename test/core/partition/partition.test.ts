@@ -81,7 +81,7 @@ describe('appending to a partition', () => {
 
 const restarts: [string, (bench: PartitionRig) => void][] = [
   ['a clean stop', (bench) => bench.reopen()],
-  ['a kill', (bench) => bench.crash()],
+  ['a process kill', (bench) => bench.crash()],
   ['a power loss', (bench) => bench.crash(loseAllUnsynced)],
 ]
 

@@ -225,10 +225,10 @@ describe('RaftFolder snapshots', () => {
     expect(bench.again().log).toBe('1/T1')
   })
 
-  test.each(['all lost', 'all kept', 'by chance', 'killed'])(
+  test.each(['unsynced data is lost', 'unsynced data survives', 'unsynced data is randomly lost', 'killed'])(
     'installs a snapshot atomically across a crash at any disk call (%s)',
-    (fate) => {
-      let wholly = 0
+    (crashMode) => {
+      let installedCount = 0
       let calls = Infinity
       for (let dieAt = 1; dieAt <= calls; dieAt++) {
         const bench = new RaftFolderRig().open()
@@ -243,20 +243,25 @@ describe('RaftFolder snapshots', () => {
         bench.settle()
         calls = bench.disk.isDead ? Infinity : bench.disk.calls - from
         const random = randomPowerLossPolicy(new SimRandom(dieAt, 'power'))
-        const outcome = fate === 'all lost' ? loseAllUnsynced : fate === 'all kept' ? keepAllUnsynced : random
+        const outcome =
+          crashMode === 'unsynced data is lost'
+            ? loseAllUnsynced
+            : crashMode === 'unsynced data survives'
+              ? keepAllUnsynced
+              : random
         const wasStored = bench.stored === 9
-        bench.disk = fate === 'killed' ? bench.disk.kill() : bench.disk.powerLoss(outcome)
+        bench.disk = crashMode === 'killed' ? bench.disk.kill() : bench.disk.powerLoss(outcome)
         bench.open()
-        const isThere = bench.folder.snapshot() !== null
-        if (isThere) wholly++
+        const isInstalled = bench.folder.snapshot() !== null
+        if (isInstalled) installedCount++
         else expect(bench.log).toBe('1/T1 2/T1 3/T1')
-        if (isThere) expect([bench.log, bench.folder.firstIndex(), bench.folder.lastIndex()]).toEqual(['', 41, 40])
-        expect(isThere || !wasStored).toBe(true)
+        if (isInstalled) expect([bench.log, bench.folder.firstIndex(), bench.folder.lastIndex()]).toEqual(['', 41, 40])
+        expect(isInstalled || !wasStored).toBe(true)
         if (dieAt > 500) throw new Error('it does not end')
       }
       expect(calls).toBeGreaterThan(10)
-      expect(wholly).toBeGreaterThan(0)
-      expect(wholly).toBeLessThan(calls)
+      expect(installedCount).toBeGreaterThan(0)
+      expect(installedCount).toBeLessThan(calls)
     },
   )
 

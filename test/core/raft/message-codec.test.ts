@@ -133,11 +133,11 @@ describe('Raft message codec', () => {
   })
 
   test.each([
-    ['another version', 0, 2],
-    ['a kind that is not known', 1, 99],
-    ['a flag that is not known', 2, 2],
-    ['a flag on a kind that has none', 2, 1],
-    ['a reserved byte', 3, 1],
+    ['an unknown version', 0, 2],
+    ['an unknown kind', 1, 99],
+    ['an unknown flag', 2, 2],
+    ['a flag on a message kind without flags', 2, 1],
+    ['a non-zero reserved byte', 3, 1],
     ['an out-of-range term', 10, 1],
   ])('the Raft decoder rejects a message with %s', (_, at, value) => {
     const bytes = encode(heartbeat)

@@ -38,7 +38,7 @@ test('validateClientBatch accepts a batch inside a larger buffer and ignores the
 
 const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationError['kind'], detail: RegExp][] = [
   ['zero bytes', new Uint8Array(0), 'cut', /0 bytes are too few for a batch header/],
-  ['half a header', buildSampleBatch().subarray(0, 79), 'cut', /79 bytes are too few for a batch header/],
+  ['a truncated header', buildSampleBatch().subarray(0, 79), 'cut', /79 bytes are too few for a batch header/],
   [
     'a truncated batch',
     buildSampleBatch().subarray(0, 100),
@@ -46,25 +46,25 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     /the batch is truncated: expected 145 bytes, found 100/,
   ],
   [
-    'a size below the header',
+    'a declared size smaller than the header',
     header((bytes) => writeU32(bytes, 28, 79)),
     'structure',
     /the batch length of 79 bytes is out of range/,
   ],
   [
-    'a huge size',
+    'a huge declared size',
     header((bytes) => writeU32(bytes, 28, 0xffff_ffff)),
     'structure',
     /the batch length of 4294967295 bytes is out of range/,
   ],
   [
-    'text',
+    'plain text instead of a batch',
     new TextEncoder().encode('{"records":[1]}'.repeat(9)),
     'structure',
     /batch length of \d+ bytes is out of range/,
   ],
   [
-    'another magic and checksum',
+    'a wrong magic number and checksum',
     buildSampleBatch().map((byte, i) => (i === 32 ? 9 : byte)),
     'magic',
     /the data is not a record batch \(wrong magic number\)/,
@@ -113,7 +113,7 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     /recordsBytes is 1, but the records take 47 bytes/,
   ],
   [
-    'a meta section too long',
+    'an oversized metadata section',
     header((bytes) => writeU32(bytes, 76, 0xffff_fff0)),
     'structure',
     /the metadata section is longer than the batch/,
@@ -125,7 +125,12 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     'structure',
     /the batch has a producer epoch or sequence but no producer id/,
   ],
-  ['firstTimestamp not the first', header((bytes) => writeU64(bytes, 40, 1)), 'structure', /maxTimestamp/],
+  [
+    'a firstTimestamp that differs from the first timestamp',
+    header((bytes) => writeU64(bytes, 40, 1)),
+    'structure',
+    /maxTimestamp/,
+  ],
   ['maxTimestamp too high', header((bytes) => writeU64(bytes, 48, 1_700_000_000_006)), 'structure', /maxTimestamp/],
   [
     'a first record that differs from firstTimestamp',
@@ -143,25 +148,25 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
   ],
 
   [
-    'an unknown entry',
+    'an unknown metadata entry',
     draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(9, 0, packVarintsAndBytes('x')) }),
     'version',
     /unknown metadata entry type 9/,
   ],
   [
-    'an unknown critical entry',
+    'an unknown critical metadata entry',
     draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(9, 1, packVarintsAndBytes('x')) }),
     'version',
     /unknown critical metadata entry type 9/,
   ],
   [
-    'unknown meta flags',
+    'unknown metadata flags',
     draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 3, packVarintsAndBytes(1, 1, 'a', 1)) }),
     'version',
     /a metadata entry has unknown flags/,
   ],
   [
-    'reserved meta bits',
+    'reserved metadata bits that are set',
     draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 1, packVarintsAndBytes(1, 1, 'a', 1), 1) }),
     'version',
     /a metadata entry has unknown flags/,
@@ -185,27 +190,32 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     /a metadata entry is truncated/,
   ],
   [
-    'an entry that overruns',
+    'a metadata entry that overruns its section',
     draft(EMPTY_RECORD, { meta: tags(1, 1, 'a', 1).slice(0, -1) }),
     'structure',
     /a metadata entry extends past the metadata section/,
   ],
   [
-    'tags twice',
+    'two tags entries',
     draft(EMPTY_RECORD, { meta: packVarintsAndBytes(tags(1, 1, 'a', 1), tags(1, 1, 'a', 1)) }),
     'structure',
     /a metadata entry appears twice/,
   ],
   [
-    'tags not critical',
+    'a tags entry without the critical flag',
     draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 0, packVarintsAndBytes(1, 1, 'a', 1)) }),
     'structure',
     /a metadata entry must be marked critical/,
   ],
   ['an empty tags entry', draft(EMPTY_RECORD, { meta: tags() }), 'structure', /empty/],
-  ['no tags', draft(EMPTY_RECORD, { meta: tags(0) }), 'structure', /the tags entry has an invalid tag count/],
+  [
+    'an empty tag dictionary',
+    draft(EMPTY_RECORD, { meta: tags(0) }),
+    'structure',
+    /the tags entry has an invalid tag count/,
+  ],
   ['65 tags', draft(EMPTY_RECORD, { meta: tags(65) }), 'structure', /the tags entry has an invalid tag count/],
-  ['a tag of no bytes', draft(EMPTY_RECORD, { meta: tags(1, 0, 0) }), 'structure', /a tag has an invalid length/],
+  ['an empty tag', draft(EMPTY_RECORD, { meta: tags(1, 0, 0) }), 'structure', /a tag has an invalid length/],
   [
     'a tag of 129 bytes',
     draft(EMPTY_RECORD, { meta: encodeRawMetaEntry(1, 1, new Uint8Array(132).fill(129)) }),
@@ -219,22 +229,27 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     'structure',
     /the tags entry is truncated/,
   ],
-  ['a tag named twice', draft(EMPTY_RECORD, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /a tag appears twice/],
+  ['a duplicate tag', draft(EMPTY_RECORD, { meta: tags(2, 1, 'a', 1, 'a', 1) }), 'structure', /a tag appears twice/],
   [
-    'a tag not UTF-8',
+    'a tag with invalid UTF-8',
     draft(EMPTY_RECORD, { meta: tags(1, 1, Uint8Array.of(0xff), 1) }),
     'structure',
     /a tag is not valid UTF-8/,
   ],
   ['a missing tag mask', draft(EMPTY_RECORD, { meta: tags(1, 1, 'a') }), 'structure', /record count/],
   [
-    'a mask with a tag too many',
+    'a tag mask that refers to an unknown tag',
     draft(EMPTY_RECORD, { meta: tags(1, 1, 'a', 2) }),
     'structure',
     /a tag mask refers to a tag that is not in the tags entry/,
   ],
 
-  ['an unknown attribute', draft(encodeRawRecord(4, 0, 0, 0, 0, 0)), 'version', /record 0 has unknown attributes/],
+  [
+    'an unknown record attribute',
+    draft(encodeRawRecord(4, 0, 0, 0, 0, 0)),
+    'version',
+    /record 0 has unknown attributes/,
+  ],
   [
     'offsets out of order',
     draft(packVarintsAndBytes(encodeRawRecord(0, 0, 1, 0, 0, 0), EMPTY_RECORD), { recordCount: 2 }),
@@ -242,25 +257,25 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     /order/,
   ],
   [
-    'a length with a needless byte',
+    'a non-canonical varint length',
     draft(packVarintsAndBytes(Uint8Array.of(0x86, 0), ...EMPTY_RECORD_FIELDS)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
-    'a record that overruns',
+    'a record that overruns the batch',
     draft(packVarintsAndBytes(7, ...EMPTY_RECORD_FIELDS)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
-    'a key that overruns',
+    'a key that overruns the record',
     draft(encodeRawRecord(0, 0, 0, 100, 0, 0)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
-    'a value that overruns',
+    'a value that overruns the record',
     draft(encodeRawRecord(0, 0, 0, 0, 0x1_0000_0000, 0)),
     'structure',
     /record 0 is truncated, missing or not canonically encoded/,
@@ -272,13 +287,13 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     /record 0 is truncated, missing or not canonically encoded/,
   ],
   [
-    'a key too long',
+    'an oversized key',
     draft(encodeRawRecord(0, 0, 0, limits.KEY_BYTES_MAX + 2, new Uint8Array(limits.KEY_BYTES_MAX + 1), 0, 0)),
     'structure',
     /key/,
   ],
   [
-    'a value too long',
+    'an oversized value',
     draft(encodeRawRecord(0, 0, 0, 0, limits.RECORD_BYTES_MAX + 1, new Uint8Array(limits.RECORD_BYTES_MAX + 1), 0)),
     'structure',
     /1048577 bytes/,
@@ -286,9 +301,14 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
   ['a tombstone without a key', draft(encodeRawRecord(2, 0, 0, 0, 0, 0)), 'structure', /without a key/],
   ['a tombstone with a value', draft(encodeRawRecord(2, 0, 0, 2, 'k', 1, 'v', 0)), 'structure', /with a value/],
   ['a tombstone flagged as JSON', draft(encodeRawRecord(3, 0, 0, 2, 'k', 0, 0)), 'structure', /with a value/],
-  ['a header missing', draft(encodeRawRecord(0, 0, 0, 0, 0, 1)), 'structure', /record 0 has a truncated header/],
   [
-    'a header that overruns',
+    'fewer headers than declared',
+    draft(encodeRawRecord(0, 0, 0, 0, 0, 1)),
+    'structure',
+    /record 0 has a truncated header/,
+  ],
+  [
+    'a header that overruns the record',
     draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 1, 'n', 2, 'v')),
     'structure',
     /record 0 has a truncated header/,
@@ -300,20 +320,20 @@ const invalidBatches: [what: string, batch: Uint8Array, kind: BatchValidationErr
     /record 0 has extra bytes after its headers/,
   ],
   [
-    'bytes and no headers',
+    'trailing bytes in a record without headers',
     draft(encodeRawRecord(0, 0, 0, 0, 0, 0, 0)),
     'structure',
     /record 0 has extra bytes after its headers/,
   ],
   ['65 headers', draft(encodeRawRecord(0, 0, 0, 0, 0, 65, new Uint8Array(130))), 'structure', /too many headers/],
   [
-    'headers too long',
+    'oversized headers',
     draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 0, 8_192, new Uint8Array(8_192))),
     'structure',
     /too long/,
   ],
   [
-    'a header not UTF-8',
+    'a header with invalid UTF-8',
     draft(encodeRawRecord(0, 0, 0, 0, 0, 1, 1, Uint8Array.of(0x80), 0)),
     'structure',
     /not valid UTF-8/,
@@ -339,15 +359,15 @@ describe('admission of values flagged as JSON', () => {
 
   test.each([
     ['zero bytes', '', /not valid JSON$/],
-    ['no JSON', '{a:1}', /not valid JSON$/],
+    ['text that is not JSON', '{a:1}', /not valid JSON$/],
     ['two values', '1 2', /not valid JSON$/],
-    ['half a value', '{"a":', /not valid JSON$/],
+    ['a truncated value', '{"a":', /not valid JSON$/],
     ['a value that ends in the next record', '"abc', /not valid JSON$/],
     ['a line feed between tokens', '{"a":\n1}', /line breaks/],
     ['a trailing carriage return', '1\r', /line breaks/],
-    ['not UTF-8', Uint8Array.of(0x22, 0xc3, 0x28, 0x22), /not valid UTF-8/],
+    ['invalid UTF-8', Uint8Array.of(0x22, 0xc3, 0x28, 0x22), /not valid UTF-8/],
     ['a surrogate in UTF-8', Uint8Array.of(0x22, 0xed, 0xa0, 0x80, 0x22), /not valid UTF-8/],
-    ['257 arrays', '['.repeat(257) + ']'.repeat(257), /not valid JSON$/],
+    ['257 nested arrays', '['.repeat(257) + ']'.repeat(257), /not valid JSON$/],
   ])('rejects an invalid JSON value: %s', (_, value, detail) => {
     expect(admit(json(value))?.detail).toMatch(detail)
   })

@@ -100,7 +100,7 @@ describe('validation of stored batches with valid checksums', () => {
 
   test.each([
     [
-      'an entry that may be skipped',
+      'an unknown non-critical metadata entry',
       withLeaderHeader(
         assembleRawBatch({ records: EMPTY_RECORD, meta: encodeRawMetaEntry(9, 0, packVarintsAndBytes('x')) }),
       ),
@@ -111,11 +111,11 @@ describe('validation of stored batches with valid checksums', () => {
     ],
     ['a control batch', withLeaderHeader(assembleRawBatch({ records: EMPTY_RECORD, attributes: 1 }))],
     [
-      'holes left by compaction',
+      'offset gaps left by compaction',
       withLeaderHeader(assembleRawBatch({ records: EMPTY_RECORD, lastOffsetDelta: 65_535 })),
     ],
     [
-      'a batch compacted to nothing',
+      'a batch emptied by compaction',
       editBatchCopy(
         assembleRawBatch({ records: EMPTY_RECORD.subarray(0, 0) }),
         (bytes) => writeU16(bytes, 36, 0),

@@ -57,12 +57,12 @@ test('isTransactionMarker is false for a non-transactional control batch and for
 
 test.each<[string, (bytes: Uint8Array) => void, RegExp]>([
   ['no record', (bytes) => writeU16(bytes, 36, 0), /exactly one record/],
-  ['more offsets than one', (bytes) => writeU16(bytes, 38, 1), /exactly one record/],
-  ['a sequence', (bytes) => writeU32(bytes, 68, 0), /not have a sequence/],
+  ['more than one offset', (bytes) => writeU16(bytes, 38, 1), /exactly one record/],
+  ['a sequence number', (bytes) => writeU32(bytes, 68, 0), /not have a sequence/],
   ['compression', (bytes) => (bytes[33] = 1), /either a commit or an abort/],
-  ['another value', (bytes) => (bytes[86] = 2), /either a commit or an abort/],
+  ['an invalid value', (bytes) => (bytes[86] = 2), /either a commit or an abort/],
   ['a key', (bytes) => (bytes[84] = 1), /either a commit or an abort/],
-  ['no producer', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /must have a producer id/],
+  ['no producer id', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /must have a producer id/],
 ])('validation rejects a transaction marker with %s', (_, edit, detail) => {
   const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
   const fault = check(editBatchCopy(marker, edit, true))

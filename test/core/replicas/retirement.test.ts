@@ -121,7 +121,7 @@ test('a restart does not change the removal time of a retiring partition', () =>
 })
 
 test.each([
-  ['killed', null],
+  ['process kill', null],
   ['power loss', loseAllUnsynced],
 ])('a restart deletes the files of a removed partition after a crash (%s)', (_, outcome) => {
   const rig = createRigWithPartitions(2)

@@ -148,7 +148,7 @@ describe.each([
     expect(copy.startOffset).toBe(4)
   })
 
-  test.each(['a replica lacks it', 'the archive has what it deletes'])(
+  test.each(['a replica lacks it', 'the archive contains the record that it deletes'])(
     'compaction retains a tombstone only while %s',
     (why) => {
       const isArchived = why.includes('archive')

@@ -67,8 +67,8 @@ const attacks: readonly [name: string, frames: number, attack: Attack][] = [
   ['injected', 1, ([first]) => [first, crypto.getRandomValues(new Uint8Array(first.length))]],
   ['replayed', 1, ([first]) => [first, first]],
   ['reordered', 2, ([first, second]) => [second, first]],
-  ['left out', 2, ([, second]) => [second]],
-  ['cut short', 1, ([first]) => [first.subarray(0, -1)]],
+  ['dropped', 2, ([, second]) => [second]],
+  ['truncated', 1, ([first]) => [first.subarray(0, -1)]],
   ['reflected', 1, (_, back) => [back]],
 ]
 

@@ -112,7 +112,7 @@ describe('accepting broker', () => {
   const identities: [string, Partial<PeerIdentity>, number, string][] = [
     ['a broker of another cluster', { clusterId: 'cluster-b' }, 4409, 'in another cluster'],
     ['a broker that requests a channel without a cluster id', { clusterId: null }, 4409, 'in another cluster'],
-    ['a broker without a folder', { directoryId: null }, 4400, 'data directory id'],
+    ['a broker without a directory id', { directoryId: null }, 4400, 'data directory id'],
     ['a broker with the same node id as the acceptor', { nodeId: 1 }, 4409, 'use another --node-id'],
     ['a broker whose node id is registered to another data folder', { nodeId: 5 }, 4412, 'naru cluster replace 5'],
     ['the broker itself', { nodeId: 1, directoryId: 'folder-1' }, 4411, 'itself'],

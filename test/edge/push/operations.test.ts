@@ -15,8 +15,16 @@ const INVALID_OPERATIONS: readonly [what: string, message: object, answer: objec
   ['an unknown op', { op: 'shout', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
   ['a misspelt op', { op: 'subscibe', id: 'x' }, { problem: { detail: '/op: unknown op: did you mean subscribe?' } }],
   ['an op without its required fields', { op: 'ack', id: 'x' }, { id: 'x', problem: { code: 'invalid' } }],
-  ['a group and no member', { op: 'subscribe', id: 'x', topics: ['t'], group: 'g' }, invalidAtPointer('/member')],
-  ['a member and no group', { op: 'subscribe', id: 'x', topics: ['t'], member: 'm' }, invalidAtPointer('/member')],
+  [
+    'a group join without a member name',
+    { op: 'subscribe', id: 'x', topics: ['t'], group: 'g' },
+    invalidAtPointer('/member'),
+  ],
+  [
+    'a member name without a group',
+    { op: 'subscribe', id: 'x', topics: ['t'], member: 'm' },
+    invalidAtPointer('/member'),
+  ],
   [
     'a static id without a group',
     { op: 'subscribe', id: 'x', topics: ['t'], static: 'm' },
@@ -26,7 +34,7 @@ const INVALID_OPERATIONS: readonly [what: string, message: object, answer: objec
   ['a group join with a partition', { ...JOIN_OP, partition: 0 }, invalidAtPointer('/partition')],
   ['a group join with a relative start', { ...JOIN_OP, from: '-10' }, invalidAtPointer('/from')],
   ['an invalid group name', { ...JOIN_OP, group: 'a/b' }, { id: 'x', problem: { code: 'invalid', name: 'a/b' } }],
-  ['a session that is too short', { ...JOIN_OP, sessionMs: 1 }, invalidAtPointer('/sessionMs')],
+  ['a session timeout below the minimum', { ...JOIN_OP, sessionMs: 1 }, invalidAtPointer('/sessionMs')],
   ['a commit outside a group', { op: 'commit', id: 'x', sub: 's', cursor: '0.1' }, invalidAtPointer('/sub')],
   ['a commit without offsets', { op: 'commit', id: 'x', sub: 's' }, invalidAtPointer('/cursor')],
   ['a release outside a group', { op: 'release', id: 'x', sub: 's' }, invalidAtPointer('/sub')],
@@ -65,7 +73,7 @@ const INVALID_OPERATIONS: readonly [what: string, message: object, answer: objec
   ['a bad cursor', { op: 'subscribe', id: 'x', topics: ['t'], cursor: '?' }, { problem: { code: 'malformed' } }],
   ['both from and cursor', { op: 'subscribe', id: 'x', topics: ['t'], from: 'latest', cursor: '0.1' }, { id: 'x' }],
   ['an empty tag', { op: 'subscribe', id: 'x', topics: ['t'], tags: [''] }, { problem: { code: 'invalid' } }],
-  ['a credit without bytes', { op: 'subscribe', id: 'x', topics: ['t'], credit: { records: 1 } }, { id: 'x' }],
+  ['a credit without a byte count', { op: 'subscribe', id: 'x', topics: ['t'], credit: { records: 1 } }, { id: 'x' }],
   [
     'a duplicate subscription id',
     { op: 'subscribe', id: 's', topics: ['t'] },
