@@ -3,10 +3,13 @@
 //
 //   scripts/test            everything
 //   scripts/test --quick    the static checks and the unit tests, without the simulations and the executable
+//
+// With `--update-timings`, it also rewrites test/timings.json, which lets the runner start the slowest files first.
 
 import { Glob } from 'bun'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../test/support/host.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -15,16 +18,20 @@ const PAGE_FOLDER = 'src/edge/console/page'
 
 const SHOWN_CHARS_MAX = 20_000
 const SLOWEST_SHOWN = 8
+const XML_ENTITIES: Readonly<Record<string, string>> = { amp: '&', apos: "'", gt: '>', lt: '<', quot: '"' }
 
 interface Step {
   name: string
   command: string[]
   env?: Record<string, string>
+  /** The step is skipped if the host lacks one of these programs or capabilities. */
+  requires?: string[]
 }
 
 interface Outcome {
   passed: number
   failed: number
+  skipped?: number
 }
 
 const tool = (name: string) => join(ROOT, 'node_modules/.bin', name)
@@ -61,7 +68,8 @@ const STATIC: readonly Step[] = [
 
 const IS_QUICK = process.argv.includes('--quick')
 /** The default test timeout. Tests that need longer set their own. */
-const TEST = ['bun', 'test', '--only-failures', '--timeout=20000']
+const TEST = ['bun', 'test', '--only-failures', '--timeout=60000', '--timings=test/timings.json']
+if (process.argv.includes('--update-timings')) TEST.push('--update-timings')
 
 const UNIT: Step = {
   name: IS_QUICK ? 'unit tests' : 'unit tests and simulations',
@@ -78,15 +86,17 @@ const BUILDS: readonly Step[] = [
   { name: 'build', command: script('build.ts') },
   { name: 'client build', command: script('build.ts', '--client') },
 ]
-/** A short version of the run in `scripts/nightly`. */
+/** Sends a fixed set of requests. `scripts/nightly` runs it for longer. */
 const PROPERTIES: Step = {
   name: 'Schemathesis against the served OpenAPI document',
-  command: [join(ROOT, 'scripts/properties'), '--seconds', '35'],
+  command: [join(ROOT, 'scripts/properties')],
+  requires: ['python venv'],
 }
 /** `scripts/nightly` runs six more generators. The first run installs the generator, so it has a low priority. */
 const GENERATED: Step = {
   name: 'generated Python client',
   command: ['nice', join(ROOT, 'scripts/generated/run'), 'openapi-python-client'],
+  requires: ['python venv', 'curl'],
 }
 const BUILT: Step = {
   name: 'client, compatibility, conformance and end-to-end tests',
@@ -99,7 +109,12 @@ function testFiles(folders: string): string[] {
   return [...new Glob(`./test/${folders}/**/*.test.ts`).scanSync(ROOT)].sort()
 }
 
-async function run({ name, command, env = {} }: Step): Promise<Outcome> {
+async function run({ name, command, env = {}, requires = [] }: Step): Promise<Outcome> {
+  const missing = requires.filter((requirement) => !isAvailable(requirement))
+  if (missing.length > 0) {
+    console.log(`skip  ${name}: requires ${missing.join(', ')}`)
+    return { passed: 0, failed: 0, skipped: 1 }
+  }
   const started = performance.now()
   const isTests = command[1] === 'test'
   const times = join(tmpdir(), `naru-tests-${process.pid}.xml`)
@@ -116,18 +131,41 @@ async function run({ name, command, env = {} }: Step): Promise<Outcome> {
   const ok = code === 0 && (!isTests || (counted !== null && counted.passed > 0))
   const figures = counted === null ? '' : `  ${counted.passed} passed, ${counted.failed} failed`
   console.log(`${ok ? 'ok  ' : 'FAIL'}  ${name}  ${((performance.now() - started) / 1000).toFixed(1)} s${figures}`)
-  if (isTests) console.log(`      slowest: ${await slowestOf(times)}`)
+  const report = isTests ? await readAndDelete(times) : ''
+  if (report !== '') console.log(`      slowest: ${listSlowestFiles(report)}`)
+  const skipped = listSkippedTests(report, out + err)
+  for (const line of skipped) console.log(`skip  ${line}`)
   if (!ok) console.log(tailOf(`${out}${err}`))
   if (counted === null) return ok ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 }
-  return ok ? counted : { passed: counted.passed, failed: Math.max(counted.failed, 1) }
+  return { passed: counted.passed, failed: Math.max(counted.failed, ok ? 0 : 1), skipped: skipped.length }
+}
+
+/** Returns the text of a file and deletes the file. Returns an empty string if it does not exist. */
+async function readAndDelete(path: string): Promise<string> {
+  const file = Bun.file(path)
+  if (!(await file.exists())) return ''
+  const text = await file.text()
+  await file.delete()
+  return text
+}
+
+/** Lists each skipped test in the runner's JUnit report, with the missing requirements that its file logged. */
+function listSkippedTests(report: string, output: string): string[] {
+  const notices = [
+    ...Bun.stripANSI(output).matchAll(new RegExp(`${MISSING_REQUIREMENT_PREFIX}(.+) requires (.+)`, 'g')),
+  ]
+  return [...report.matchAll(/<testcase name="([^"]*)"[^>]* file="([^"]+)"[^>]*>\s*<skipped/g)].map(
+    ([, title, file]) => {
+      const missing = new Set(notices.filter(([, path]) => path.endsWith(file)).map(([, , requirement]) => requirement))
+      const reason = missing.size > 0 ? `requires ${[...missing].join(', ')}` : 'not applicable to this configuration'
+      return `${file} (${reason}): ${title.replaceAll(/&(\w+);/g, (entity, name: string) => XML_ENTITIES[name] ?? entity)}`
+    },
+  )
 }
 
 /** Lists the slowest test files in the runner's JUnit report. */
-async function slowestOf(times: string): Promise<string> {
-  const report = Bun.file(times)
-  if (!(await report.exists())) return 'unknown'
-  const files = [...(await report.text()).matchAll(/^  <testsuite name="test\/([^"]+)\.test\.ts".* time="([\d.]+)"/gm)]
-  await report.delete()
+function listSlowestFiles(report: string): string {
+  const files = [...report.matchAll(/^  <testsuite name="test\/([^"]+)\.test\.ts".* time="([\d.]+)"/gm)]
   const slowest = files.map(([, name, time]) => ({ name, s: Number(time) })).toSorted((a, b) => b.s - a.s)
   return slowest
     .slice(0, SLOWEST_SHOWN)
@@ -163,9 +201,11 @@ outcomes.push(await run(UNIT))
 if (!IS_QUICK) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
-  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll([BUILT, PROPERTIES, GENERATED])))
+  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll([PROPERTIES, BUILT, GENERATED])))
 }
 const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0)
 const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0)
+const skipped = outcomes.reduce((sum, outcome) => sum + (outcome.skipped ?? 0), 0)
+if (skipped > 0) console.log(`${skipped} skipped (listed above)`)
 console.log(`${passed} passed, ${failed} failed`)
 process.exit(failed === 0 ? 0 : 1)

@@ -2,11 +2,14 @@
 // origin than the broker, so CORS applies.
 
 import type { Browser } from 'playwright-core'
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { startChromium } from '../support/chromium.ts'
+import { suiteRequiring } from '../support/requirements.ts'
 import { ensureClientBuilt } from './built-client.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const ROOT = join(import.meta.dir, '../..')
 const scratch = createScratchFolder('client-browser')

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { readDocExample, readDocExampleOutput } from '../support/doc-examples.ts'
 import { runShellScript } from '../support/shell.ts'
+import { testRequiring } from '../support/requirements.ts'
 import { ensureClientBuilt } from './built-client.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
 
@@ -30,21 +31,22 @@ afterAll(async () => {
   data.remove()
 })
 
-test.each([...CLIENT_RUNTIMES.entries()])(
-  'the first example of the client guide prints the documented output (%i: %s)',
-  async (index, runtime) => {
-    const code = readDocExample('client-example')
-      .replace('http://localhost:7070', broker.url)
-      .replaceAll("'orders'", `'orders-${index}'`)
-    const file = `example-${index}.js`
-    writeFileSync(join(project.folder, file), code)
-    const { stdout, stderr, exitCode } = await $`${runtime} ${file}`.cwd(project.folder).quiet().nothrow()
-    expect(stderr.toString()).toBe('')
-    expect(stdout.toString()).toBe(readDocExampleOutput('client-example'))
-    expect(exitCode).toBe(0)
-  },
-  30_000,
-)
+for (const [index, runtime] of CLIENT_RUNTIMES.entries())
+  testRequiring(runtime)(
+    `the first example of the client guide prints the documented output (${runtime})`,
+    async () => {
+      const code = readDocExample('client-example')
+        .replace('http://localhost:7070', broker.url)
+        .replaceAll("'orders'", `'orders-${index}'`)
+      const file = `example-${index}.js`
+      writeFileSync(join(project.folder, file), code)
+      const { stdout, stderr, exitCode } = await $`${runtime} ${file}`.cwd(project.folder).quiet().nothrow()
+      expect(stderr.toString()).toBe('')
+      expect(stdout.toString()).toBe(readDocExampleOutput('client-example'))
+      expect(exitCode).toBe(0)
+    },
+    30_000,
+  )
 
 test('the group consumer of the client guide receives a record', async () => {
   writeFileSync(

@@ -7,6 +7,7 @@ import { Consumer, NaruError, Producer, type Transport } from '../../src/client/
 import { ensureClientBuilt } from './built-client.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
+import { testRequiring } from '../support/requirements.ts'
 
 const WORKER = join(import.meta.dir, 'ending-worker.js')
 const PACKAGE = join(import.meta.dir, '../../dist/client/index.js')
@@ -45,25 +46,27 @@ async function hasWebSocket(runtime: string): Promise<boolean> {
   return (await Bun.$`${runtime} -p "typeof WebSocket"`.quiet().nothrow().text()).trim() === 'function'
 }
 
-test.each(CLIENT_RUNTIMES)(
-  'a process exits after closing its consumer, on every transport and after garbage collection (%s)',
-  async (runtime) => {
-    const topic = await newTopic(1, [1])
-    const ways = ['events', 'poll', 'group-poll']
-    if (await hasWebSocket(runtime)) ways.push('websocket', 'group-websocket')
-    for (const way of ways) expect([way, await runWorker(runtime, way, topic)]).toEqual([way, 1])
-    await fixture.broker.call('DELETE', `/v1/groups/${topic}-poll`)
-  },
-  90_000,
-)
+for (const runtime of CLIENT_RUNTIMES)
+  testRequiring(runtime)(
+    `a process exits after closing its consumer, on every transport and after garbage collection (${runtime})`,
+    async () => {
+      const topic = await newTopic(1, [1])
+      const ways = ['events', 'poll', 'group-poll']
+      if (await hasWebSocket(runtime)) ways.push('websocket', 'group-websocket')
+      for (const way of ways) expect([way, await runWorker(runtime, way, topic)]).toEqual([way, 1])
+      await fixture.broker.call('DELETE', `/v1/groups/${topic}-poll`)
+    },
+    90_000,
+  )
 
-test.each(CLIENT_RUNTIMES)(
-  'a producer that sends batches to many partitions at once causes no runtime warning (runtime: %s)',
-  async (runtime) => {
-    expect(await runWorker(runtime, 'produce-wide', await newTopic(24))).toEqual({ kept: 480, warnings: [] })
-  },
-  30_000,
-)
+for (const runtime of CLIENT_RUNTIMES)
+  testRequiring(runtime)(
+    `a producer that sends batches to many partitions at once causes no runtime warning (runtime: ${runtime})`,
+    async () => {
+      expect(await runWorker(runtime, 'produce-wide', await newTopic(24))).toEqual({ kept: 480, warnings: [] })
+    },
+    30_000,
+  )
 
 const GROUP_TRANSPORTS: readonly Transport[] = ['websocket', 'poll']
 

@@ -7,6 +7,8 @@ import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { COMMIT_BEFORE_FEATURE_LEVELS, COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
+import { isAvailable } from '../support/host.ts'
+import { testRequiring } from '../support/requirements.ts'
 
 const scratch = createScratchFolder('first-release')
 const releases: Record<string, string> = {}
@@ -15,8 +17,10 @@ let closed: BrokerProcess
 let authorization: string
 
 beforeAll(async () => {
-  releases['fcada91'] = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)
-  releases['0bb7eb0c'] = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
+  if (isAvailable('git history')) {
+    releases['fcada91'] = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)
+    releases['0bb7eb0c'] = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
+  }
   const key = (await Bun.$`${binaryPath()} key new`.text()).trim()
   const keyFile = join(scratch.folder, 'key')
   writeFileSync(keyFile, key, { mode: 0o600 })
@@ -46,7 +50,7 @@ test('starts with a world-readable cluster secret file and logs a warning', asyn
   expect(broker.output).toContain('"event":"cluster-secret-exposed"')
 })
 
-test.each([
+testRequiring('git history').each([
   ['fcada91', 64, 64],
   ['fcada91', 64, 76],
   ['fcada91', 128, 64],

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
+import { testRequiring } from '../support/requirements.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 
@@ -43,7 +44,7 @@ test.each(SHAPES)(
   TEST_MS,
 )
 
-test.skipIf(!CAN_SET_CLOCK).each(['one', 'three'])(
+testRequiring('faketime').each(['one', 'three'])(
   'opens the data folders of release 0bb7eb0c two years after they were written (brokers: %s)',
   (size) => openAndCheck(size, 'killed', TWO_YEARS_MS),
   TEST_MS,

@@ -1,16 +1,17 @@
 // Tests a rolling upgrade of three brokers from the last release to this build while clients use every broker.
 
-import { expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
+import { testRequiring } from '../support/requirements.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
+
+const test = testRequiring('git history')
 
 const BROKERS = [1, 2, 3]
 const RELEASED_LEVEL = 5
 const WITHIN_MS = 90_000
-
-const released = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
 
 /** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */
 async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
@@ -31,6 +32,7 @@ async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
 }
 
 test('loses no acknowledged record under load during a rolling upgrade from 0bb7eb0c, a rollback of one broker and a feature level upgrade', async () => {
+  const released = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
   const cluster = new ClusterProcesses()
   const loads: MixedLoad[] = []
   const levelAt = async (id: number) =>

@@ -15,8 +15,10 @@ export class SmallVolume {
     this.folder = folder
     this.#remove = remove
     const command = ['mount', '-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', folder]
-    this.isMounted = process.platform === 'linux' && Bun.spawnSync(command, { stderr: 'ignore' }).exitCode === 0
-    if (!this.isMounted) console.warn('full disk: skipped, a tmpfs cannot be mounted here (takes root)')
+    this.isMounted =
+      process.platform === 'linux' &&
+      Bun.which('mount') !== null &&
+      Bun.spawnSync(command, { stderr: 'ignore' }).exitCode === 0
   }
 
   /** The number of free blocks on the volume. */

@@ -2,11 +2,14 @@
 // the response, during upload, deletion and restore. test/sim/cluster/archive-failover.test.ts covers every crash
 // point; these tests confirm the behaviour with real processes.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 import { S3_TEST_BUCKET, S3_VALIDATES_CREDENTIALS, S3Server } from './s3-server.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('python venv')
 
 const WAIT_TIMEOUT_MS = 40_000
 let storage: S3Server
@@ -58,9 +61,8 @@ afterAll(async () => {
   await storage?.stop()
 })
 
-test.skipIf(S3_VALIDATES_CREDENTIALS)(
-  'no record is lost and no orphaned object remains if a broker is killed during an archive PUT, GET or DELETE',
-  async () => {
+if (!S3_VALIDATES_CREDENTIALS)
+  test('no record is lost and no orphaned object remains if a broker is killed during an archive PUT, GET or DELETE', async () => {
     await fillArchivedTopic(cluster.broker(1), 'gone', 0, 500)
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await listRecordObjects()).length > 0, 100)
     await cluster.broker(1).call('DELETE', '/v1/topics/gone')
@@ -83,13 +85,10 @@ test.skipIf(S3_VALIDATES_CREDENTIALS)(
     }
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isTidy, 500)
     for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
-  },
-  180_000,
-)
+  }, 180_000)
 
-test.skipIf(S3_VALIDATES_CREDENTIALS)(
-  'a restore completes if the restoring broker is killed before or after it creates the topics',
-  async () => {
+if (!S3_VALIDATES_CREDENTIALS)
+  test('a restore completes if the restoring broker is killed before or after it creates the topics', async () => {
     await cluster.end()
     await startCluster()
     const restore = (id: number): Promise<{ state: string }> =>
@@ -113,6 +112,4 @@ test.skipIf(S3_VALIDATES_CREDENTIALS)(
     const values = await readRecordNumbers(cluster.broker(1), 't')
     expect(values.length).toBeGreaterThanOrEqual(recordCount - 250)
     expect(values).toEqual(range(values.length))
-  },
-  180_000,
-)
+  }, 180_000)

@@ -1,11 +1,12 @@
 // Tests the archive on S3-compatible storage, including the broker's behaviour when the storage fails.
 
-import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
+import { fakeClockEnvironment } from '../../support/fake-time.ts'
+import { suiteRequiring, testRequiring } from '../../support/requirements.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 import {
   S3_TEST_BUCKET,
@@ -14,6 +15,8 @@ import {
   S3_TEST_CREDENTIALS,
   S3Server,
 } from './s3-server.ts'
+
+const { afterAll, afterEach, beforeAll, test } = suiteRequiring('python venv')
 
 const WAIT_TIMEOUT_MS = 40_000
 const DAY_MS = 24 * 60 * 60_000
@@ -187,24 +190,23 @@ test(
   90_000,
 )
 
-test.if(S3_VALIDATES_CREDENTIALS)(
-  'keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong',
-  async () => {
+// The next two tests need a server that validates requests, which `scripts/nightly` selects.
+if (S3_VALIDATES_CREDENTIALS)
+  test('keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong', async () => {
     writeFileSync(keyFile, formatKeyFile('wrong'))
     await expectArchiveRejectedAtStartup('wrong-key', `s3://${S3_TEST_BUCKET}/other`, 'SignatureDoesNotMatch')
     writeFileSync(keyFile, formatKeyFile(S3_TEST_CREDENTIALS.secretAccessKey))
-  },
-  90_000,
-)
+  }, 90_000)
 
-test.if(S3_VALIDATES_CREDENTIALS && CAN_SET_CLOCK)(
-  'keeps serving records and reports RequestTimeTooSkewed if the broker clock is a day ahead',
-  () =>
-    expectArchiveRejectedAtStartup(
-      'skewed',
-      `s3://${S3_TEST_BUCKET}/ahead`,
-      'RequestTimeTooSkewed',
-      fakeClockEnvironment(Date.now() + DAY_MS),
-    ),
-  90_000,
-)
+if (S3_VALIDATES_CREDENTIALS)
+  testRequiring('faketime')(
+    'keeps serving records and reports RequestTimeTooSkewed if the broker clock is a day ahead',
+    () =>
+      expectArchiveRejectedAtStartup(
+        'skewed',
+        `s3://${S3_TEST_BUCKET}/ahead`,
+        'RequestTimeTooSkewed',
+        fakeClockEnvironment(Date.now() + DAY_MS),
+      ),
+    90_000,
+  )

@@ -1,9 +1,12 @@
 // Tests that the CLI reports an untrusted TLS certificate as a certificate error, not as a connection failure.
 
-import { expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 import { runShellScript } from '../../support/shell.ts'
+import { testRequiring } from '../../support/requirements.ts'
+
+const test = testRequiring('openssl')
 
 async function runHealthCommand(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {
   const env = { ...process.env, ...environment }

@@ -4,6 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { testRequiring } from '../../support/requirements.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
 const { folder, remove } = createScratchFolder('doctor')
@@ -25,54 +26,62 @@ function runDoctorWithSettings(settings: object, args: readonly string[] = []): 
   return runDoctor(['--config', file, ...args])
 }
 
-test('doctor reports invalid settings, world-readable secrets, bad certificates, used ports and unresolvable hosts', async () => {
-  expect(await runDoctorWithSettings({ prot: 1 })).toMatchObject({ settings: 'fail: invalid' })
-  const authority = await TestCertificateAuthority.make(folder, 'ca')
-  const [ending, other] = [await authority.sign('ending', 'broker', 3), await authority.sign('other', 'broker')]
-  const clusterSecretFile = join(folder, 'secret')
-  writeFileSync(clusterSecretFile, 'a secret of the cluster')
-  chmodSync(clusterSecretFile, 0o644)
-  using stranger = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('') })
-  const faulty = { clusterSecretFile, join: 'localhost:1,nowhere.invalid:1', port: stranger.port }
-  expect(await runDoctorWithSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
-    settings: 'ok: valid',
-    '--cluster-secret-file': 'warn: world-readable',
-    '--tls-key': 'ok: not world-readable',
-    certificate: 'warn: 2 days left',
-    [`port ${stranger.port}`]: 'fail: in use',
-    'name localhost': expect.stringMatching(/^ok: /),
-    'name nowhere.invalid': 'fail: does not resolve',
-    'data folder': 'fail: /dev/null is not a directory',
-  })
-  expect(await runDoctorWithSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
-    certificate: 'fail: unusable',
-    'port 0': 'ok: free',
-  })
-  const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
-  try {
-    expect(await runDoctorWithSettings({ port: broker.port })).toMatchObject({
-      [`port ${broker.port}`]: 'ok: used by Naru',
+testRequiring('openssl')(
+  'doctor reports invalid settings, world-readable secrets, bad certificates, used ports and unresolvable hosts',
+  async () => {
+    expect(await runDoctorWithSettings({ prot: 1 })).toMatchObject({ settings: 'fail: invalid' })
+    const authority = await TestCertificateAuthority.make(folder, 'ca')
+    const [ending, other] = [await authority.sign('ending', 'broker', 3), await authority.sign('other', 'broker')]
+    const clusterSecretFile = join(folder, 'secret')
+    writeFileSync(clusterSecretFile, 'a secret of the cluster')
+    chmodSync(clusterSecretFile, 0o644)
+    using stranger = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('') })
+    const faulty = { clusterSecretFile, join: 'localhost:1,nowhere.invalid:1', port: stranger.port }
+    expect(await runDoctorWithSettings({ ...faulty, tlsCert: ending.cert, tlsKey: ending.key })).toMatchObject({
+      settings: 'ok: valid',
+      '--cluster-secret-file': 'warn: world-readable',
+      '--tls-key': 'ok: not world-readable',
+      certificate: 'warn: 2 days left',
+      [`port ${stranger.port}`]: 'fail: in use',
+      'name localhost': expect.stringMatching(/^ok: /),
+      'name nowhere.invalid': 'fail: does not resolve',
+      'data folder': 'fail: /dev/null is not a directory',
     })
-  } finally {
-    await broker.kill()
-  }
-}, 180_000)
+    expect(await runDoctorWithSettings({ port: 0, tlsCert: ending.cert, tlsKey: other.key })).toMatchObject({
+      certificate: 'fail: unusable',
+      'port 0': 'ok: free',
+    })
+    const broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
+    try {
+      expect(await runDoctorWithSettings({ port: broker.port })).toMatchObject({
+        [`port ${broker.port}`]: 'ok: used by Naru',
+      })
+    } finally {
+      await broker.kill()
+    }
+  },
+  180_000,
+)
 
-test('doctor recognises a Naru broker on the configured port even if its CA is not trusted', async () => {
-  const [own, foreign] = [
-    await TestCertificateAuthority.make(folder, 'own'),
-    await TestCertificateAuthority.make(folder, 'foreign'),
-  ]
-  const { cert: tlsCert, key: tlsKey } = await own.sign('served', 'broker')
-  const flags = ['--tls-cert', tlsCert, '--tls-key', tlsKey]
-  const broker = await BrokerProcess.start({ data: join(folder, 'sealed'), flags, caFile: own.path, readyMs: 60_000 })
-  try {
-    const found = await runDoctorWithSettings({ port: broker.port, tlsCert, tlsKey }, ['--ca', foreign.path])
-    expect(found[`port ${broker.port}`]).toBe('ok: used by Naru')
-  } finally {
-    await broker.kill()
-  }
-}, 180_000)
+testRequiring('openssl')(
+  'doctor recognises a Naru broker on the configured port even if its CA is not trusted',
+  async () => {
+    const [own, foreign] = [
+      await TestCertificateAuthority.make(folder, 'own'),
+      await TestCertificateAuthority.make(folder, 'foreign'),
+    ]
+    const { cert: tlsCert, key: tlsKey } = await own.sign('served', 'broker')
+    const flags = ['--tls-cert', tlsCert, '--tls-key', tlsKey]
+    const broker = await BrokerProcess.start({ data: join(folder, 'sealed'), flags, caFile: own.path, readyMs: 60_000 })
+    try {
+      const found = await runDoctorWithSettings({ port: broker.port, tlsCert, tlsKey }, ['--ca', foreign.path])
+      expect(found[`port ${broker.port}`]).toBe('ok: used by Naru')
+    } finally {
+      await broker.kill()
+    }
+  },
+  180_000,
+)
 
 test('doctor warns about an unsynchronised clock, a broker with clock skew and an unreachable broker', async () => {
   const programs = join(folder, 'bin')

@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 const ENTER_ALTERNATE_SCREEN = '\u001B[?1049h'
 const LEAVE_ALTERNATE_SCREEN = '\u001B[?1049l'
@@ -227,24 +228,25 @@ const COMPLETION_SETUP = {
   fish: 'function naru; $naru $argv; end; naru completion fish | source',
 } as const
 
-test.each(['bash', 'zsh', 'fish'] as const)(
-  '%s completes commands and topic names, and prints no error if the broker is down or hangs',
-  async (shell) => {
-    const terminal = new Terminal(SHELLS[shell])
-    terminal.type(`${COMPLETION_SETUP[shell]}; echo rea""dy\n`)
-    await terminal.shows(/ready/)
-    terminal.type('naru topic des\tship\t\n')
-    // This output appears only if the line was completed to `naru topic describe shipments`.
-    await terminal.shows(/retentionMs|PARTITION/)
-    using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
-    for (const [state, server] of Object.entries({ down: 'http://127.0.0.1:1', hangs: hanging.url.href })) {
-      terminal.type(
-        `export NARU_SERVER=${server}\nnaru topic describe ship\t --help >/dev/null; echo ${state}""-over\n`,
-      )
-      expect(await terminal.shows(new RegExp(`${state}-over`))).not.toContain('naru: ')
-    }
-    terminal.type('exit\n')
-    await terminal.ends()
-  },
-  180_000,
-)
+for (const shell of ['bash', 'zsh', 'fish'] as const)
+  testRequiring(shell)(
+    `${shell} completes commands and topic names, and prints no error if the broker is down or hangs`,
+    async () => {
+      const terminal = new Terminal(SHELLS[shell])
+      terminal.type(`${COMPLETION_SETUP[shell]}; echo rea""dy\n`)
+      await terminal.shows(/ready/)
+      terminal.type('naru topic des\tship\t\n')
+      // This output appears only if the line was completed to `naru topic describe shipments`.
+      await terminal.shows(/retentionMs|PARTITION/)
+      using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
+      for (const [state, server] of Object.entries({ down: 'http://127.0.0.1:1', hangs: hanging.url.href })) {
+        terminal.type(
+          `export NARU_SERVER=${server}\nnaru topic describe ship\t --help >/dev/null; echo ${state}""-over\n`,
+        )
+        expect(await terminal.shows(new RegExp(`${state}-over`))).not.toContain('naru: ')
+      }
+      terminal.type('exit\n')
+      await terminal.ends()
+    },
+    180_000,
+  )

@@ -4,6 +4,7 @@ import { expect, test } from 'bun:test'
 import { binaryPath } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 const TEST_TIMEOUT_MS = 60_000
 const WAIT_TIMEOUT_MS = 15_000
@@ -44,7 +45,7 @@ test(
   TEST_TIMEOUT_MS,
 )
 
-test(
+testRequiring('chromium')(
   'the console shows the offsets and records of partitions led by other brokers',
   () =>
     withSpreadTopic(async (cluster) => {

@@ -1,6 +1,6 @@
 // Tests that every dashboard panel has data while Prometheus scrapes three brokers under a mixed workload.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
@@ -12,7 +12,10 @@ import {
 import { METRIC_CATALOGUE, DEPRECATED_METRIC_ALIASES } from '../../../src/edge/metrics/catalogue.ts'
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
 import { PrometheusProcess } from './prometheus.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('prometheus')
 
 const WAIT_TIMEOUT_MS = 90_000
 const panels: readonly DashboardPanel[] = Object.values(DASHBOARDS).flatMap((rows) => Object.values(rows).flat())

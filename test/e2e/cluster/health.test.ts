@@ -5,7 +5,8 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { NetworkFaultProxy } from '../chaos/network-proxy.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
+import { fakeClockEnvironment } from '../../support/fake-time.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 
@@ -105,7 +106,7 @@ test('health and metrics report a broken link between two running brokers', asyn
   }
 }, 180_000)
 
-test.skipIf(!CAN_SET_CLOCK)(
+testRequiring('faketime')(
   'two brokers each report a clock skew warning if their clocks differ by three hours',
   async () => {
     const cluster = new ClusterProcesses()

@@ -1,15 +1,18 @@
 // Tests rolling upgrades and downgrades between this executable and the release that predates feature levels. Every
 // step is reversible until the feature level is raised. After that, the older executable exits with an explanation.
 
-import { beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { COMMIT_BEFORE_FEATURE_LEVELS, releasedBinary, stopReleasedBroker } from '../../support/released.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
 
 const WAIT_TIMEOUT_MS = 20_000
 let olderBinary = ''
+
+const { beforeAll, test } = suiteRequiring('git history')
 
 beforeAll(async () => {
   olderBinary = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)

@@ -1,13 +1,16 @@
 // Tests occasional operator tasks in the console. Each view is also checked with axe and at phone width. Set
 // NARU_PICTURES=DIR to save screenshots for manual review.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser, Page } from 'playwright-core'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 120_000

@@ -2,7 +2,7 @@
 // and resetting offsets. It also checks that user input is rendered as text, numbers keep their digits, the page
 // contacts only the broker, and axe finds no accessibility violations.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
@@ -10,6 +10,10 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { findProgram } from '../../support/host.ts'
+import { suiteRequiring, testRequiring } from '../../support/requirements.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 120_000
@@ -373,9 +377,9 @@ test(
   TEST_TIMEOUT_MS,
 )
 
-const nginx = Bun.which('nginx')
+const nginx = findProgram('nginx')
 
-test.skipIf(nginx === null)(
+testRequiring('chromium', 'curl', 'nginx')(
   'the console follows and publishes records through nginx under a path prefix',
   async () => {
     const { folder, remove } = createScratchFolder('console-nginx')

@@ -4,13 +4,16 @@
 //
 // After an intended change, set NARU_PICTURES=DIR to save the screenshots for review and regenerate pictures.json.
 
-import { expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
+import { testRequiring } from '../../support/requirements.ts'
 import known from './pictures.json'
+
+const test = testRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 120_000

@@ -2,10 +2,13 @@
 // can be appended while the volume is full, so freeing space must not depend on an append. Without root, the tests are
 // skipped with a notice.
 
-import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+
+const { afterEach, beforeEach, test } = suiteRequiring('mount')
 
 const VOLUME_BYTES = 48 << 20
 const VALUE = 'f'.repeat(30_000)
@@ -18,7 +21,6 @@ let broker: BrokerProcess
 
 beforeEach(async () => {
   volume = new SmallVolume(VOLUME_BYTES)
-  if (!volume.isMounted) return
   broker = await BrokerProcess.start({ data: join(volume.folder, 'data') })
   for (const topic of ['large', 'small']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   expect(await produce('small')).toBe(200)
@@ -56,41 +58,27 @@ const REMEDIES: Record<string, () => Promise<unknown>> = {
   },
 }
 
-const { isMounted } = (() => {
-  const probe = new SmallVolume(1 << 20)
-  probe.end()
-  return probe
-})()
-
 for (const [name, mend] of Object.entries(REMEDIES))
-  test.skipIf(!isMounted)(
-    `a broker accepts writes again on a full volume after ${name}`,
-    async () => {
-      const count = await produceUntilFull()
-      const full = volume.freeBlocks
-      await mend()
-      await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
-      const freed = (volume.freeBlocks - full) * 4096
-      expect(freed).toBeGreaterThan((count * VALUE.length) / 2)
-    },
-    60_000,
-  )
-
-test.skipIf(!isMounted)(
-  'a broker deletes the active segment on a full volume once all of its records have expired',
-  async () => {
-    const count = 500
-    for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
-    // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
-    // close the active segment.
-    volume.fill(REMAINING_FREE_BYTES)
+  test(`a broker accepts writes again on a full volume after ${name}`, async () => {
+    const count = await produceUntilFull()
     const full = volume.freeBlocks
-    await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small', 'tiny')) === 503, 50)
-    await broker.call('PATCH', '/v1/topics/large', { config: { retentionMs: 1_000 } })
+    await mend()
     await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
-    expect((volume.freeBlocks - full) * 4096).toBeGreaterThan((count * VALUE.length) / 2)
-    const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/large/records')
-    expect(records).toEqual([])
-  },
-  60_000,
-)
+    const freed = (volume.freeBlocks - full) * 4096
+    expect(freed).toBeGreaterThan((count * VALUE.length) / 2)
+  }, 60_000)
+
+test('a broker deletes the active segment on a full volume once all of its records have expired', async () => {
+  const count = 500
+  for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
+  // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
+  // close the active segment.
+  volume.fill(REMAINING_FREE_BYTES)
+  const full = volume.freeBlocks
+  await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small', 'tiny')) === 503, 50)
+  await broker.call('PATCH', '/v1/topics/large', { config: { retentionMs: 1_000 } })
+  await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
+  expect((volume.freeBlocks - full) * 4096).toBeGreaterThan((count * VALUE.length) / 2)
+  const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/large/records')
+  expect(records).toEqual([])
+}, 60_000)

@@ -3,14 +3,15 @@
 // the same offsets. Each broker's clock starts at the folder's creation time, so that no data has expired.
 
 import { $, Glob } from 'bun'
-import { afterEach, expect, test } from 'bun:test'
+import { afterEach, expect } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerProcess } from '../../support/broker-process.ts'
 import { FIRST_PRODUCER, KEYED, NUMBERED, numbersOf, picture, sent } from './golden/contents.ts'
 import { type Begun, shootAgain } from './golden/transactions.ts'
-import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
+import { fakeClockEnvironment } from '../../support/fake-time.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 const GOLDEN = join(import.meta.dir, 'golden')
 const folders: string[] = []
@@ -42,7 +43,7 @@ async function expectRetriesDeduplicated(broker: BrokerProcess): Promise<void> {
 }
 
 for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
-  test.skipIf(!CAN_SET_CLOCK)(
+  testRequiring('faketime')(
     `a broker on an earlier release's data (${archive}) serves the same records, deduplicates retries and continues the offsets`,
     async () => {
       const { seen: expected, start } = await unpackArchive<Record<string, unknown>>(archive)
@@ -74,7 +75,7 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
 }
 
 for (const archive of [...new Glob('transactions/*.tar.gz').scanSync(GOLDEN)].sort()) {
-  test.skipIf(!CAN_SET_CLOCK)(
+  testRequiring('faketime')(
     `a broker on an earlier release's data (${archive}) keeps transaction outcomes and can commit the open transaction`,
     async () => {
       const { seen: begun, start } = await unpackArchive<Begun>(archive)

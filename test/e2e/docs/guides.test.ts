@@ -1,12 +1,15 @@
 // Runs the shell examples of the README and the guides, each page against a new broker, and compares their output with the
 // published output. A block that directly follows a comment (`<!-- not-run -->` or a named marker) is not run here.
 
-import { expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
+import { testRequiring } from '../../support/requirements.ts'
+
+const test = testRequiring('curl', 'jq')
 
 const SHELL_EXAMPLE_PATTERN = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
 

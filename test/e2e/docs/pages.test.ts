@@ -1,11 +1,14 @@
 // Tests the examples of the browser guide and the manual served by the broker in a real browser.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser } from 'playwright-core'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const TEST_TIMEOUT_MS = 60_000
 const data = createScratchFolder('docs-pages')

@@ -1,11 +1,14 @@
 // Runs the introductory curl examples of the API contract verbatim, except for the port. The tests run in order and
 // share one broker.
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { describe, expect } from 'bun:test'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('curl', 'jq')
 
 const SHELL_PRELUDE = `N=http://localhost:7070; T=$N/v1/topics; G=$N/v1/groups; ND='accept: application/x-ndjson'`
 const QUICKSTART_SCRIPT = `curl -d hello $T/hi/records; curl $T/hi/records`

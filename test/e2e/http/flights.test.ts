@@ -1,10 +1,13 @@
 // Uploads a real data set of 200,000 flights with curl under one Idempotency-Key. The broker is killed during the
 // upload and restarted, and the upload is retried. Every flight must be stored exactly once and in order per key.
 
-import { afterAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+
+const { afterAll, test } = suiteRequiring('jq')
 
 const FLIGHTS = join(import.meta.dir, '../../../node_modules/vega-datasets/data/flights-200k.json')
 const FLIGHT_COUNT = 200_000

@@ -1,9 +1,12 @@
 // Tests the executable's metrics page: it passes `promtool check metrics`, contains every family in the catalogue, and
 // has counters that match the client's own counts.
 
-import { expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { testRequiring } from '../../support/requirements.ts'
+
+const test = testRequiring('promtool')
 
 /** Metric families that only a broker with peers exports. */
 const CLUSTER_ONLY_FAMILIES = new Set<string>(['naru_peer_refused_total'])

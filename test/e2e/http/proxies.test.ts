@@ -5,10 +5,12 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { join } from 'node:path'
-import { describe, expect, test } from 'bun:test'
+import { describe, expect } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { findProgram } from '../../support/host.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 
@@ -190,8 +192,9 @@ async function expectStreamingAcksOverHttp2(url: string): Promise<void> {
 }
 
 for (const proxy of PROXIES) {
-  const program = Bun.which(proxy.name, { PATH: `${process.env['PATH'] ?? ''}:/usr/sbin` })
-  describe.skipIf(program === null)(proxy.name, () => {
+  const program = findProgram(proxy.name)
+  const test = testRequiring(proxy.name)
+  describe(proxy.name, () => {
     test('streaming responses reach the client through a reverse proxy with a minimal configuration', async () => {
       await withReverseProxy(proxy, program!, proxy.stock, expectStreamsDelivered)
     }, 60_000)

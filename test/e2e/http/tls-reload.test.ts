@@ -1,12 +1,15 @@
 // Tests certificate reloading on a running broker, and a broker that requires client certificates.
 
-import { expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { Agent, request } from 'node:https'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { testRequiring } from '../../support/requirements.ts'
 import { TestCertificateAuthority } from './certificate-authority.ts'
+
+const test = testRequiring('openssl')
 
 const WAIT_TIMEOUT_MS = 15_000
 

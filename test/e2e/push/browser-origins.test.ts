@@ -1,7 +1,7 @@
 // Tests in a real browser that pages from other sites cannot use a local broker. One site's host name resolves to
 // loopback (DNS rebinding), so the browser treats it as the broker's own origin.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect } from 'bun:test'
 import type { Browser, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,6 +9,9 @@ import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { hostRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const TEST_TIMEOUT_MS = 120_000
 const scratch = createScratchFolder('browser-origins')

@@ -2,12 +2,15 @@
 // and EventSource, every record must arrive once and in order across a disconnect, a broker crash, a restart and an
 // offline tab.
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { describe, expect } from 'bun:test'
 import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { DisconnectingProxy } from '../../support/disconnecting-proxy.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
 import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './subscriber-page.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 60_000

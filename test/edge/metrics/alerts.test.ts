@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { alertName, ALERT_RULES, ALERT_RULES_PATH, renderAlertRules } from '../../../scripts/rules.ts'
 import { FINDING_CATALOGUE, TREND_CATALOGUE } from '../../../src/core/health/index.ts'
 import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 interface AlertScenario {
   /** The values of each series in promtool notation, one sample per minute. */
@@ -159,7 +160,7 @@ async function promtool(...args: string[]): Promise<string> {
   return code === 0 ? 'good' : out + err
 }
 
-test('every health check has an alert rule that uses existing metrics, and the Prometheus rules file is current and valid', async () => {
+test('every health check has an alert rule that uses existing metrics, and the Prometheus rules file is current', async () => {
   expect(Object.keys(ALERT_RULES).sort()).toEqual(
     [...Object.keys(FINDING_CATALOGUE), ...Object.keys(TREND_CATALOGUE)].sort(),
   )
@@ -169,36 +170,43 @@ test('every health check has an alert rule that uses existing metrics, and the P
     }
   }
   expect(Bun.YAML.parse(await Bun.file(ALERT_RULES_PATH).text())).toEqual(Bun.YAML.parse(renderAlertRules()))
+})
+
+testRequiring('promtool')('promtool accepts the Prometheus rules file and the example configuration', async () => {
   expect(await promtool('check', 'rules', ALERT_RULES_PATH)).toBe('good')
   const config = join(ALERT_RULES_PATH, '../prometheus.yml')
   expect(await promtool('check', 'config', config)).toBe('good')
 })
 
-test('each alert fires under its condition, and no alert fires for a healthy broker', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'naru-alerts-'))
-  const firing = Object.entries(FIRING_SCENARIOS).map(([code, { series, at }]) => ({
-    interval: '1m',
-    input_series: toInputSeries(series),
-    promql_expr_test: [
-      {
-        expr: `count(ALERTS{alertname="${alertName(code)}", alertstate="firing"})`,
+testRequiring('promtool')(
+  'each alert fires under its condition, and no alert fires for a healthy broker',
+  async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'naru-alerts-'))
+    const firing = Object.entries(FIRING_SCENARIOS).map(([code, { series, at }]) => ({
+      interval: '1m',
+      input_series: toInputSeries(series),
+      promql_expr_test: [
+        {
+          expr: `count(ALERTS{alertname="${alertName(code)}", alertstate="firing"})`,
+          eval_time: at,
+          exp_samples: [{ labels: '{}', value: 1 }],
+        },
+      ],
+    }))
+    const quiet = {
+      interval: '1m',
+      input_series: toInputSeries(HEALTHY_SERIES),
+      promql_expr_test: ['20m', '140m'].map((at) => ({
+        expr: 'ALERTS{alertstate="firing"}',
         eval_time: at,
-        exp_samples: [{ labels: '{}', value: 1 }],
-      },
-    ],
-  }))
-  const quiet = {
-    interval: '1m',
-    input_series: toInputSeries(HEALTHY_SERIES),
-    promql_expr_test: ['20m', '140m'].map((at) => ({
-      expr: 'ALERTS{alertstate="firing"}',
-      eval_time: at,
-      exp_samples: [],
-    })),
-  }
-  // JSON is valid YAML.
-  const path = join(folder, 'alerts.yml')
-  await Bun.write(path, JSON.stringify({ rule_files: [ALERT_RULES_PATH], tests: [...firing, quiet] }))
-  expect(await promtool('test', 'rules', path)).toBe('good')
-  rmSync(folder, { recursive: true })
-}, 60_000)
+        exp_samples: [],
+      })),
+    }
+    // JSON is valid YAML.
+    const path = join(folder, 'alerts.yml')
+    await Bun.write(path, JSON.stringify({ rule_files: [ALERT_RULES_PATH], tests: [...firing, quiet] }))
+    expect(await promtool('test', 'rules', path)).toBe('good')
+    rmSync(folder, { recursive: true })
+  },
+  60_000,
+)
