@@ -5,7 +5,7 @@ import type { ArchiveCommand, ArchiveReply } from './machine/commands.ts'
 import { ArchiveMachine, type ArchivedStartOffset, type ArchiveTopicLookup } from './machine/archive-machine.ts'
 import { type ArchiveRecord, archiveRecordCodec } from './machine/records.ts'
 import { ARCHIVE_TOPIC } from '../cluster/index.ts'
-import type { Expirable, Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Events } from '../ports/index.ts'
 import {
   Coordinator,
@@ -37,7 +37,7 @@ export interface ArchiveCoordinatorContext {
   isStillOurs(): Promise<boolean>
 }
 
-export class ArchiveCoordinator implements Expirable {
+export class ArchiveCoordinator {
   /** The partition of `__archive` that this coordinator leads. */
   readonly partition: number
   readonly #context: ArchiveCoordinatorContext
@@ -49,12 +49,13 @@ export class ArchiveCoordinator implements Expirable {
    * may still complete and recreate them.
    */
   readonly #removed = new Set<string>()
-  #sweeping: Promise<void> = Promise.resolve()
+  readonly #sweeps: PeriodicTask
 
   constructor(replica: Replica, context: ArchiveCoordinatorContext) {
     this.#context = context
     this.partition = replica.partition
     const { clock, timers, events, pen, notCoordinator, hasLease, topics } = context
+    this.#sweeps = new PeriodicTask(timers, SWEEP_INTERVAL_MS, () => this.#trySweep())
     this.#coordinator = new Coordinator({
       topic: ARCHIVE_TOPIC,
       offlineEvent: 'archive-unreadable',
@@ -67,8 +68,11 @@ export class ArchiveCoordinator implements Expirable {
       create: () => (this.#machine = new ArchiveMachine(topics)),
       records: archiveRecordCodec,
       onView: () => {},
-      onLoaded: () => this.#scheduleSweep(),
-      onEnded: () => {},
+      onLoaded: () => this.#sweeps.start(),
+      onEnded: () => {
+        // This is also called if the coordinator goes offline, which does not end its leadership.
+        if (this.#coordinator.hasEnded) void this.#sweeps.close()
+      },
       notCoordinator: () => notCoordinator(replica.partition),
     })
   }
@@ -90,24 +94,17 @@ export class ArchiveCoordinator implements Expirable {
     return this.#coordinator.submit(command)
   }
 
-  expire(): void {
-    if (this.#coordinator.hasEnded) return
-    this.#sweeping = this.#sweep()
-      .catch((error: unknown) => {
-        // `ArchiveStore` has already logged this storage error, and the next sweep retries the deletion.
-        if (!(error instanceof ArchiveError)) throw error
-      })
-      .finally(() => this.#scheduleSweep())
-  }
-
   async close(): Promise<void> {
+    const lastSweep = this.#sweeps.close()
     await this.#coordinator.close()
-    await this.#sweeping
+    await lastSweep
   }
 
-  #scheduleSweep(): void {
-    const { timers } = this.#context
-    if (!this.#coordinator.hasEnded) timers.at(timers.nowMs() + SWEEP_INTERVAL_MS, this)
+  #trySweep(): Promise<void> {
+    return this.#sweep().catch((error: unknown) => {
+      // `ArchiveStore` has already logged this storage error, and the next sweep retries the deletion.
+      if (!(error instanceof ArchiveError)) throw error
+    })
   }
 
   /**

@@ -2,7 +2,7 @@
 // applies time and size retention to the archive.
 
 import type { TopicConfig } from '../cluster/index.ts'
-import type { Expirable, Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import { archivedLogOf } from './archived-log.ts'
@@ -25,27 +25,21 @@ export interface ArchiveRetentionContext {
   wasOurs(): boolean
 }
 
-export class ArchiveRetentionTask implements Expirable {
+export class ArchiveRetentionTask {
   readonly #context: ArchiveRetentionContext
-  #running: Promise<void> = Promise.resolve()
-  #isClosed = false
+  readonly #task: PeriodicTask
 
   constructor(context: ArchiveRetentionContext) {
     this.#context = context
+    this.#task = new PeriodicTask(context.timers, TICK_MS, () => this.#tick())
   }
 
   start(): void {
-    const { timers } = this.#context
-    if (!this.#isClosed) timers.at(timers.nowMs() + TICK_MS, this)
+    this.#task.start()
   }
 
-  expire(): void {
-    if (!this.#isClosed) this.#running = this.#tick().finally(() => this.start())
-  }
-
-  async close(): Promise<void> {
-    this.#isClosed = true
-    await this.#running
+  close(): Promise<void> {
+    return this.#task.close()
   }
 
   async #tick(): Promise<void> {
@@ -57,7 +51,7 @@ export class ArchiveRetentionTask implements Expirable {
       const archive = archivedLogOf(replica)!
       // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
       replica.markArchived(isOurs ? archive.endOffset : 0)
-      if (!isOurs || this.#isClosed || replica.isRemoved) continue
+      if (!isOurs || this.#task.isClosed || replica.isRemoved) continue
       const start = archive.retainedStart(config, (stamp) => clock.now() - replica.wallMsOf(stamp))
       if (start > archive.startOffset) await archive.raiseStart(start)
     }

@@ -8,7 +8,7 @@
 
 import { forEachTimeSliced, type TopicId } from '../base/index.ts'
 import { ARCHIVE_TOPIC, topicBackupRecords, type ClusterImage, clusterRecordCodec } from '../cluster/index.ts'
-import type { Expirable, Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
 import type { GroupCoordinator, GroupService } from '../groups/index.ts'
 import type { ArchiveCoordinator } from './archive-coordinator.ts'
@@ -53,40 +53,35 @@ export interface MetadataBackupContext {
 
 const encoder = new TextEncoder()
 
-export class MetadataBackup implements Expirable {
+export class MetadataBackup {
   readonly #context: MetadataBackupContext
   /** Checksum of the last content written to each object, by object name. */
   readonly #written = new Map<string, number>()
   #image: ClusterImage | null = null
-  #running: Promise<void> = Promise.resolve()
+  readonly #task: PeriodicTask
   /** Time of the next full backup. */
   #dueMs: number
   #createDueMs = 0
-  #isClosed = false
 
   constructor(context: MetadataBackupContext) {
     this.#context = context
+    this.#task = new PeriodicTask(context.timers, TICK_MS, () => this.#tick())
     this.#dueMs = context.image().topicNamed(ARCHIVE_TOPIC) === null ? 0 : context.timers.nowMs() + BACKUP_INTERVAL_MS
   }
 
   start(): void {
-    const { timers } = this.#context
-    if (!this.#isClosed) timers.at(timers.nowMs() + TICK_MS, this)
+    this.#task.start()
   }
 
-  expire(): void {
-    if (this.#isClosed) return
-    this.#running = this.#write()
-      .catch((error: unknown) => {
-        // The store has already logged the error.
-        if (!(error instanceof ArchiveError)) throw error
-      })
-      .finally(() => this.start())
+  close(): Promise<void> {
+    return this.#task.close()
   }
 
-  async close(): Promise<void> {
-    this.#isClosed = true
-    await this.#running
+  #tick(): Promise<void> {
+    return this.#write().catch((error: unknown) => {
+      // The store has already logged the error.
+      if (!(error instanceof ArchiveError)) throw error
+    })
   }
 
   async #write(): Promise<void> {
@@ -99,7 +94,7 @@ export class MetadataBackup implements Expirable {
     const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
     if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()
-    if (this.#isClosed || !isController()) return
+    if (this.#task.isClosed || !isController()) return
     if (image !== this.#image) await this.#put(CLUSTER_METADATA_OBJECT_NAME, await encodeClusterMetadata(image, clock))
     await store.put(LAST_SEEN_OBJECT_NAME, encoder.encode(`${clock.now()}\n`))
     this.#image = image
@@ -114,13 +109,13 @@ export class MetadataBackup implements Expirable {
     const { timers, leadsArchivedPartition, isStillOurs, createArchiveTopic } = this.#context
     if (timers.nowMs() < this.#createDueMs || !leadsArchivedPartition()) return
     this.#createDueMs = timers.nowMs() + CREATE_RETRY_MS
-    if ((await isStillOurs()) && !this.#isClosed) await createArchiveTopic()
+    if ((await isStillOurs()) && !this.#task.isClosed) await createArchiveTopic()
   }
 
   async #writePositions(): Promise<void> {
     for (const coordinator of this.#context.groups.coordinators.all()) {
       // Skip a coordinator that is still loading, because its offsets are incomplete.
-      if (this.#isClosed || !('view' in (await coordinator.view()))) continue
+      if (this.#task.isClosed || !('view' in (await coordinator.view()))) continue
       await this.#put(
         `${GROUP_OFFSETS_OBJECT_PREFIX}${coordinator.partition}`,
         encodeGroupOffsets(coordinator.committed()),

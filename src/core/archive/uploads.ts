@@ -15,7 +15,7 @@ import type { ArchivedPart } from './machine/records.ts'
 import { ArchivedObjectBuilder } from './machine/archived-object.ts'
 import { formatArchivedObjectName } from './machine/names.ts'
 import { isArchived } from '../cluster/index.ts'
-import type { Expirable, Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec, type Random } from '../ports/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { Replica, ArchiveTier } from '../replicas/index.ts'
@@ -63,8 +63,9 @@ export interface PendingUploads {
   readonly oldestMs: number
 }
 
-export class ArchiveUploader implements Expirable {
+export class ArchiveUploader {
   readonly #context: ArchiveUploaderContext
+  readonly #task: PeriodicTask
   readonly #running = new Map<Replica, Promise<void>>()
   /** For each partition with unarchived sealed segments, the time at which it started waiting. */
   readonly #dueSinceMs = new Map<Replica, number>()
@@ -74,15 +75,14 @@ export class ArchiveUploader implements Expirable {
   #isBusy = false
   /** Earliest start time of the next upload while uploads are throttled. */
   #pacedMs = 0
-  #isClosed = false
 
   constructor(context: ArchiveUploaderContext) {
     this.#context = context
+    this.#task = new PeriodicTask(context.timers, TICK_MS, () => this.#tick())
   }
 
   start(): void {
-    const { timers } = this.#context
-    timers.at(timers.nowMs() + TICK_MS, this)
+    this.#task.start()
   }
 
   /** The upload backlog of the partitions that this broker leads. */
@@ -99,19 +99,17 @@ export class ArchiveUploader implements Expirable {
     return { partitions: this.#dueSinceMs.size, bytes, oldestMs }
   }
 
-  expire(): void {
-    if (this.#isClosed) return
+  #tick(): void {
     this.#updateBacklog()
     const producedBytes = this.#context.producedBytes()
     this.#isBusy = producedBytes - this.#producedBytes > BUSY_BYTES && this.pending.bytes < BACKLOG_BYTES
     this.#producedBytes = producedBytes
     this.#startDueUploads()
-    this.start()
   }
 
   /** Stops uploading and resolves when all running uploads have ended. The next leader restarts incomplete uploads. */
   async close(): Promise<void> {
-    this.#isClosed = true
+    void this.#task.close()
     await Promise.all(this.#running.values())
   }
 
@@ -127,7 +125,7 @@ export class ArchiveUploader implements Expirable {
 
   #startDueUploads(): void {
     const nowMs = this.#context.timers.nowMs()
-    if (this.#isClosed || nowMs < this.#notBeforeMs || (this.#isBusy && nowMs < this.#pacedMs)) return
+    if (this.#task.isClosed || nowMs < this.#notBeforeMs || (this.#isBusy && nowMs < this.#pacedMs)) return
     for (const { replica, config } of this.#context.archived()) {
       if (this.#running.size >= CONCURRENT_UPLOADS_MAX) return
       if (!isArchived(config)) continue
@@ -202,7 +200,7 @@ export class ArchiveUploader implements Expirable {
       builder.add(bytes.subarray(0, end))
     }
     while (builder.nextOffset < archivableEnd && builder.remainingBytes > 0) {
-      if (this.#isClosed || replica.isRemoved) return null
+      if (this.#task.isClosed || replica.isRemoved) return null
       const before = builder.nextOffset
       const lending = replica.lendLocal(before, Math.min(STEP_BYTES, builder.remainingBytes), add)
       const lent = lending instanceof Promise ? await lending : lending
@@ -236,7 +234,7 @@ export class ArchiveUploader implements Expirable {
   /** Commits `add-part`. Retries until the outcome is known, because the reply may be lost. */
   async #add(replica: Replica, archive: ArchivedLog, part: ArchivedPart): Promise<boolean> {
     const { leaderEpoch } = replica
-    while (!replica.isRemoved && !this.#isClosed) {
+    while (!replica.isRemoved && !this.#task.isClosed) {
       const added = await this.#context.ask({ kind: 'add-part', ...archive.name, leaderEpoch, part })
       if (added.kind === 'part-added') {
         archive.added(part)

@@ -112,7 +112,7 @@ export class BrokerRegistration {
     const sentMs = timers.nowMs()
     const answered = this.#heartbeat(false)
     this.#lastResponse = answered
-    const reply = await this.#withTimeout(HEARTBEAT_TIMEOUT_MS, answered)
+    const reply = await timers.within(HEARTBEAT_TIMEOUT_MS, answered)
     if (this.#isClosed) return
     if (reply?.kind === 'stale-broker') await this.register()
     const isWell = reply?.kind === 'heard' && !reply.isFenced
@@ -123,18 +123,6 @@ export class BrokerRegistration {
     const heartbeatMs = replicates ? HEARTBEAT_INTERVAL_MS : LEGACY_HEARTBEAT_INTERVAL_MS
     timers.at(timers.nowMs() + (isWell ? heartbeatMs : FENCED_HEARTBEAT_INTERVAL_MS), {
       expire: () => void this.#heartbeatLoop(),
-    })
-  }
-
-  /** Awaits `promise`, or returns null after `ms`. */
-  #withTimeout<Value>(ms: number, promise: Promise<Value>): Promise<Value | null> {
-    const { timers } = this.#deps
-    return new Promise((resolve) => {
-      const late = timers.at(timers.nowMs() + ms, { expire: () => resolve(null) })
-      void promise.then((value) => {
-        timers.cancel(late)
-        resolve(value)
-      })
     })
   }
 
@@ -177,6 +165,6 @@ export class BrokerRegistration {
     this.#isClosed = true
     this.#leaseEndMs = 0
     const farewell = this.#lastResponse.then(() => this.#heartbeat(true))
-    await this.#withTimeout(SHUTDOWN_NOTICE_TIMEOUT_MS, farewell)
+    await this.#deps.timers.within(SHUTDOWN_NOTICE_TIMEOUT_MS, farewell)
   }
 }

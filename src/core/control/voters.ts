@@ -60,8 +60,8 @@ export class VoterManager {
       case 'proposed': {
         onProposed()
         const end = changed.index + 1
-        const isCommitted = await Promise.race([this.#metadata.reached(end).then(() => true), this.#commitTimeout()])
-        if (!isCommitted) return { kind: 'unknown-outcome' }
+        const committed = this.#metadata.reached(end).then(() => true)
+        if ((await this.#timers.within(COMMIT_TIMEOUT_MS, committed)) === null) return { kind: 'unknown-outcome' }
         this.#events.info('voters-changed', { nodeId, change: kind })
         return { kind: 'decided', reply: { kind: 'voters', voters: this.voters }, end }
       }
@@ -105,12 +105,6 @@ export class VoterManager {
 
   #voterOf(nodeId: number): ReplicaId | null {
     return this.#metadata.quorum.raft?.voters.find((voter) => nodeIdOf(voter) === nodeId) ?? null
-  }
-
-  #commitTimeout(): Promise<false> {
-    return new Promise((resolve) => {
-      this.#timers.at(this.#timers.nowMs() + COMMIT_TIMEOUT_MS, { expire: () => resolve(false) })
-    })
   }
 }
 

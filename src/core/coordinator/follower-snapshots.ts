@@ -2,7 +2,7 @@
 // state machine stays in memory: one is periodically built from the last snapshot and the newer records, saved and
 // discarded.
 
-import type { Expirable, Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { RecordCodec, StoredRecord } from '../machine/index.ts'
 import type { FollowerReplica } from '../replicas/index.ts'
 import { StateSnapshotStore, type StateSnapshotStoreContext, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
@@ -25,20 +25,17 @@ export interface FollowerSnapshotterContext<Rec> extends StateSnapshotStoreConte
   readonly records: RecordCodec<Rec>
 }
 
-export class FollowerSnapshotter<Rec> implements Expirable {
+export class FollowerSnapshotter<Rec> {
   readonly #context: FollowerSnapshotterContext<Rec>
+  readonly #task: PeriodicTask
 
   constructor(context: FollowerSnapshotterContext<Rec>) {
     this.#context = context
+    this.#task = new PeriodicTask(context.timers, SNAPSHOT_CHECK_INTERVAL_MS, () => this.#saveDue())
   }
 
   start(): void {
-    const { timers } = this.#context
-    timers.at(timers.nowMs() + SNAPSHOT_CHECK_INTERVAL_MS, this)
-  }
-
-  expire(): void {
-    void this.#saveDue().finally(() => this.start())
+    this.#task.start()
   }
 
   async #saveDue(): Promise<void> {

@@ -4,7 +4,7 @@
 // tables.
 
 import { TimeSlicer } from '../base/index.ts'
-import type { Expirable, Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { DiskSpaceMonitor } from '../volume/index.ts'
 import type { LocalPartition } from './local-partition.ts'
@@ -15,20 +15,18 @@ const ROUND_DURATION_MS = 10_000
 /** Number of ticks between high watermark checkpoints. */
 const CHECKPOINT_TICKS = 5
 
-export class ReplicaMaintenance implements Expirable {
+export class ReplicaMaintenance {
   readonly #clock: Clock
-  readonly #timers: Timers
+  readonly #task: PeriodicTask
   readonly #space: DiskSpaceMonitor
   readonly #replicas: ReplicaManager
   readonly #halt: (why: string, error: unknown) => void
   #round: LocalPartition[] = []
   #perTick = 0
   #ticks = 0
-  #running: Promise<void> = Promise.resolve()
   /** The logs that are due for compaction, in FIFO order. */
   readonly #compactionQueue = new Set<LocalPartition>()
   #isCompacting = false
-  #closed = false
 
   constructor(
     clock: Clock,
@@ -38,29 +36,21 @@ export class ReplicaMaintenance implements Expirable {
     halt: (why: string, error: unknown) => void,
   ) {
     this.#clock = clock
-    this.#timers = timers
     this.#space = space
     this.#replicas = replicas
     this.#halt = halt
+    this.#task = new PeriodicTask(timers, TICK_MS, () =>
+      this.#tick().catch((error: unknown) => halt('housekeeping failed', error)),
+    )
   }
 
   start(): void {
     this.#space.refresh()
-    this.#timers.at(this.#timers.nowMs() + TICK_MS, this)
+    this.#task.start()
   }
 
-  expire(): void {
-    if (this.#closed) return
-    this.#running = this.#tick()
-      .catch((error: unknown) => this.#halt('housekeeping failed', error))
-      .finally(() => {
-        if (!this.#closed) this.#timers.at(this.#timers.nowMs() + TICK_MS, this)
-      })
-  }
-
-  async close(): Promise<void> {
-    this.#closed = true
-    await this.#running
+  close(): Promise<void> {
+    return this.#task.close()
   }
 
   async #tick(): Promise<void> {
@@ -76,7 +66,7 @@ export class ReplicaMaintenance implements Expirable {
     const slices = new TimeSlicer(this.#clock)
     const count = this.#space.isSoftLow ? this.#round.length : this.#perTick
     for (const held of this.#round.splice(0, count)) {
-      if (this.#closed) return
+      if (this.#task.isClosed) return
       // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
       if (held.isClosed || held.repair?.isPossible === true) continue
       await held.live.maintain()
@@ -89,7 +79,7 @@ export class ReplicaMaintenance implements Expirable {
   /** Starts the next compaction. `close` does not wait for it, because closing the partition aborts it. */
   #compactNext(): void {
     const [held] = this.#compactionQueue
-    if (held === undefined || this.#isCompacting || this.#closed) return
+    if (held === undefined || this.#isCompacting || this.#task.isClosed) return
     this.#compactionQueue.delete(held)
     this.#isCompacting = true
     held.live

@@ -4,7 +4,7 @@
 import { forEachTimeSliced } from '../base/index.ts'
 import type { ClusterImage } from '../cluster/index.ts'
 import type { ClusterMember } from '../control/index.ts'
-import type { Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { InSyncProposal, IsrProposalOutcome } from '../partition/index.ts'
 import {
   type Clock,
@@ -66,12 +66,14 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
   readonly #followed = new Set<LocalPartition>()
   readonly #shared: ReplicaFetcherContext & FollowerFetchSessionContext
   #hadLeaseMs: number
+  readonly #isrChecks: PeriodicTask
   #isClosed = false
 
   constructor(context: ReplicationContext) {
     this.#context = context
     this.#hadLeaseMs = context.clock.monotonic()
     const { nodeId, peers, timers, clock, random } = context
+    this.#isrChecks = new PeriodicTask(timers, ISR_CHECK_INTERVAL_MS, () => this.#check())
     this.#shared = {
       timers,
       random,
@@ -90,11 +92,12 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
 
   start(): void {
     this.#context.peers.listen('replication', this)
-    this.#checkLater()
+    this.#isrChecks.start()
   }
 
   close(): void {
     this.#isClosed = true
+    void this.#isrChecks.close()
     for (const link of this.#links.values()) link.close()
     for (const feed of this.#feeds.values()) feed.down()
   }
@@ -198,13 +201,6 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
 
   // --- ISR management ---
 
-  #checkLater(): void {
-    const { timers } = this.#context
-    timers.at(timers.nowMs() + ISR_CHECK_INTERVAL_MS, {
-      expire: () => void this.#check(),
-    })
-  }
-
   async #check(): Promise<void> {
     const isAbandoned = this.#hasLeaseTimedOut()
     await forEachTimeSliced(this.#context.clock, this.#followed, (held) => {
@@ -213,7 +209,6 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       this.#propose(held)
       if (isAbandoned) held.live.abortWaiters()
     })
-    if (!this.#isClosed) this.#checkLater()
   }
 
   /** Compares the logs of a partition. Returns null unless this broker is its leader and still has to do so. */

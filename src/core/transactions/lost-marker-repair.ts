@@ -5,7 +5,7 @@
 
 import { forEachTimeSliced, type TopicId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
-import type { Timers } from '../timers/index.ts'
+import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { OpenTransaction } from '../partition/index.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
 import { createTransactionMarker } from '../record/index.ts'
@@ -38,16 +38,17 @@ type TransactionOutcome = 'committed' | 'aborted' | 'open' | 'not-known'
 
 export class LostMarkerRepair {
   readonly #context: LostMarkerRepairContext
+  readonly #task: PeriodicTask
   /** The transactions that were open at the previous check. */
   #open = new Set<string>()
 
   constructor(context: LostMarkerRepairContext) {
     this.#context = context
+    this.#task = new PeriodicTask(context.timers, CHECK_INTERVAL_MS, () => this.#check())
   }
 
   start(): void {
-    const { timers } = this.#context
-    timers.at(timers.nowMs() + CHECK_INTERVAL_MS, { expire: () => void this.#check().finally(() => this.start()) })
+    this.#task.start()
   }
 
   async #check(): Promise<void> {
