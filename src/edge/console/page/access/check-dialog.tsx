@@ -3,13 +3,10 @@
 
 import { useState } from 'preact/hooks'
 import type { AccessTold, Key } from '../../../../../openapi/client/types.gen.ts'
-import { JSON_TYPE, sendJson } from '../api/request.ts'
-import { buildCurlCommand } from '../api/curl.ts'
-import { useAsyncAction } from '../parts/action.ts'
-import { CodeSnippet } from '../parts/code-line.tsx'
-import { Dialog } from '../parts/dialog.tsx'
+import { sendJson } from '../api/request.ts'
+import { buildJsonCurlCommand } from '../api/curl.ts'
+import { FormDialog } from '../parts/form-dialog.tsx'
 import { escapeBidiControls } from '../parts/format.ts'
-import { ErrorNotice } from '../parts/notice.tsx'
 
 const CHECK_PATH = 'v1/access/check'
 /** The actions that can be checked, each followed by its resource type. */
@@ -27,53 +24,16 @@ export function PermissionCheckDialog({ keys, onClose }: { keys: readonly Key[];
   const [action, on] = operation.split(' ')
   const request = { principal, action, ...(on !== 'cluster' && { [on]: name }) }
   const body = JSON.stringify(request)
-  const { isBusy, error, run } = useAsyncAction(async () =>
-    setResult({ ...(await sendJson<AccessTold>('POST', CHECK_PATH, request)), body }),
-  )
+  const submit = async (): Promise<void> =>
+    setResult({ ...(await sendJson<AccessTold>('POST', CHECK_PATH, request)), body })
   return (
-    <Dialog title="Check a permission" onClose={onClose}>
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          run()
-        }}
-      >
-        <label>
-          API key
-          <select value={principal} onChange={({ currentTarget }) => setPrincipal(currentTarget.value)}>
-            <option value="anonymous">No key (anonymous)</option>
-            {keys.map((key) => (
-              <option key={key.id} value={`key:${key.id}`}>
-                {key.id}: {escapeBidiControls(key.name)}
-              </option>
-            ))}
-          </select>
-        </label>
-        <label>
-          Action
-          <select value={operation} onChange={({ currentTarget }) => setOperation(currentTarget.value)}>
-            {OPERATIONS.map((one) => (
-              <option key={one}>{one}</option>
-            ))}
-          </select>
-        </label>
-        {on !== 'cluster' && (
-          <label>
-            {on === 'topic' ? 'Topic' : 'Group'} name
-            <input
-              required
-              autocomplete="off"
-              spellcheck={false}
-              value={name}
-              onInput={({ currentTarget }) => setName(currentTarget.value)}
-            />
-          </label>
-        )}
-        <ErrorNotice error={error} />
-        <button class="primary" disabled={isBusy}>
-          Check
-        </button>
+    <FormDialog
+      title="Check a permission"
+      button="Check"
+      curl={buildJsonCurlCommand('POST', CHECK_PATH, request)}
+      onSubmit={submit}
+      onClose={onClose}
+      footer={
         <p role="status">
           {result?.body === body && (
             <>
@@ -82,11 +42,39 @@ export function PermissionCheckDialog({ keys, onClose }: { keys: readonly Key[];
             </>
           )}
         </p>
-      </form>
-      <CodeSnippet
-        text={buildCurlCommand(CHECK_PATH, { method: 'POST', contentType: JSON_TYPE, body })}
-        label="Equivalent curl command"
-      />
-    </Dialog>
+      }
+    >
+      <label>
+        API key
+        <select value={principal} onChange={({ currentTarget }) => setPrincipal(currentTarget.value)}>
+          <option value="anonymous">No key (anonymous)</option>
+          {keys.map((key) => (
+            <option key={key.id} value={`key:${key.id}`}>
+              {key.id}: {escapeBidiControls(key.name)}
+            </option>
+          ))}
+        </select>
+      </label>
+      <label>
+        Action
+        <select value={operation} onChange={({ currentTarget }) => setOperation(currentTarget.value)}>
+          {OPERATIONS.map((one) => (
+            <option key={one}>{one}</option>
+          ))}
+        </select>
+      </label>
+      {on !== 'cluster' && (
+        <label>
+          {on === 'topic' ? 'Topic' : 'Group'} name
+          <input
+            required
+            autocomplete="off"
+            spellcheck={false}
+            value={name}
+            onInput={({ currentTarget }) => setName(currentTarget.value)}
+          />
+        </label>
+      )}
+    </FormDialog>
   )
 }

@@ -3,12 +3,9 @@
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'
-import { JSON_TYPE, sendJson } from '../api/request.ts'
-import { buildCurlCommand } from '../api/curl.ts'
-import { useAsyncAction } from '../parts/action.ts'
-import { CodeSnippet } from '../parts/code-line.tsx'
-import { Dialog } from '../parts/dialog.tsx'
-import { ErrorNotice } from '../parts/notice.tsx'
+import { sendJson } from '../api/request.ts'
+import { buildJsonCurlCommand } from '../api/curl.ts'
+import { FormDialog } from '../parts/form-dialog.tsx'
 
 type Role = 'produce' | 'consume' | 'both' | 'monitor' | 'everything'
 
@@ -30,65 +27,53 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
   const [purpose, setPurpose] = useState<Role>('consume')
   const [topics, setTopics] = useState('*')
   const body = { name, grants: grantsFor(purpose, topics.split(/[\s,]+/).filter(Boolean)) }
-  const { isBusy, error, run } = useAsyncAction(async () => onCreated(await sendJson('POST', 'v1/keys', body)))
+  const submit = async (): Promise<void> => onCreated(await sendJson('POST', 'v1/keys', body))
   const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both'
   return (
-    <Dialog title="New API key" onClose={onClose}>
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          run()
-        }}
-      >
+    <FormDialog
+      title="New API key"
+      button="Create key"
+      curl={name === '' ? null : buildJsonCurlCommand('POST', 'v1/keys', body)}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <label>
+        Name
+        <input
+          required
+          maxLength={256}
+          placeholder="billing-service"
+          autocomplete="off"
+          value={name}
+          onInput={({ currentTarget }) => setName(currentTarget.value)}
+        />
+      </label>
+      <label>
+        Role
+        <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Role)}>
+          {Object.entries(ROLE_LABELS).map(([one, words]) => (
+            <option key={one} value={one}>
+              {words}
+            </option>
+          ))}
+        </select>
+      </label>
+      {isForTopics && (
         <label>
-          Name
+          Topics
           <input
             required
-            maxLength={256}
-            placeholder="billing-service"
             autocomplete="off"
-            value={name}
-            onInput={({ currentTarget }) => setName(currentTarget.value)}
+            spellcheck={false}
+            value={topics}
+            onInput={({ currentTarget }) => setTopics(currentTarget.value)}
           />
+          <small class="hint">
+            Separate topic names with commas. A trailing <code>*</code> matches a prefix, as in <code>logs.*</code>.
+          </small>
         </label>
-        <label>
-          Role
-          <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Role)}>
-            {Object.entries(ROLE_LABELS).map(([one, words]) => (
-              <option key={one} value={one}>
-                {words}
-              </option>
-            ))}
-          </select>
-        </label>
-        {isForTopics && (
-          <label>
-            Topics
-            <input
-              required
-              autocomplete="off"
-              spellcheck={false}
-              value={topics}
-              onInput={({ currentTarget }) => setTopics(currentTarget.value)}
-            />
-            <small class="hint">
-              Separate topic names with commas. A trailing <code>*</code> matches a prefix, as in <code>logs.*</code>.
-            </small>
-          </label>
-        )}
-        <ErrorNotice error={error} />
-        <button class="primary" disabled={isBusy}>
-          Create key
-        </button>
-      </form>
-      {name !== '' && (
-        <CodeSnippet
-          text={buildCurlCommand('v1/keys', { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-          label="Equivalent curl command"
-        />
       )}
-    </Dialog>
+    </FormDialog>
   )
 }
 

@@ -23,6 +23,15 @@ export function buildCurlCommand(
   return `curl${isImplied ? '' : ` -X ${method}`}${more.join('')}${data} ${shellQuote(toAbsoluteUrl(to))}`
 }
 
+/** Builds the curl command that is equivalent to `sendJson` with the same arguments. */
+export function buildJsonCurlCommand(
+  method: NonNullable<ApiRequestOptions['method']>,
+  to: string,
+  body: unknown,
+): string {
+  return buildCurlCommand(to, { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
+}
+
 /** Builds a curl command that streams NDJSON. `-N` makes curl print each line as it arrives. */
 export function buildStreamingCurlCommand(to: string): string {
   return `curl -N -H 'accept: application/x-ndjson' ${shellQuote(toAbsoluteUrl(to))}`

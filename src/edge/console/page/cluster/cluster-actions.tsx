@@ -6,6 +6,7 @@ import { isAllowedOnCluster } from '../api/access.ts'
 import { sendJson } from '../api/request.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { Dialog } from '../parts/dialog.tsx'
+import { DialogForm } from '../parts/form-dialog.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
 import { ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
@@ -44,14 +45,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
   })
   return (
     <Dialog title="Rebalance the cluster" onClose={onClose}>
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          if (shown === null) preview.run()
-          else balance.run()
-        }}
-      >
+      <DialogForm onSubmit={shown === null ? preview.run : balance.run}>
         <label>
           Rebalance
           <select
@@ -90,7 +84,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
             </button>
           </>
         )}
-      </form>
+      </DialogForm>
     </Dialog>
   )
 }

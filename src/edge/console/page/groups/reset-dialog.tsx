@@ -4,11 +4,12 @@
 import { useState } from 'preact/hooks'
 import type { Group, GroupResetDone } from '../../../../../openapi/client/types.gen.ts'
 import { apiPath } from '../api/urls.ts'
-import { JSON_TYPE, sendJson } from '../api/request.ts'
-import { buildCurlCommand } from '../api/curl.ts'
+import { sendJson } from '../api/request.ts'
+import { buildJsonCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
+import { DialogForm } from '../parts/form-dialog.tsx'
 import { formatCount, formatCountWithNoun, timeZoneLabel } from '../parts/format.ts'
 import { ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
@@ -51,14 +52,7 @@ export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialo
           {group.members.map(({ member }) => member).join(', ')}.
         </p>
       )}
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          if (shown === null) preview.run()
-          else reset.run()
-        }}
-      >
+      <DialogForm onSubmit={shown === null ? preview.run : reset.run}>
         <label>
           Topic or partition
           <select value={scope} onChange={({ currentTarget }) => change(() => setScope(currentTarget.value))}>
@@ -138,13 +132,10 @@ export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialo
             <button class="danger" disabled={typed !== group.group || reset.isBusy}>
               Reset offsets
             </button>
-            <CodeSnippet
-              text={buildCurlCommand(address, { method: 'POST', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-              label="Equivalent curl command"
-            />
+            <CodeSnippet text={buildJsonCurlCommand('POST', address, body)} label="Equivalent curl command" />
           </>
         )}
-      </form>
+      </DialogForm>
     </Dialog>
   )
 }

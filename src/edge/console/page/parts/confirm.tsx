@@ -3,10 +3,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
-import { useAsyncAction } from './action.ts'
-import { CodeSnippet } from './code-line.tsx'
-import { Dialog } from './dialog.tsx'
-import { ErrorNotice } from './notice.tsx'
+import { FormDialog } from './form-dialog.tsx'
 
 interface ConfirmDialogProps {
   readonly title: string
@@ -21,34 +18,28 @@ interface ConfirmDialogProps {
 
 export function ConfirmDialog({ title, name, button, curl, act, onClose, children }: ConfirmDialogProps) {
   const [typed, setTyped] = useState('')
-  const { isBusy, error, run } = useAsyncAction(act)
   return (
-    <Dialog title={title} onClose={onClose}>
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          run()
-        }}
-      >
-        {children}
-        <label>
-          <span>
-            Type <code>{name}</code> to confirm
-          </span>
-          <input
-            autocomplete="off"
-            spellcheck={false}
-            value={typed}
-            onInput={({ currentTarget }) => setTyped(currentTarget.value)}
-          />
-        </label>
-        <ErrorNotice error={error} />
-        <button class="danger" disabled={typed !== name || isBusy}>
-          {button}
-        </button>
-      </form>
-      <CodeSnippet text={curl} label="Equivalent curl command" />
-    </Dialog>
+    <FormDialog
+      title={title}
+      button={button}
+      isDestructive
+      canSubmit={typed === name}
+      curl={curl}
+      onSubmit={act}
+      onClose={onClose}
+    >
+      {children}
+      <label>
+        <span>
+          Type <code>{name}</code> to confirm
+        </span>
+        <input
+          autocomplete="off"
+          spellcheck={false}
+          value={typed}
+          onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+        />
+      </label>
+    </FormDialog>
   )
 }

@@ -2,12 +2,9 @@
 
 import { useState } from 'preact/hooks'
 import { apiPath } from '../api/urls.ts'
-import { JSON_TYPE, sendJson } from '../api/request.ts'
-import { buildCurlCommand } from '../api/curl.ts'
-import { useAsyncAction } from '../parts/action.ts'
-import { CodeSnippet } from '../parts/code-line.tsx'
-import { Dialog } from '../parts/dialog.tsx'
-import { ErrorNotice } from '../parts/notice.tsx'
+import { sendJson } from '../api/request.ts'
+import { buildJsonCurlCommand } from '../api/curl.ts'
+import { FormDialog } from '../parts/form-dialog.tsx'
 
 interface Draft {
   readonly name: string
@@ -31,11 +28,11 @@ export function NewScheduleDialog({ onClose, onDone }: { onClose: () => void; on
     topic,
     record: { value },
   }
-  const { isBusy, error, run } = useAsyncAction(async () => {
+  const submit = async (): Promise<void> => {
     await sendJson('PUT', at, body)
     onDone()
     onClose()
-  })
+  }
   const field = (label: string, key: keyof Draft, hint: string) => (
     <label>
       {label}
@@ -50,42 +47,30 @@ export function NewScheduleDialog({ onClose, onDone }: { onClose: () => void; on
     </label>
   )
   return (
-    <Dialog title="New schedule" onClose={onClose}>
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          run()
-        }}
-      >
-        {field('Name', 'name', 'nightly')}
-        {field('Interval or cron expression', 'when', '5m or 0 3 * * *')}
-        {isCron && (
-          <label>
-            Time zone
-            <select
-              value={timeZone}
-              onChange={({ currentTarget }) => setDraft({ ...draft, timeZone: currentTarget.value })}
-            >
-              {[...new Set(['UTC', BROWSER_TIME_ZONE])].map((zone) => (
-                <option key={zone}>{zone}</option>
-              ))}
-            </select>
-          </label>
-        )}
-        {field('Topic', 'topic', 'jobs')}
-        {field('Record value', 'value', 'clean up')}
-        <ErrorNotice error={error} />
-        <button class="primary" disabled={isBusy}>
-          Create schedule
-        </button>
-      </form>
-      {name !== '' && (
-        <CodeSnippet
-          text={buildCurlCommand(at, { method: 'PUT', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-          label="Equivalent curl command"
-        />
+    <FormDialog
+      title="New schedule"
+      button="Create schedule"
+      curl={name === '' ? null : buildJsonCurlCommand('PUT', at, body)}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      {field('Name', 'name', 'nightly')}
+      {field('Interval or cron expression', 'when', '5m or 0 3 * * *')}
+      {isCron && (
+        <label>
+          Time zone
+          <select
+            value={timeZone}
+            onChange={({ currentTarget }) => setDraft({ ...draft, timeZone: currentTarget.value })}
+          >
+            {[...new Set(['UTC', BROWSER_TIME_ZONE])].map((zone) => (
+              <option key={zone}>{zone}</option>
+            ))}
+          </select>
+        </label>
       )}
-    </Dialog>
+      {field('Topic', 'topic', 'jobs')}
+      {field('Record value', 'value', 'clean up')}
+    </FormDialog>
   )
 }

@@ -4,18 +4,13 @@
 import { useState } from 'preact/hooks'
 import { setApiKey } from '../api/key.ts'
 import { Dialog } from '../parts/dialog.tsx'
+import { DialogForm } from '../parts/form-dialog.tsx'
 
 export function ApiKeyDialog({ why }: { why: string }) {
   const [text, setText] = useState('')
   return (
     <Dialog title="API key required">
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          setApiKey(text.trim())
-        }}
-      >
+      <DialogForm onSubmit={() => setApiKey(text.trim())}>
         <p role="status">{why}</p>
         <label>
           API key
@@ -31,7 +26,7 @@ export function ApiKeyDialog({ why }: { why: string }) {
         </label>
         <p class="hint">The console does not save the key. You must enter it again after you reload the page.</p>
         <button class="primary">Sign in</button>
-      </form>
+      </DialogForm>
     </Dialog>
   )
 }

@@ -5,14 +5,11 @@ import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
-import { JSON_TYPE, sendJson } from '../api/request.ts'
-import { buildCurlCommand } from '../api/curl.ts'
-import { useAsyncAction } from '../parts/action.ts'
-import { CodeSnippet } from '../parts/code-line.tsx'
+import { sendJson } from '../api/request.ts'
+import { buildCurlCommand, buildJsonCurlCommand } from '../api/curl.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
-import { Dialog } from '../parts/dialog.tsx'
+import { FormDialog } from '../parts/form-dialog.tsx'
 import { formatBytes, formatCountWithNoun, formatExactDuration } from '../parts/format.ts'
-import { ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { navigateTo, buildRouteLink } from '../router.ts'
 
@@ -101,39 +98,29 @@ function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDi
   const given = text === '' ? null : typeof value === 'number' ? Number(text) : text
   const to = apiPath`v1/topics/${topic}`
   const body = { config: { [name]: given } }
-  const { isBusy, error, run } = useAsyncAction(async () => {
+  const submit = async (): Promise<void> => {
     await sendJson('PATCH', to, body)
     onChanged()
-  })
+  }
   return (
-    <Dialog title={`Edit ${name}`} onClose={onClose}>
-      <form
-        class="stack"
-        onSubmit={(event) => {
-          event.preventDefault()
-          run()
-        }}
-      >
-        <label>
-          {name}
-          <input
-            inputMode={typeof value === 'number' ? 'numeric' : 'text'}
-            pattern={typeof value === 'number' ? '-?[0-9]*' : undefined}
-            value={text}
-            onInput={({ currentTarget }) => setText(currentTarget.value)}
-          />
-          <small class="hint">Leave empty to use the default.</small>
-        </label>
-        <ErrorNotice error={error} />
-        <button class="primary" disabled={isBusy}>
-          Save
-        </button>
-      </form>
-      <CodeSnippet
-        text={buildCurlCommand(to, { method: 'PATCH', contentType: JSON_TYPE, body: JSON.stringify(body) })}
-        label="Equivalent curl command"
-      />
-    </Dialog>
+    <FormDialog
+      title={`Edit ${name}`}
+      button="Save"
+      curl={buildJsonCurlCommand('PATCH', to, body)}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <label>
+        {name}
+        <input
+          inputMode={typeof value === 'number' ? 'numeric' : 'text'}
+          pattern={typeof value === 'number' ? '-?[0-9]*' : undefined}
+          value={text}
+          onInput={({ currentTarget }) => setText(currentTarget.value)}
+        />
+        <small class="hint">Leave empty to use the default.</small>
+      </label>
+    </FormDialog>
   )
 }
 
