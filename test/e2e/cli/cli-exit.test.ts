@@ -198,3 +198,37 @@ test('the CLI escapes terminal control characters in server responses', async ()
   }
   await fake.stop(true)
 })
+
+test.each([
+  [401, 4],
+  [403, 4],
+  [503, 5],
+  [422, 1],
+])('produce --delay maps HTTP status %d to exit code %d', async (status, exitCode) => {
+  const fake = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch: () => Response.json({ detail: 'rejected' }, { status }),
+  })
+  const { code, err } = await runShell(`echo a | $naru produce t --delay 1h --server 127.0.0.1:${fake.port}`)
+  await fake.stop(true)
+  expect(err).toBe('naru: rejected (0 records scheduled before the error)\n')
+  expect(code).toBe(exitCode)
+})
+
+test.each([[''], ['--cron "0 9 * * *" --every 1h']])(
+  'schedule put exits with code 2 unless exactly one of --cron and --every is given: [%s]',
+  async (timing) => {
+    const { code, err } = await runShell(`$naru schedule put report --topic jobs --value 1 ${timing} $S`)
+    expect(err).toStartWith('naru: specify exactly one of --cron and --every')
+    expect(code).toBe(2)
+  },
+)
+
+test('topic alter rejects --replication-factor 0 and leaves the settings unchanged', async () => {
+  const before = await broker.call<{ config: object }>('PUT', '/v1/topics/factor', { partitions: 1 })
+  const { code, err } = await runShell('$naru topic alter factor --replication-factor 0 --config retentionMs=60000 $S')
+  expect(err).toContain('replicationFactor')
+  expect(code).toBe(1)
+  expect((await broker.call<{ config: object }>('GET', '/v1/topics/factor')).config).toEqual(before.config)
+})

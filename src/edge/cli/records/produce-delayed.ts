@@ -2,7 +2,7 @@
 // atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
 
 import { limits } from '../../../core/base/index.ts'
-import { CommandError, printJson, printSummary, formatRecordCount } from '../output.ts'
+import { errorWithOutcome, printJson, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
 
@@ -33,10 +33,7 @@ export async function produceDelayed(topic: string, options: DelayedProduceOptio
       const response = await remote.send(path, init)
       count += ((await response.json()) as { count: number }).count
     } catch (error) {
-      throw new CommandError(
-        `${error instanceof Error ? error.message : String(error)} (${formatRecordCount(count)} scheduled before the ` +
-          'error)',
-      )
+      throw errorWithOutcome(error, `${formatRecordCount(count)} scheduled before the error`)
     }
   }
   if (options.json === true) return printJson({ done: true, topic, count })

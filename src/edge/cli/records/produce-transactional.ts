@@ -4,6 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import {
   CommandError,
+  errorWithOutcome,
   exitCodeForSignal,
   printJson,
   ProgressDisplay,
@@ -73,9 +74,4 @@ function rejectOnSignal(): Promise<never> {
     process.once('SIGINT', stop)
     process.once('SIGTERM', stop)
   })
-}
-
-function errorWithOutcome(error: unknown, outcome: string): CommandError {
-  const why = error instanceof Error ? error.message : String(error)
-  return new CommandError(`${why} (${outcome})`, error instanceof CommandError ? error.exitCode : undefined)
 }

@@ -92,7 +92,7 @@ Example (retain at most 1 GB per partition, for at most one day):
     )
     .action(async (name: string, options: TopicOptions & AlterOptions) => {
       const { config, replicationFactor } = options
-      const body = { ...(config && { config }), ...(replicationFactor && { replicationFactor }) }
+      const body = { config, replicationFactor }
       await printTopic(options, await new ApiClient(options).call<TopicView>('PATCH', path(name), body))
     })
 

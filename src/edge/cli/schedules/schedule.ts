@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { limits } from '../../../core/base/index.ts'
 import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
-import { CommandError, print, printJson, printTable, warn } from '../output.ts'
+import { print, printJson, printTable, UsageError, warn } from '../output.ts'
 import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
@@ -121,8 +121,7 @@ async function put(
   name: string,
   { topic, value, key, cron, every, timeZone, missed, ...options }: PutOptions,
 ): Promise<void> {
-  if ((cron === undefined) === (every === undefined))
-    throw new CommandError('specify exactly one of --cron and --every')
+  if ((cron === undefined) === (every === undefined)) throw new UsageError('specify exactly one of --cron and --every')
   const record = { ...(key === undefined ? null : { key }), value: parseValueOption(value) }
   const body = { cron, every, timeZone, missed, topic, record }
   await printSchedule(options, await callBroker<CronScheduleResponse>(options, 'PUT', schedulePath(name), body))
