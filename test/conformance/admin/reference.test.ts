@@ -9,7 +9,7 @@ import {
   clusterExamples,
   type OperationExample,
   standaloneExamples,
-} from '../../../src/edge/server/document/reference/examples.ts'
+} from '../../../src/edge/server/document/reference/examples/index.ts'
 import { operationDescriptions } from '../../../src/edge/server/document/reference/descriptions.ts'
 import { problemCodes } from '../../../src/edge/wire/index.ts'
 import { startInProcessTarget } from '../target.ts'

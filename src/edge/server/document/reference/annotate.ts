@@ -2,7 +2,7 @@
 // table, so that the broker does not build them at startup.
 
 import { operationDescriptions } from './descriptions.ts'
-import { clusterExamples, type OperationExample, standaloneExamples } from './examples.ts'
+import { clusterExamples, type OperationExample, standaloneExamples } from './examples/index.ts'
 import { pathParameterDescriptions, responseHeaderDescriptions } from './parameters.ts'
 
 interface Body {

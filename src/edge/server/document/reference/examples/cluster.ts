@@ -1,0 +1,235 @@
+// Examples of the operations on brokers, replicas and the archive.
+
+import type { Examples } from './operation-example.ts'
+
+/** Examples by operation id that need several brokers or an archive. */
+export function clusterExamples(): Examples {
+  return {
+    verifyTopic: {
+      parameters: { topic: 'orders' },
+      body: { partition: 0 },
+      status: 200,
+      response: {
+        topic: 'orders',
+        partition: 0,
+        replicas: [
+          { broker: 1, state: 'ok', bytes: 311_296, repaired: 0, corrupt: [] },
+          { broker: 2, state: 'ok', bytes: 343_040, repaired: 1, corrupt: [] },
+        ],
+        nextOffset: null,
+      },
+    },
+    verifyArchive: {
+      body: { topic: 'orders', partition: 0 },
+      status: 200,
+      response: { objects: 1, bytes: 200589, damaged: [], nextOffset: null },
+    },
+    getArchive: {
+      status: 200,
+      response: {
+        brokers: [
+          {
+            broker: 1,
+            address: 'file:///mnt/archive',
+            state: 'ok',
+            detail: null,
+            since: null,
+            pending: { partitions: 0, bytes: 0, oldestSeconds: 0 },
+            unarchived: { records: 1, oldestSeconds: 4 },
+          },
+        ],
+      },
+    },
+    restoreArchive: {
+      body: { takeOver: true },
+      status: 200,
+      response: {
+        state: 'done',
+        objects: 1,
+        bytes: 200589,
+        topics: 1,
+        emptyTopics: 0,
+        groups: 0,
+        unknownObjects: 0,
+        skippedObjects: [],
+        seenAt: '2026-12-26T06:59:09.520Z',
+        lastRecordAt: '2026-12-26T06:59:07.659Z',
+      },
+    },
+    getCluster: {
+      status: 200,
+      response: {
+        clusterId: 'rc5v6xgnsqy643w5en7q',
+        controller: 1,
+        voters: [1, 2, 3],
+        brokers: [
+          { id: 1, state: 'live' },
+          { id: 3, state: 'live' },
+          { id: 2, state: 'live' },
+        ],
+        topics: 1,
+        partitions: 1,
+        health: { offline: 0, underMinIsr: 0, underReplicated: 0, moving: 0 },
+        version: '0.1.0',
+        featureLevel: 6,
+        featureLevelNewest: 6,
+      },
+    },
+    listBrokers: {
+      status: 200,
+      response: {
+        brokers: [
+          {
+            id: 1,
+            state: 'live',
+            address: 'http://naru-1:7070',
+            rack: null,
+            isController: true,
+            isVoter: true,
+            leads: 1,
+            replicas: 1,
+          },
+          {
+            id: 2,
+            state: 'live',
+            address: 'http://naru-2:7070',
+            rack: null,
+            isController: false,
+            isVoter: true,
+            leads: 0,
+            replicas: 1,
+          },
+          {
+            id: 3,
+            state: 'live',
+            address: 'http://naru-3:7070',
+            rack: null,
+            isController: false,
+            isVoter: true,
+            leads: 0,
+            replicas: 0,
+          },
+        ],
+      },
+    },
+    getBroker: {
+      parameters: { broker: 1 },
+      status: 200,
+      response: {
+        id: 1,
+        state: 'live',
+        address: 'http://naru-1:7070',
+        rack: null,
+        drains: 'none',
+        leads: 1,
+        replicas: 1,
+        moving: 0,
+        process: {
+          version: '0.1.0',
+          startedAt: '2026-12-26T06:59:13.270Z',
+          memoryBytes: 98549760,
+          openDescriptors: 37,
+          descriptorsMax: 20000,
+          disk: { state: 'ok', freeBytes: 82176957254, totalBytes: 270553174016, refuseBelowBytes: 1073741824 },
+        },
+      },
+    },
+    upgradeCluster: { body: { dryRun: true }, status: 200, response: { featureLevel: 6, was: 6, dryRun: true } },
+    movePartitionLeader: {
+      parameters: { topic: 'orders', partition: 0 },
+      body: { broker: 2 },
+      status: 200,
+      response: { topic: 'orders', partition: 0, leader: 2, replicas: [1, 2], adding: [], removing: [], isr: [1, 2] },
+    },
+    balanceCluster: {
+      body: { what: 'leaders', dryRun: true },
+      status: 200,
+      response: { moves: [{ topic: 'orders', partition: 0, from: 2, to: 1 }], left: 0, dryRun: true },
+    },
+    reassignPartition: {
+      parameters: { topic: 'orders', partition: 0 },
+      body: { replicas: [1, 2, 3] },
+      status: 202,
+      response: {
+        topic: 'orders',
+        partition: 0,
+        leader: 2,
+        replicas: [1, 2, 3],
+        adding: [3],
+        removing: [],
+        isr: [1, 2],
+      },
+    },
+    listReassignments: {
+      status: 200,
+      response: {
+        reassignments: [
+          {
+            topic: 'orders',
+            partition: 0,
+            leader: 2,
+            replicas: [1, 2, 3],
+            adding: [3],
+            removing: [],
+            isr: [1, 2],
+            bytes: 88,
+            bytesToGo: 88,
+          },
+        ],
+      },
+    },
+    cancelReassignment: {
+      parameters: { topic: 'orders', partition: 0 },
+      status: 200,
+      response: { topic: 'orders', partition: 0, leader: 2, replicas: [1, 2], adding: [], removing: [], isr: [1, 2] },
+    },
+    drainBroker: {
+      parameters: { broker: 2 },
+      body: { replicas: false },
+      status: 202,
+      response: {
+        id: 2,
+        state: 'live',
+        address: 'http://naru-2:7070',
+        rack: null,
+        drains: 'leaders',
+        leads: 0,
+        replicas: 1,
+        moving: 0,
+      },
+    },
+    undrainBroker: {
+      parameters: { broker: 2 },
+      status: 200,
+      response: {
+        id: 2,
+        state: 'live',
+        address: 'http://naru-2:7070',
+        rack: null,
+        drains: 'none',
+        leads: 0,
+        replicas: 1,
+        moving: 0,
+      },
+    },
+    addVoter: { parameters: { broker: 3 }, status: 200, response: { voters: [1, 2, 3] } },
+    recoverPartition: {
+      parameters: { topic: 'orders', partition: 0 },
+      body: { broker: 5, acceptDataLoss: true },
+      status: 200,
+      response: {
+        topic: 'orders',
+        partition: 0,
+        leader: 5,
+        replicas: [4, 5],
+        adding: [],
+        removing: [],
+        isr: [5],
+        lostFrom: 1,
+      },
+    },
+    forgetBroker: { parameters: { broker: 4, lost: true }, status: 200, response: { broker: 4, left: 0 } },
+    replaceBroker: { parameters: { broker: 5 }, body: { acceptDataLoss: true }, status: 200, response: { broker: 5 } },
+    removeVoter: { parameters: { broker: 3 }, status: 200, response: { voters: [1, 2, 4] } },
+  }
+}
