@@ -4,7 +4,8 @@
 import type { Command } from 'commander'
 import { escapeControlChars } from '../../core/base/index.ts'
 import { EXIT_CODES, print, printJson } from './output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from './api-client.ts'
+import { ApiClient, type ApiClientOptions } from './api-client.ts'
+import { addConnectionOptions } from './remote-command.ts'
 
 interface CheckOptions extends ApiClientOptions {
   topic?: string
@@ -14,7 +15,7 @@ interface CheckOptions extends ApiClientOptions {
 }
 
 export function addAccessCommand(program: Command): void {
-  program
+  const command = program
     .command('access')
     .description('check permissions')
     .command('check <action>')
@@ -24,8 +25,7 @@ export function addAccessCommand(program: Command): void {
     .option('--topic <topic>', 'topic to check')
     .option('--group <group>', 'consumer group to check; without --topic or --group, the cluster is checked')
     .option('--principal <name>', 'principal to check, such as key:ID (default: the caller)')
-    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
+  addConnectionOptions(command)
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  naru access check write --topic orders --key-file shop.key')
     .action(checkAccess)

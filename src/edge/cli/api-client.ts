@@ -10,7 +10,8 @@ import { describeCertificateError } from './certificate-error.ts'
 import { CommandError, EXIT_CODES, UsageError } from './output.ts'
 import { loadActiveProfile } from './profile.ts'
 
-const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
+/** The environment variable that provides the default for `--key-file`. */
+export const KEY_FILE_VARIABLE = 'NARU_KEY_FILE'
 const SERVER_VARIABLE = process.env['NARU_SERVER'] || null
 const profile = SERVER_VARIABLE === null ? loadActiveProfile() : null
 /** URL of a local broker on the default port. */
@@ -56,12 +57,6 @@ export interface ApiClientOptions {
   /** Whether to use HTTP/2 exclusively. Bun's client supports it only over TLS. */
   http2?: boolean
 }
-
-/** The `--key-file` option of every command that contacts a broker. */
-export const KEY_FILE_OPTION = [
-  '--key-file <file>',
-  `file that contains the API key (or set ${KEY_FILE_VARIABLE})`,
-] as const
 
 export class ApiClient {
   /** Base URLs of the brokers, without a trailing slash. */

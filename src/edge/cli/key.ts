@@ -8,7 +8,8 @@ import { hostRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption } from './duration.ts'
 import { CommandError, isTerminal, print, printJson, printTable } from './output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from './api-client.ts'
+import { ApiClient } from './api-client.ts'
+import { remoteSubcommands } from './remote-command.ts'
 
 interface KeyOptions {
   server: string
@@ -33,12 +34,7 @@ export function addKeyCommand(program: Command): void {
     .addHelpText('after', '\nExample:\n  naru key new > admin.key && naru serve --admin-key-file admin.key')
     .action(() => printSecret(generateApiKey((bytes) => hostRandom.fill(bytes))))
 
-  const sub = (usage: string, description: string): Command =>
-    key
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
+  const sub = remoteSubcommands(key, { json: false })
 
   sub('create <name>', 'create an API key and print its secret, which cannot be retrieved later')
     .requiredOption('--actions <names>', 'comma-separated actions to allow, such as read,write,create', parseCommaList)

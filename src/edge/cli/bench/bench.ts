@@ -14,7 +14,8 @@ import {
   QUIET_OPTION,
 } from '../output.ts'
 import { parseDurationOption } from '../duration.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 import { padWithRandomHex } from './filler.ts'
 import {
   DeliveryTracker,
@@ -69,11 +70,7 @@ const PRODUCER_BENCH_DESCRIPTIONS: Readonly<Record<Exclude<BenchKind, 'consume'>
 export function addBenchCommand(program: Command): void {
   const bench = program.command('bench').description('measure the throughput and latency of a broker')
   const sub = (name: string, description: string): Command =>
-    bench
-      .command(name)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
+    addConnectionOptions(bench.command(name).description(description))
       .option('--topic <topic>', 'existing topic to use (default: a temporary topic)')
       .option('--clients <number>', 'number of concurrent requests', parsePositiveInteger, 32)
       .addOption(

@@ -15,7 +15,8 @@ import {
   ProgressDisplay,
   QUIET_OPTION,
 } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 
 interface Options {
   server: string
@@ -24,10 +25,7 @@ interface Options {
 
 export function addArchiveCommands(program: Command): void {
   const options = (command: Command): Command =>
-    command
-      .option('--server <url>', 'URL of any broker', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+    addConnectionOptions(command, 'URL of any broker').option('--json', 'print JSON')
   const archive = program.command('archive').description('inspect the archive of closed segments')
   options(
     archive.command('status').description('show the archive state of each broker and how much is not archived yet'),

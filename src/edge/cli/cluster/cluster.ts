@@ -10,7 +10,8 @@ import type {
   VotersView,
 } from '../../wire/index.ts'
 import { print, printJson, printTable } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { ANY_BROKER_HELP, remoteSubcommands } from '../remote-command.ts'
 import { addHealthCommand } from '../operate/health.ts'
 import { addRecoverQuorumCommand } from './recover-quorum.ts'
 import { addReplicaCommands, parseBrokerId } from './replicas.ts'
@@ -22,13 +23,7 @@ interface ClusterOptions {
 
 export function addClusterCommand(program: Command): void {
   const cluster = program.command('cluster').description('inspect and manage brokers, voters and partition replicas')
-  const sub = (usage: string, description: string): Command =>
-    cluster
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'URL of any broker in the cluster', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+  const sub = remoteSubcommands(cluster, { serverHelp: ANY_BROKER_HELP })
 
   sub('status', 'show the brokers, the controller and the voters')
     .addHelpText(

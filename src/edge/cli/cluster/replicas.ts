@@ -16,6 +16,7 @@ import type { TopicView } from '../../wire/index.ts'
 import { parseDurationOption } from '../duration.ts'
 import { UsageError, print, printJson, printTable, QUIET_OPTION } from '../output.ts'
 import { BrokerResponseError, ApiClient } from '../api-client.ts'
+import type { AddRemoteSubcommand } from '../remote-command.ts'
 import { formatReassignmentProgress, waitForReassignments } from './reassignment-progress.ts'
 
 interface Options {
@@ -26,7 +27,7 @@ interface Options {
 }
 
 /** Registers the replica commands. `sub` creates a subcommand of `naru cluster` with the common options. */
-export function addReplicaCommands(sub: (usage: string, description: string) => Command): void {
+export function addReplicaCommands(sub: AddRemoteSubcommand): void {
   const subWithWait = (usage: string, description: string): Command =>
     sub(usage, description)
       .option(

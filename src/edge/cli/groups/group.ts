@@ -5,7 +5,8 @@ import type { Command } from 'commander'
 import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { remoteSubcommands } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface GroupOptions {
@@ -31,13 +32,7 @@ const path = (group: string): string => `/v1/groups/${encodeURIComponent(group)}
 
 export function addGroupCommand(program: Command): void {
   const group = program.command('group').description('list, describe, reset and delete consumer groups')
-  const sub = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+  const sub = remoteSubcommands(group)
 
   sub('list', 'list consumer groups')
     .option('--prefix <text>', 'list only groups whose name starts with this prefix')

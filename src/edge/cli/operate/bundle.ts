@@ -7,7 +7,8 @@ import { dirname } from 'node:path'
 import { type Command, Option } from 'commander'
 import type { BrokerListView, EventListView } from '../../wire/index.ts'
 import { formatAge, formatBytes, CommandError, UsageError, print } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { addConnectionOptions, ANY_BROKER_HELP } from '../remote-command.ts'
 import { runDiagnostics } from './doctor.ts'
 import { parseDurationOption } from '../duration.ts'
 import { NameHasher } from './name-hasher.ts'
@@ -54,7 +55,7 @@ const LOG_BYTES_MAX = 32 << 20
 const SINCE_MS_MAX = 7 * 86_400_000
 
 export function addDebugCommand(program: Command): void {
-  program
+  const command = program
     .command('debug')
     .description('collect diagnostics for a bug report')
     .command('bundle')
@@ -78,9 +79,7 @@ export function addDebugCommand(program: Command): void {
         'replace names, addresses and messages with hashes, and write the mapping to a separate file',
       ).conflicts('logFile'),
     )
-    .option('--server <url>', 'URL of any broker in the cluster', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
-    .action(bundle)
+  addConnectionOptions(command, ANY_BROKER_HELP).action(bundle)
 }
 
 async function bundle({ output, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {

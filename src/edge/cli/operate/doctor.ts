@@ -5,13 +5,8 @@
 import type { Command } from 'commander'
 import type { HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, formatTable, tableWidthMax } from '../output.ts'
-import {
-  KEY_FILE_OPTION,
-  ApiClient,
-  type ApiClientOptions,
-  DEFAULT_SERVER_URL,
-  LOCAL_BROKER_URL,
-} from '../api-client.ts'
+import { ApiClient, type ApiClientOptions, LOCAL_BROKER_URL } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 import { runBrokerChecks } from './broker-checks.ts'
 import { formatHealthReport } from './health.ts'
 import { type DoctorCheck, runDataDirectoryChecks, runHostChecks } from './host-checks.ts'
@@ -24,7 +19,7 @@ interface DoctorOptions extends ApiClientOptions {
 }
 
 export function addDoctorCommand(program: Command): void {
-  program
+  const command = program
     .command('doctor')
     .description(
       'check that this host is suitable for a broker and that the cluster is healthy; exit with code 3 if a ' +
@@ -35,10 +30,7 @@ export function addDoctorCommand(program: Command): void {
       '--config <file>',
       'also check this broker config file, including the paths, port and host names that it specifies',
     )
-    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
-    .option('--json', 'print JSON')
-    .action(doctor)
+  addConnectionOptions(command).option('--json', 'print JSON').action(doctor)
 }
 
 async function doctor(options: DoctorOptions): Promise<void> {

@@ -1,11 +1,11 @@
 // `naru cluster health`: prints the report of `GET /v1/health`, grouped by cause. Exits with code 3 if there are
 // findings, so that a script can continue only when the cluster is healthy.
 
-import type { Command } from 'commander'
 import { escapeControlChars } from '../../../core/base/index.ts'
 import type { FindingView, HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import type { AddRemoteSubcommand } from '../remote-command.ts'
 import { parseDurationOption } from '../duration.ts'
 
 interface HealthOptions extends ApiClientOptions {
@@ -19,7 +19,7 @@ interface HealthOptions extends ApiClientOptions {
 const POLL_INTERVAL_MS = 1_000
 
 /** Registers `naru cluster health`. `sub` creates a subcommand of `naru cluster` with the common options. */
-export function addHealthCommand(sub: (usage: string, description: string) => Command): void {
+export function addHealthCommand(sub: AddRemoteSubcommand): void {
   sub('health', 'list current problems and how to fix them; exits with code 3 if there are any')
     .option('--wait <duration>', 'wait up to this long for all problems to clear, for example 5m', parseDurationOption)
     .option('--watch', 'keep running, and print the report whenever a problem appears or clears')

@@ -3,7 +3,8 @@
 
 import type { Command } from 'commander'
 import { CommandError, EXIT_CODES } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 import { parseDurationOption } from '../duration.ts'
 
 interface ReadyOptions extends ApiClientOptions {
@@ -14,7 +15,7 @@ interface ReadyOptions extends ApiClientOptions {
 const RETRY_INTERVAL_MS = 200
 
 export function addReadyCommand(program: Command): void {
-  program
+  const command = program
     .command('ready')
     .description('check whether the broker is ready; exit with code 0 if it is and 5 if it is not')
     .option(
@@ -23,20 +24,18 @@ export function addReadyCommand(program: Command): void {
       parseDurationOption,
       0,
     )
-    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
-    .action(async ({ wait, ...options }: ReadyOptions) => {
-      const remote = new ApiClient(options)
-      const untilMs = performance.now() + wait
-      for (;;) {
-        try {
-          await remote.send('/readyz', { method: 'GET' })
-          return
-        } catch (error) {
-          const isRetryable = error instanceof CommandError && error.exitCode === EXIT_CODES.tryAgain
-          if (!isRetryable || performance.now() >= untilMs) throw error
-        }
-        await Bun.sleep(RETRY_INTERVAL_MS)
+  addConnectionOptions(command).action(async ({ wait, ...options }: ReadyOptions) => {
+    const remote = new ApiClient(options)
+    const untilMs = performance.now() + wait
+    for (;;) {
+      try {
+        await remote.send('/readyz', { method: 'GET' })
+        return
+      } catch (error) {
+        const isRetryable = error instanceof CommandError && error.exitCode === EXIT_CODES.tryAgain
+        if (!isRetryable || performance.now() >= untilMs) throw error
       }
-    })
+      await Bun.sleep(RETRY_INTERVAL_MS)
+    }
+  })
 }

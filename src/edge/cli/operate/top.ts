@@ -5,13 +5,8 @@
 import type { Command } from 'commander'
 import { escapeControlChars } from '../../../core/base/index.ts'
 import { CommandError, EXIT_CODES, isTerminal, print, printJson, tableWidthMax } from '../output.ts'
-import {
-  KEY_FILE_OPTION,
-  BrokerResponseError,
-  ApiClient,
-  type ApiClientOptions,
-  DEFAULT_SERVER_URL,
-} from '../api-client.ts'
+import { BrokerResponseError, ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { addConnectionOptions, ANY_BROKER_HELP } from '../remote-command.ts'
 import { INITIAL_TOP_VIEW, TOP_KEY_HELP, splitKeyPresses, type TopViewState, applyKeyPress } from './top-keys.ts'
 import { fetchTopSnapshot, renderTopSnapshot, type TopScreen, renderTopScreen } from './top-screen.ts'
 
@@ -26,13 +21,12 @@ const ENTER_ALTERNATE_SCREEN = '\x1b[?1049h\x1b[?25l'
 const LEAVE_ALTERNATE_SCREEN = '\x1b[?25h\x1b[?1049l'
 
 export function addTopCommand(program: Command): void {
-  program
+  const command = program
     .command('top')
     .description(
       'show live throughput for brokers and the busiest topics, and the consumer groups with the highest lag',
     )
-    .option('--server <url>', 'URL of any broker in the cluster', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
+  addConnectionOptions(command, ANY_BROKER_HELP)
     .option('--once', 'print one snapshot and exit')
     .option('--json', 'print one snapshot as JSON and exit')
     .addHelpText(

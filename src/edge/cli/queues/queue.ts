@@ -5,7 +5,8 @@ import { type Command, Option } from 'commander'
 import type { QueueView } from '../../api/queues/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { remoteSubcommands } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 
@@ -49,13 +50,7 @@ export const queuePath = (topic: string, queue: string): string =>
 
 export function addQueueCommand(program: Command): void {
   const group = program.command('queue').description('create, list, describe, receive from, redrive and delete queues')
-  const sub = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+  const sub = remoteSubcommands(group)
 
   sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
     .option(

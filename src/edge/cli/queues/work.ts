@@ -8,7 +8,8 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { type Job, Worker } from '../../../client/index.ts'
 import { escapeControlChars } from '../../../core/base/index.ts'
 import { CommandError } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 import { queuePath } from './queue.ts'
 
 interface WorkOptions extends ApiClientOptions {
@@ -25,13 +26,12 @@ const STDERR_TAIL_CHARS = 4_096
 const STDERR_DRAIN_TIMEOUT_MS = 1_000
 
 export function addWorkCommand(program: Command): void {
-  program
+  const command = program
     .command('work <topic> <command...>')
     .description('run a command for each record in a queue; creates the queue if it does not exist')
     .requiredOption('--queue <queue>', 'queue name')
     .option('--concurrency <number>', 'number of commands to run in parallel', parseConcurrency, 1)
-    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
+  addConnectionOptions(command)
     .addHelpText(
       'after',
       `

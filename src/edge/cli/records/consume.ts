@@ -12,7 +12,8 @@ import {
   QUIET_OPTION,
   warnIfBlockedByTransaction,
 } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 import { consumeAsMember } from './consume-group.ts'
 import { followTopic } from './follow.ts'
 import { searchTopic } from './search.ts'
@@ -35,7 +36,7 @@ interface ConsumeOptions {
 }
 
 export function addConsumeCommand(program: Command): void {
-  program
+  const command = program
     .command('consume <topic>')
     .description('print the records of a topic, one per line')
     .option(
@@ -78,8 +79,7 @@ export function addConsumeCommand(program: Command): void {
     .option('--member <name>', 'member name in the group (default: generated)')
     .option('--json', 'same as --format record')
     .option(QUIET_OPTION[0], 'do not show search progress')
-    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
+  addConnectionOptions(command)
     .addOption(
       new Option('--timeout <duration>', 'timeout for each request, such as 10s; cannot be used with --follow')
         .argParser(parseDurationOption)

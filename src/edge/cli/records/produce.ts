@@ -16,7 +16,8 @@ import {
   printSummary,
   formatRecordCount,
 } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { addConnectionOptions } from '../remote-command.ts'
 import { LineRecordParser } from './line-records.ts'
 import { type DelayedProduceOptions, produceDelayed } from './produce-delayed.ts'
 import { formatInputProgress, uploadWithIdempotencyKey } from './produce-upload.ts'
@@ -37,7 +38,7 @@ const SLICE_BYTES = 8 * 1024
 const PROGRESS_INTERVAL_MS = 250
 
 export function addProduceCommand(program: Command): void {
-  program
+  const command = program
     .command('produce <topic>')
     .description('send each line of standard input to a topic as a record')
     .option(
@@ -74,8 +75,7 @@ export function addProduceCommand(program: Command): void {
         .choices(['all', '1', '0'])
         .default('all'),
     )
-    .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-    .option(...KEY_FILE_OPTION)
+  addConnectionOptions(command)
     .option('--json', 'print the result as JSON')
     .option(...QUIET_OPTION)
     .addHelpText(

@@ -11,7 +11,8 @@ import {
 } from '../../wire/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { remoteSubcommands } from '../remote-command.ts'
 import { verifyTopic } from './topic-verify.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
@@ -30,13 +31,7 @@ const path = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}
 
 export function addTopicCommand(program: Command): void {
   const topic = program.command('topic').description('create, list, describe, alter, grow, trim and delete topics')
-  const sub = (usage: string, description: string): Command =>
-    topic
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+  const sub = remoteSubcommands(topic)
 
   sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
     .option('--partitions <count>', 'number of partitions', parseNonNegativeIntegerOption)

@@ -5,7 +5,8 @@ import { limits } from '../../../core/base/index.ts'
 import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { print, printJson, printTable, UsageError, warn } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
+import { remoteSubcommands } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface ScheduleOptions {
@@ -27,13 +28,7 @@ const schedulePath = (name: string): string => `/v1/schedules/${encodeURICompone
 
 export function addScheduleCommand(program: Command): void {
   const group = program.command('schedule').description('manage recurring schedules and list delayed records')
-  const sub = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+  const sub = remoteSubcommands(group)
 
   sub('put <name>', 'create or replace a recurring schedule')
     .requiredOption('--topic <topic>', 'topic to deliver the record to')

@@ -3,7 +3,8 @@
 import { type Command } from 'commander'
 import type { TransactionOutcomeView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'
 import { print, printJson, printTable } from '../output.ts'
-import { KEY_FILE_OPTION, ApiClient, type ApiClientOptions, DEFAULT_SERVER_URL } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { remoteSubcommands } from '../remote-command.ts'
 
 interface TransactionOptions extends ApiClientOptions {
   json?: boolean
@@ -19,13 +20,7 @@ const path = (transaction: string): string => `/v1/transactions/${encodeURICompo
 
 export function addTransactionCommand(program: Command): void {
   const group = program.command('transaction').description('list, describe and abort transactions')
-  const sub = (usage: string, description: string): Command =>
-    group
-      .command(usage)
-      .description(description)
-      .option('--server <url>', 'broker URL', DEFAULT_SERVER_URL)
-      .option(...KEY_FILE_OPTION)
-      .option('--json', 'print JSON')
+  const sub = remoteSubcommands(group)
 
   sub('list', 'list incomplete transactions, oldest first')
     .option('--state <state>', 'list transactions in this state: open, committing, aborting, committed or aborted')
