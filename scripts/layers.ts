@@ -658,7 +658,7 @@ const LAYERS: readonly Layer[] = [
         'edge/api/replication',
         'edge/node',
       ],
-      packages: ['bun', 'commander', 'node'],
+      packages: ['bun', 'commander', 'node', GENERATED_CLIENT],
     },
   },
   {

@@ -2,6 +2,7 @@
 // is denied, the exit code is the same as for any unauthorized command.
 
 import type { Command } from 'commander'
+import type { AccessTold } from '../../../openapi/client/types.gen.ts'
 import { escapeControlChars } from '../../core/base/index.ts'
 import { EXIT_CODES, print, printJson } from './output.ts'
 import { ApiClient, type ApiClientOptions } from './api-client.ts'
@@ -34,11 +35,7 @@ export function addAccessCommand(program: Command): void {
 async function checkAccess(action: string, options: CheckOptions): Promise<void> {
   const { topic, group, principal } = options
   const request = { action, topic, group, principal }
-  const result = await new ApiClient(options).call<{ allowed: boolean; because: string }>(
-    'POST',
-    '/v1/access/check',
-    request,
-  )
+  const result = await new ApiClient(options).call<AccessTold>('POST', '/v1/access/check', request)
   if (options.json === true) await printJson(result)
   else await print(`${result.allowed ? 'yes' : 'no'}: ${escapeControlChars(result.because)}\n`)
   if (!result.allowed) process.exitCode = EXIT_CODES.notAllowed

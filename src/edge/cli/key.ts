@@ -3,6 +3,7 @@
 
 import { fchmodSync, fstatSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
+import type { KeyList, NewKey } from '../../../openapi/client/types.gen.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { hostRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
@@ -59,7 +60,7 @@ export function addKeyCommand(program: Command): void {
       const { actions, topics, groups, cluster, quota } = options
       const grants = [{ actions, topics, groups, cluster }]
       const remote = new ApiClient(options)
-      const made = await remote.call<{ key: string }>('POST', '/v1/keys', {
+      const made = await remote.call<NewKey>('POST', '/v1/keys', {
         name,
         grants,
         quota: quota && parseQuotas(quota),
@@ -91,7 +92,7 @@ export function addKeyCommand(program: Command): void {
     .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
       failIfTerminal()
       const path = `/v1/keys/${encodeURIComponent(id)}/rotate`
-      const made = await new ApiClient(options).call<{ key: string }>('POST', path, { overlapMs: options.overlap })
+      const made = await new ApiClient(options).call<NewKey>('POST', path, { overlapMs: options.overlap })
       await printSecret(made.key)
     })
 
@@ -104,10 +105,7 @@ export function addKeyCommand(program: Command): void {
 async function listAll(remote: ApiClient): Promise<ApiKeyView[]> {
   const keys: ApiKeyView[] = []
   for (let after: string | null = ''; after !== null;) {
-    const page: { keys: ApiKeyView[]; after: string | null } = await remote.call(
-      'GET',
-      `/v1/keys?limit=1000&after=${after}`,
-    )
+    const page: KeyList = await remote.call('GET', `/v1/keys?limit=1000&after=${after}`)
     keys.push(...page.keys)
     after = page.after
   }

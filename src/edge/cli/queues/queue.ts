@@ -2,6 +2,7 @@
 // dead records.
 
 import { type Command, Option } from 'commander'
+import type { HeldRecords, QueueList, Settled } from '../../../../openapi/client/types.gen.ts'
 import type { QueueView } from '../../api/queues/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
@@ -97,7 +98,7 @@ export function addQueueCommand(program: Command): void {
 
   sub('list <topic>', 'list the queues of a topic').action(async (topic: string, options: QueueCommandOptions) => {
     const path = `/v1/topics/${encodeURIComponent(topic)}/queues`
-    const { queues } = await new ApiClient(options).call<{ queues: QueueView[] }>('GET', path)
+    const { queues } = await new ApiClient(options).call<QueueList>('GET', path)
     return options.json === true ? printJson(queues) : printQueues(queues)
   })
 
@@ -133,7 +134,7 @@ export function addQueueCommand(program: Command): void {
     .action(async (topic: string, queue: string, { state, limit, ...options }: PeekOptions) => {
       const path = `${queuePath(topic, queue)}/records?state=${state}&limit=${limit}`
       const response = await new ApiClient(options).send(path, { method: 'GET' })
-      const { records } = parseJsonLossless(await response.text()) as { records: object[] }
+      const { records } = parseJsonLossless(await response.text()) as HeldRecords
       return printRecords(records.map((record) => `${JSON.stringify(record)}\n`).join(''))
     })
 
@@ -151,7 +152,7 @@ export function addQueueCommand(program: Command): void {
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { from, until, limit } = options
       const path = `${queuePath(topic, queue)}/redrive`
-      const done = await new ApiClient(options).call<{ count: number }>('POST', path, { from, until, limit })
+      const done = await new ApiClient(options).call<Settled>('POST', path, { from, until, limit })
       return options.json === true ? printJson(done) : print(`returned ${formatRecordCount(done.count)} to the queue\n`)
     })
 

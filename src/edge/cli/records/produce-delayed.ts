@@ -1,6 +1,7 @@
 // `naru produce --delay` and `--at`: schedules the lines of standard input for delayed delivery. Each request is stored
 // atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
 
+import type { Produced } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
 import { errorWithOutcome, printJson, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
@@ -31,7 +32,7 @@ export async function produceDelayed(topic: string, options: DelayedProduceOptio
     try {
       const init = { method: 'POST', body, headers }
       const response = await remote.send(path, init)
-      count += ((await response.json()) as { count: number }).count
+      count += ((await response.json()) as Produced).count
     } catch (error) {
       throw errorWithOutcome(error, `${formatRecordCount(count)} scheduled before the error`)
     }

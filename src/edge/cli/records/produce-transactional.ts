@@ -1,6 +1,7 @@
 // `naru produce --transaction`: produces all of standard input atomically. The input is streamed as one request in a
 // transaction, which is committed when the input ends. An earlier failure or signal aborts the transaction.
 
+import type { Produced, TransactionBegun } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
 import {
   CommandError,
@@ -24,7 +25,7 @@ export async function produceInTransaction(topic: string, options: UploadOptions
   const remote = new ApiClient(options)
   // Use the maximum timeout, because the duration of the input is unknown.
   const request = { timeoutMs: limits.TRANSACTION_MS_MAX }
-  const { transaction } = await remote.call<{ transaction: string }>('POST', '/v1/transactions', request)
+  const { transaction } = await remote.call<TransactionBegun>('POST', '/v1/transactions', request)
   const path = `/v1/transactions/${encodeURIComponent(transaction)}`
   let count: number
   try {
@@ -61,7 +62,7 @@ async function sendInput(remote: ApiClient, path: string, options: UploadOptions
       body,
       headers: { 'content-type': linesContentType(options) },
     })
-    return ((await response.json()) as { count: number }).count
+    return ((await response.json()) as Produced).count
   } finally {
     progress.end()
   }

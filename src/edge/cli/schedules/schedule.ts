@@ -1,6 +1,7 @@
 // `naru schedule`: manages recurring schedules and lists delayed records.
 
 import type { Command } from 'commander'
+import type { ScheduleList } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
 import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
@@ -48,7 +49,7 @@ export function addScheduleCommand(program: Command): void {
     .action(put)
 
   sub('list', 'list recurring schedules').action(async (options: ScheduleOptions) => {
-    const { schedules } = await callBroker<{ schedules: CronScheduleResponse[] }>(options, 'GET', '/v1/schedules')
+    const { schedules } = await callBroker<ScheduleList>(options, 'GET', '/v1/schedules')
     if (options.json === true) return printJson(schedules)
     return printTable(['SCHEDULE', 'WHEN', 'ZONE', 'TOPIC', 'STATE', 'NEXT'], schedules.map(rowOf))
   })
