@@ -22,7 +22,7 @@ import {
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Archive, Clock, Codec, Events, Meter, Random } from '../ports/index.ts'
-import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
+import { type CoordinatedService, CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal, ReaderScheduler } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import { TopicRoute } from '../replicas/index.ts'
@@ -98,7 +98,7 @@ const RESTORE_RESPONSE_WAIT_MS = 5_000
 const CLOSE_TIMEOUT_MS = 2_000
 const EMPTY_ARCHIVE_REPLY: ArchivedLogReply = { kind: 'archive-read', startOffset: 0, parts: [], isMore: false }
 
-export class ArchiveService {
+export class ArchiveService implements CoordinatedService {
   /** Null if this broker has no archive storage. */
   readonly store: ArchiveStore | null
   readonly #options: ArchiveServiceOptions
@@ -305,7 +305,6 @@ export class ArchiveService {
     store.close()
   }
 
-  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinators.close()
   }

@@ -165,8 +165,7 @@ export class Broker {
     await this.member.close()
     timers.close()
     await metadata.close()
-    const coordinated = [this.groups, this.queues, this.schedules, this.transactions, this.archives]
-    await Promise.all(coordinated.map((one) => one.close()))
+    await Promise.all(this.#parts.services.map((service) => service.close()))
     replication.close()
     const isComplete = !replicas.hasUnverified
     await replicas.close()

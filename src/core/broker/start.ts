@@ -68,7 +68,7 @@ import {
   TransactionService,
   TRANSACTION_PROTOCOL,
 } from '../transactions/index.ts'
-import { PeerCommandRegistry } from '../coordinator/index.ts'
+import { type CoordinatedService, PeerCommandRegistry } from '../coordinator/index.ts'
 
 export interface BrokerOptions {
   disk: Disk
@@ -147,6 +147,8 @@ export interface BrokerComponents {
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
   readonly archives: ArchiveService
+  /** All services that keep their state in an internal topic. */
+  readonly services: readonly CoordinatedService[]
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
   readonly cleanStop: CleanShutdownMarker | null
   /** Records broker starts, to detect a rolled-back data folder. Null on a standalone broker. */
@@ -269,16 +271,10 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
       return location.kind === 'led' && location.nodeId === nodeId
     },
     onRouted({ name }) {
-      archives.topicChanged(name)
-      groups.topicChanged(name)
-      queues.topicChanged(name)
-      schedules.topicChanged(name)
-      transactions.topicChanged(name)
+      for (const service of services) service.topicChanged(name)
     },
     onRemoved() {
-      groups.topicRemoved()
-      queues.topicRemoved()
-      schedules.topicRemoved()
+      for (const service of services) service.topicRemoved?.()
     },
     featureLevel: () => metadata.image.featureLevel,
     isUnclean: cleanStop?.wasClean === false,
@@ -441,6 +437,10 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     hasLease: () => member.hasLease,
   })
 
+  // The archive service is first, so that it attaches a topic's archived records to the replicas before another service
+  // reads that topic.
+  const services: readonly CoordinatedService[] = [archives, groups, queues, schedules, transactions]
+
   const retries = new GroupRetries({
     groups,
     routes,
@@ -492,10 +492,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
           held: () => replicas.localPartitions(),
         })
   scrubber?.start()
-  groups.start()
-  queues.start()
-  schedules.start()
-  transactions.start()
+  for (const service of services) service.start()
   new LostMarkerRepair({
     clock,
     codec,
@@ -505,7 +502,6 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     transactions,
     held: () => replicas.localPartitions(),
   }).start()
-  archives.start()
   member.start()
   lifecycle.phase = 'ready'
   const { leaderEpoch, image } = metadata
@@ -537,6 +533,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     schedules,
     transactions,
     archives,
+    services,
     cleanStop,
     starts,
   }

@@ -1,3 +1,4 @@
+export type { CoordinatedService } from './coordinated-service.ts'
 export {
   type RemoteCoordinatorCall,
   PeerCommandRegistry,

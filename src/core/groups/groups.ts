@@ -20,7 +20,7 @@ import type {
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
 import {
-  CoordinatorRegistry,
+  type CoordinatedService, CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -83,7 +83,7 @@ export interface LongPollOptions {
 /** The successful state machine reply of the given kind. */
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
 
-export class GroupService {
+export class GroupService implements CoordinatedService {
   readonly #routes: TopicRoutes
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchSessionDependencies
@@ -170,7 +170,6 @@ export class GroupService {
     for (const coordinator of this.coordinators.all()) coordinator.refreshAll()
   }
 
-  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.coordinators.close()
   }

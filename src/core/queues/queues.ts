@@ -17,7 +17,7 @@ import type { Clock, Codec, Events, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import {
-  CoordinatorRegistry,
+  type CoordinatedService, CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -73,7 +73,7 @@ export interface QueueServiceOptions extends CoordinatorRegistryContext {
 
 type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind }>
 
-export class QueueService {
+export class QueueService implements CoordinatedService {
   readonly #routes: TopicRoutes
   readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
@@ -134,7 +134,6 @@ export class QueueService {
     for (const coordinator of this.#coordinators.all()) coordinator.refresh()
   }
 
-  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     this.#trimmer.close()
     return this.#coordinators.close()

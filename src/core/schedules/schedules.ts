@@ -21,7 +21,7 @@ import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './ma
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
-  CoordinatorRegistry,
+  type CoordinatedService, CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type NotCoordinatorRefusal,
   FollowerSnapshotter,
@@ -55,7 +55,7 @@ const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
 /** Number of records read at a time for a listing. It is small, because each may have the maximum record size. */
 const RECORDS_PER_LIST_READ = 16
 
-export class ScheduleService {
+export class ScheduleService implements CoordinatedService {
   /** Delivery counters for the metrics endpoint. */
   readonly traffic: ScheduleMetrics
   readonly #options: ScheduleServiceOptions
@@ -107,7 +107,6 @@ export class ScheduleService {
     for (const coordinator of this.#coordinators.all()) coordinator.topicRemoved()
   }
 
-  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinators.close()
   }

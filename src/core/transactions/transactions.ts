@@ -12,7 +12,7 @@ import { isTransactionComplete } from './machine/transaction-machine.ts'
 import type { TransactionPartition } from './machine/commands.ts'
 import type { TransactionOwnerBroker } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
-import { CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
+import { type CoordinatedService, CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
 import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type {
@@ -42,7 +42,7 @@ export interface TransactionServiceOptions
 const COORDINATOR_WAIT_MS = 5_000
 const COORDINATOR_RETRY_INTERVAL_MS = 50
 
-export class TransactionService {
+export class TransactionService implements CoordinatedService {
   /** Transaction counters for the metrics endpoint. */
   readonly traffic = new TransactionMetrics()
   readonly #options: TransactionServiceOptions
@@ -89,7 +89,6 @@ export class TransactionService {
     for (const coordinator of this.#coordinators.all()) coordinator.abortOrphaned()
   }
 
-  /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   close(): Promise<void> {
     return this.#coordinators.close()
   }

@@ -7,9 +7,6 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import type { Caller } from '../../auth/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
-import { groupRefusalToProblem } from '../../api/groups/index.ts'
-import { queueRefusalToProblem } from '../../api/queues/index.ts'
-import { scheduleRefusalToProblem } from '../../api/schedules/index.ts'
 import {
   type RouteParams,
   type RouteTarget,
@@ -22,11 +19,8 @@ import {
 } from '../../http/index.ts'
 import { removeTicketParam } from '../door/authorise.ts'
 import type { Route } from '../route.ts'
+import { type CoordinatorLookup, createDelayedRecordLookup, createGroupLookup, createQueueLookup, createScheduleLookup } from './coordinator-lookup.ts'
 import { ForwardedRequest, type ForwardedRequestDeps } from './forwarded-request.ts'
-
-const GROUPS_TOPIC = '__groups'
-const QUEUES_TOPIC = '__queues'
-const SCHEDULES_TOPIC = '__schedules'
 
 /** Kinds of routes that the receiving broker handles by contacting the partition leaders. */
 const REMOTE_PARTITION_ROUTES: ReadonlySet<RouteTarget> = new Set<RouteTarget>([
@@ -58,10 +52,11 @@ export class RequestForwarder {
   ): HttpRequestContext | Promise<Response | HttpRequestContext> {
     const { leader } = route
     if (leader === 'any') return call
-    if (leader === 'group') return this.#routeGroup(route, address, call)
-    if (leader === 'queue') return this.#routeQueue(route, address, call)
-    if (leader === 'scheduled') return this.#routeDelayedRecords(address, call)
-    if (leader === 'schedule') return this.#routeSchedule(route, address, call)
+    const broker = this.#broker
+    if (leader === 'group') return this.#forwardToCoordinator(route, createGroupLookup(broker, address), call)
+    if (leader === 'queue') return this.#forwardToCoordinator(route, createQueueLookup(broker, address), call)
+    if (leader === 'scheduled') return this.#forwardToCoordinator(route, createDelayedRecordLookup(broker, address), call)
+    if (leader === 'schedule') return this.#forwardToCoordinator(route, createScheduleLookup(broker, address), call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
     // Fast path for almost every produce and fetch request, with no asynchronous step.
@@ -148,104 +143,25 @@ export class RequestForwarder {
   }
 
   /**
-   * Routes a group request to its coordinator, the leader of the group's partition of `__groups`. The first request
-   * that can create a group also creates that topic.
+   * Forwards a request to its coordinator, the leader of one partition of an internal topic. Resolves to the call if it
+   * must be handled locally. The first PUT request of a feature also creates that feature's internal topic.
    */
-  async #routeGroup(
+  async #forwardToCoordinator<Refusal>(
     { method }: Route,
-    { group }: RouteParams,
+    { topics, ensureTopic, findRemote, toProblem }: CoordinatorLookup<Refusal>,
     call: HttpRequestContext,
   ): Promise<Response | HttpRequestContext> {
-    const broker = this.#broker
-    const { groups, image } = broker
-    if (image.topicNamed(GROUPS_TOPIC) === null) {
-      const refusal = await broker.member.catchUp()
+    if (!this.#hasTopics(topics)) {
+      const refusal = await this.#broker.member.catchUp()
       if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-      const createError = method === 'PUT' ? await groups.ensureTopic() : null
-      if (createError !== null) return problemResponse(groupRefusalToProblem(createError, broker.image))
+      const createError = method === 'PUT' && ensureTopic !== undefined ? await ensureTopic() : null
+      if (createError !== null) return problemResponse(toProblem(createError))
     }
-    // A request to list groups is handled locally, and its handler queries the other coordinators.
-    const other = group === '' ? null : groups.remoteCoordinator(group)
-    if (other === null) return call
-    const { leader } = other
-    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
-      return problemResponse(groupRefusalToProblem(other, broker.image))
-    const { address } = leader
-    return this.#send(call, address, () => groups.remoteCoordinator(group)?.leader?.address === address)
-  }
-
-  /**
-   * Routes a queue request to its coordinator, the leader of the queue's partition of `__queues`. The first request
-   * that creates a queue also creates that topic.
-   */
-  async #routeQueue(
-    { method }: Route,
-    address: RouteParams,
-    call: HttpRequestContext,
-  ): Promise<Response | HttpRequestContext> {
-    const broker = this.#broker
-    const { queues } = broker
-    const { topic, queue } = address
-    if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(QUEUES_TOPIC) === null) {
-      const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-      const isCreating = method === 'PUT' && broker.image.topicNamed(topic) !== null
-      const createError = isCreating ? await queues.ensureTopic() : null
-      if (createError !== null) return problemResponse(queueRefusalToProblem(createError, topic))
-    }
-    // A request to list queues is handled locally, and its handler queries the other coordinators.
-    const other = queue === '' ? null : queues.remoteCoordinator(address)
-    if (other === null) return call
-    const { leader } = other
-    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
-      return problemResponse(queueRefusalToProblem(other, topic))
-    return this.#send(call, leader.address, () => queues.remoteCoordinator(address)?.leader?.address === leader.address)
-  }
-
-  /** Routes a request about a topic's delayed records to the leader of the corresponding partition of `__schedules`. */
-  async #routeDelayedRecords({ topic }: RouteParams, call: HttpRequestContext): Promise<Response | HttpRequestContext> {
-    const broker = this.#broker
-    const { schedules } = broker
-    if (broker.image.topicNamed(topic) === null || broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
-      const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-    }
-    const find = (): ReturnType<typeof schedules.remoteCoordinator> => {
-      const image = broker.image.topicNamed(topic)
-      return image === null ? null : schedules.remoteCoordinator(image.id)
-    }
-    const other = find()
-    if (other === null) return call
-    const { leader } = other
-    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
-      return problemResponse(scheduleRefusalToProblem(other, topic))
-    return this.#send(call, leader.address, () => find()?.leader?.address === leader.address)
-  }
-
-  /**
-   * Routes a request about a recurring schedule to the leader of its partition of `__schedules`. The first request that
-   * creates a schedule also creates that topic.
-   */
-  async #routeSchedule(
-    { method }: Route,
-    { schedule }: RouteParams,
-    call: HttpRequestContext,
-  ): Promise<Response | HttpRequestContext> {
-    const broker = this.#broker
-    const { crons } = broker.schedules
-    if (broker.image.topicNamed(SCHEDULES_TOPIC) === null) {
-      const refusal = await broker.member.catchUp()
-      if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-      const createError = method === 'PUT' ? await broker.schedules.ensureTopic() : null
-      if (createError !== null) return problemResponse(scheduleRefusalToProblem(createError, ''))
-    }
-    // A request to list schedules is handled locally, and its handler queries the other coordinators.
-    const other = schedule === '' ? null : crons.remoteCoordinator(schedule)
-    if (other === null) return call
-    const { leader } = other
-    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined)
-      return problemResponse(scheduleRefusalToProblem(other, ''))
-    return this.#send(call, leader.address, () => crons.remoteCoordinator(schedule)?.leader?.address === leader.address)
+    const remote = findRemote()
+    if (remote === null) return call
+    const { leader } = remote
+    if (leader === null || call.headers[FORWARDED_HEADER] !== undefined) return problemResponse(toProblem(remote))
+    return this.#send(call, leader.address, () => findRemote()?.leader?.address === leader.address)
   }
 
   /**

@@ -1,0 +1,68 @@
+// Describes how to find the coordinator of a request about a group, a queue, delayed records or a recurring schedule.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import { GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../../../core/cluster/index.ts'
+import { groupRefusalToProblem } from '../../api/groups/index.ts'
+import { queueRefusalToProblem } from '../../api/queues/index.ts'
+import { scheduleRefusalToProblem } from '../../api/schedules/index.ts'
+import type { RouteParams } from '../../http/index.ts'
+import type { Problem } from '../../wire/index.ts'
+
+type NotCoordinatorRefusal = NonNullable<ReturnType<Broker['groups']['remoteCoordinator']>>
+type GroupRefusal = Parameters<typeof groupRefusalToProblem>[0]
+type QueueRefusal = Parameters<typeof queueRefusalToProblem>[0]
+type ScheduleRefusal = Parameters<typeof scheduleRefusalToProblem>[0]
+
+/** The feature-specific steps of routing one request to its coordinator. `Refusal` is the feature's error type. */
+export interface CoordinatorLookup<Refusal> {
+  /** The topics that must be in this broker's metadata before the coordinator can be found. */
+  readonly topics: readonly string[]
+  /** Creates the internal topic for a PUT request, and resolves to null on success. Absent if no route creates it. */
+  readonly ensureTopic?: () => Promise<Refusal | null>
+  /**
+   * Identifies the coordinator if it is not this broker. Returns null if the request is handled locally. That includes
+   * list requests, which have an empty name and whose handlers query the other coordinators.
+   */
+  readonly findRemote: () => NotCoordinatorRefusal | null
+  readonly toProblem: (refusal: Refusal | NotCoordinatorRefusal) => Problem
+}
+
+export function createGroupLookup(broker: Broker, { group }: RouteParams): CoordinatorLookup<GroupRefusal> {
+  return {
+    topics: [GROUPS_TOPIC],
+    ensureTopic: () => broker.groups.ensureTopic(),
+    findRemote: () => (group === '' ? null : broker.groups.remoteCoordinator(group)),
+    toProblem: (refusal) => groupRefusalToProblem(refusal, broker.image),
+  }
+}
+
+export function createQueueLookup(broker: Broker, address: RouteParams): CoordinatorLookup<QueueRefusal> {
+  const { topic, queue } = address
+  return {
+    topics: [topic, QUEUES_TOPIC],
+    // A queue cannot be created on a nonexistent topic, so such a request does not create `__queues` either.
+    ensureTopic: async () => (broker.image.topicNamed(topic) === null ? null : broker.queues.ensureTopic()),
+    findRemote: () => (queue === '' ? null : broker.queues.remoteCoordinator(address)),
+    toProblem: (refusal) => queueRefusalToProblem(refusal, topic),
+  }
+}
+
+export function createDelayedRecordLookup(broker: Broker, { topic }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
+  return {
+    topics: [topic, SCHEDULES_TOPIC],
+    findRemote: () => {
+      const image = broker.image.topicNamed(topic)
+      return image === null ? null : broker.schedules.remoteCoordinator(image.id)
+    },
+    toProblem: (refusal) => scheduleRefusalToProblem(refusal, topic),
+  }
+}
+
+export function createScheduleLookup(broker: Broker, { schedule }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
+  return {
+    topics: [SCHEDULES_TOPIC],
+    ensureTopic: () => broker.schedules.ensureTopic(),
+    findRemote: () => (schedule === '' ? null : broker.schedules.crons.remoteCoordinator(schedule)),
+    toProblem: (refusal) => scheduleRefusalToProblem(refusal, ''),
+  }
+}
