@@ -13,6 +13,7 @@
 // renewed before they reach that age.
 
 import { limits, TimeSlicer } from '../base/index.ts'
+import { SnapshotDirectory } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type Clock, type Disk, DiskError, type DiskFile, type Events } from '../ports/index.ts'
 import {
@@ -28,9 +29,7 @@ import {
 import type { ReadableReplica } from '../replicas/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
 
-const SNAPSHOT_SUFFIX = '.machine'
 const TEMPORARY_SUFFIX = '.new'
-const SNAPSHOT_NAME_PATTERN = /^\d{20}\.machine(\.new)?$/
 /** Target size of a snapshot batch. The last record may exceed it. */
 const BATCH_BYTES = 256 * 1024
 const END_MARKER_RECORD: StoredRecord = { key: null, value: null }
@@ -52,10 +51,12 @@ export interface StateSnapshotStoreContext {
 export class StateSnapshotStore {
   readonly #context: StateSnapshotStoreContext
   readonly #replica: ReadableReplica
+  readonly #files: SnapshotDirectory
 
   constructor(context: StateSnapshotStoreContext, replica: ReadableReplica) {
     this.#context = context
     this.#replica = replica
+    this.#files = new SnapshotDirectory(context.disk, replica.folder, '.machine', [TEMPORARY_SUFFIX])
   }
 
   /**
@@ -64,18 +65,15 @@ export class StateSnapshotStore {
    */
   async read(visit: (record: StoredRecord) => void): Promise<number | null> {
     const { disk, events } = this.#context
-    const { folder } = this.#replica
-    for (const name of disk.list(folder).toReversed()) {
-      if (!isCompleteSnapshotName(name)) continue
-      const file = disk.open(`${folder}/${name}`, 'read')
+    for (const { path, offset: nextOffset } of this.#files.listSnapshots().toReversed()) {
+      const file = disk.open(path, 'read')
       try {
-        const nextOffset = offsetOf(name)
         if (await this.#isValid(file, nextOffset)) {
           if (this.#isOutdated(nextOffset, savedAtOf(file))) return null
           await this.#readRecords(file, visit)
           return nextOffset
         }
-        events.warn('machine-snapshot-unreadable', { path: file.path })
+        events.warn('machine-snapshot-unreadable', { path })
       } finally {
         file.close()
       }
@@ -85,15 +83,13 @@ export class StateSnapshotStore {
 
   /** Describes the newest snapshot file without validating it. Null if there is none. */
   get newest(): { readonly nextOffset: number; readonly bytes: number; readonly savedAt: number } | null {
-    const { disk } = this.#context
-    const { folder } = this.#replica
-    const name = disk.list(folder).findLast((one) => isCompleteSnapshotName(one))
-    if (name === undefined) return null
-    const file = disk.open(`${folder}/${name}`, 'read')
+    const newest = this.#files.listSnapshots().at(-1)
+    if (newest === undefined) return null
+    const file = this.#context.disk.open(newest.path, 'read')
     const bytes = file.size()
     const savedAt = savedAtOf(file)
     file.close()
-    return { nextOffset: offsetOf(name), bytes, savedAt }
+    return { nextOffset: newest.offset, bytes, savedAt }
   }
 
   /**
@@ -102,39 +98,33 @@ export class StateSnapshotStore {
    */
   async save(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'> {
     const { disk } = this.#context
-    const { folder } = this.#replica
-    const name = String(nextOffset).padStart(20, '0') + SNAPSHOT_SUFFIX
-    const path = `${folder}/${name}${TEMPORARY_SUFFIX}`
+    const path = this.#files.pathOf(nextOffset, TEMPORARY_SUFFIX)
     try {
-      const file = disk.open(path, 'create')
-      await this.#write(file, nextOffset, records).finally(() => file.close())
+      const file = await this.#files.write(path, (append) => this.#writeBatches(append, nextOffset, records))
+      file.close()
       // The broker's role for this partition changed during the write. Do not publish the file, because a new replica
       // object now manages the snapshots.
       if (this.#replica.hasEnded) return 'saved'
-      disk.rename(path, `${folder}/${name}`)
+      disk.rename(path, this.#files.pathOf(nextOffset))
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       disk.remove(path)
       return 'disk-full'
     }
-    for (const other of disk.list(folder))
-      if (SNAPSHOT_NAME_PATTERN.test(other) && other < name) disk.remove(`${folder}/${other}`)
+    this.#files.prune(({ offset }) => offset < nextOffset)
     return 'saved'
   }
 
-  async #write(file: DiskFile, nextOffset: number, records: Iterable<StoredRecord>): Promise<void> {
+  async #writeBatches(append: (batch: Uint8Array) => void, nextOffset: number, records: Iterable<StoredRecord>): Promise<void> {
     const { batchEncoder: pen, clock } = this.#context
     const epoch = this.#replica.epochAt(nextOffset - 1)
     const slices = new TimeSlicer(clock)
     const savedAt = clock.now()
-    let position = 0
     const put = (some: readonly StoredRecord[]): void => {
       const batch = pen.encodeBatch(some)
       assignLeaderHeader(batch, 0, nextOffset, savedAt, epoch)
-      file.write(batch, position)
-      position += batch.length
+      append(batch)
     }
-    file.truncate(0)
     let some: StoredRecord[] = []
     let bytes = 0
     for (const record of records) {
@@ -227,12 +217,4 @@ function savedAtOf(file: DiskFile): number {
     if (error instanceof DiskError) return 0
     throw error
   }
-}
-
-function isCompleteSnapshotName(name: string): boolean {
-  return SNAPSHOT_NAME_PATTERN.test(name) && !name.endsWith(TEMPORARY_SUFFIX)
-}
-
-function offsetOf(name: string): number {
-  return Number(name.slice(0, -SNAPSHOT_SUFFIX.length))
 }

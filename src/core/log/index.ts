@@ -8,3 +8,4 @@ export type { BorrowedLogReadResult, LogReadResult, ReadFailure, BatchVisitor } 
 export type { RepairListener, LogVerificationStepResult } from './repair/log-repair.ts'
 export type { RepairSource } from './repair/replacement.ts'
 export { isSegmentPath } from './segment.ts'
+export { SnapshotDirectory } from './snapshot-directory.ts'

@@ -7,7 +7,7 @@
 // stored twice, as `<offset>.producers` and `<offset>.producers.copy`, so that one flipped bit cannot lose that state.
 
 import { yieldToEventLoop } from '../base/index.ts'
-import type { Log, LogContext } from '../log/index.ts'
+import { type Log, type LogContext, SnapshotDirectory } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
@@ -22,7 +22,7 @@ import {
 import { ProducerState } from './producers/producer-state.ts'
 
 const SNAPSHOTS_RETAINED = 2
-const NAME = /^(\d{20})\.producers(\.copy)?$/
+const BACKUP_SUFFIX = '.copy'
 const WRITTEN_PER_TURN_BYTES = 1024 * 1024
 const RESTORE_SLICE_MS = 5
 
@@ -34,8 +34,9 @@ interface VerifiedSnapshot {
 export class ProducerSnapshotStore {
   readonly #context: LogContext
   readonly #folder: string
+  readonly #files: SnapshotDirectory
   /** The end offsets (exclusive) of the existing snapshots, in ascending order. */
-  readonly #offsets: number[] = []
+  #offsets: number[] = []
   /** The size of the newest snapshot. */
   newestBytes = 0
   /** The end offset (exclusive) of the newest snapshot that is known to be synced. */
@@ -44,6 +45,7 @@ export class ProducerSnapshotStore {
   constructor(context: LogContext, folder: string) {
     this.#context = context
     this.#folder = folder
+    this.#files = new SnapshotDirectory(context.disk, folder, '.producers', [BACKUP_SUFFIX])
   }
 
   /** The end offset (exclusive) of the newest snapshot, or 0 if there is none. */
@@ -58,7 +60,7 @@ export class ProducerSnapshotStore {
 
   /** Loads the state at the log end from the newest snapshot that matches this log, plus the later batches. */
   async load(log: Log, budget: IdempotencyKeyBudget, expiryMs: number): Promise<ProducerState> {
-    this.#list()
+    this.#offsets = [...new Set(this.#files.list().map(({ offset }) => offset))]
     let state: ProducerState | null = null
     let lostOffset = 0
     while (state === null && this.#offsets.length > 0) {
@@ -66,7 +68,7 @@ export class ProducerSnapshotStore {
       if (state !== null) break
       const offset = this.#offsets.pop()!
       if (offset <= log.endOffset) lostOffset = Math.max(lostOffset, offset)
-      this.#drop(offset)
+      this.#files.remove(offset)
     }
     if (lostOffset > 0 && (state?.nextOffset ?? 0) < log.startOffset) {
       const { startOffset } = log
@@ -94,15 +96,14 @@ export class ProducerSnapshotStore {
   async save(capture: ProducerStateCapture, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
     if (nextOffset > this.newestOffset) {
-      const path = this.#pathOf(nextOffset)
-      if (!(await this.#write(path, capture)) && !(this.#freeSpace(log) && (await this.#write(path, capture)))) {
+      if (!(await this.#write(capture)) && !(this.#freeSpace(log) && (await this.#write(capture)))) {
         return 'not-saved'
       }
       this.#offsets.push(nextOffset)
       this.newestBytes = snapshotBytes(capture)
     }
     if (durably) await this.#makeDurable(this.newestOffset)
-    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log)) this.#drop(this.#offsets.shift()!)
+    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log)) this.#files.remove(this.#offsets.shift()!)
     return 'saved'
   }
 
@@ -112,11 +113,8 @@ export class ProducerSnapshotStore {
    */
   writePart(offset: number, position: number, bytes: Uint8Array): boolean {
     const { disk } = this.#context
-    const path = this.#pathOf(offset)
-    if (position === 0) {
-      disk.remove(path)
-      disk.remove(backupPathOf(path))
-    }
+    const path = this.#files.pathOf(offset)
+    if (position === 0) this.#files.remove(offset)
     try {
       const file = disk.open(path, 'create')
       try {
@@ -135,7 +133,7 @@ export class ProducerSnapshotStore {
    * Verifies and syncs a snapshot after all of its parts were received. Returns false if it is corrupt or incomplete.
    */
   async adopt(offset: number): Promise<boolean> {
-    if ((await this.#readVerified(this.#pathOf(offset), offset)) === null) return false
+    if ((await this.#readVerified(this.#files.pathOf(offset), offset)) === null) return false
     await this.#makeDurable(offset)
     return true
   }
@@ -143,34 +141,33 @@ export class ProducerSnapshotStore {
   /** Syncs the snapshot at `offset`, together with a backup copy if there is disk space for one. */
   async #makeDurable(offset: number): Promise<void> {
     const { disk, commits } = this.#context
-    const path = this.#pathOf(offset)
-    if (disk.exists(backupPathOf(path))) await this.#loadOrRepair(offset)
+    const path = this.#files.pathOf(offset)
+    const backupPath = this.#files.pathOf(offset, BACKUP_SUFFIX)
+    if (disk.exists(backupPath)) await this.#loadOrRepair(offset)
     const file = disk.open(path, 'write')
-    const copy = await this.#writeBackup(file)
+    const copy = await this.#writeBackup(file, backupPath)
     await commits.syncNow(copy === null ? [file] : [file, copy], [this.#folder])
     file.close()
     copy?.close()
     this.durableOffset = offset
   }
 
-  async #writeBackup(file: DiskFile): Promise<DiskFile | null> {
+  /** Copies `file` to `path`. Resolves to the open copy, or to null after a disk error. */
+  async #writeBackup(file: DiskFile, path: string): Promise<DiskFile | null> {
     const { disk, clock } = this.#context
-    const path = backupPathOf(file.path)
-    let copy: DiskFile | null = null
     try {
       disk.remove(path)
-      copy = disk.open(path, 'create')
-      const slice = new Uint8Array(WRITTEN_PER_TURN_BYTES)
-      for (let position = 0; ; position += slice.length) {
-        const count = file.read(slice, position)
-        copy.write(slice.subarray(0, count), position)
-        if (count < slice.length) return copy
-        await yieldToEventLoop(clock)
-      }
+      return await this.#files.write(path, async (append) => {
+        const slice = new Uint8Array(WRITTEN_PER_TURN_BYTES)
+        for (let position = 0; ; position += slice.length) {
+          const count = file.read(slice, position)
+          append(slice.subarray(0, count))
+          if (count < slice.length) return
+          await yieldToEventLoop(clock)
+        }
+      })
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
-      copy?.close()
-      disk.remove(path)
       return null
     }
   }
@@ -183,34 +180,32 @@ export class ProducerSnapshotStore {
   /** Deletes redundant snapshots to free disk space. Returns whether any was deleted. */
   #freeSpace(log: Log): boolean {
     const count = this.#offsets.length
-    while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#drop(this.#offsets.shift()!)
+    while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#files.remove(this.#offsets.shift()!)
     return this.#offsets.length < count
   }
 
-  async #write(path: string, capture: ProducerStateCapture): Promise<boolean> {
-    const { disk, codec, clock, events } = this.#context
-    disk.remove(path)
-    disk.remove(backupPathOf(path))
-    let file: DiskFile | null = null
+  async #write(capture: ProducerStateCapture): Promise<boolean> {
+    const { codec, clock, events } = this.#context
+    const path = this.#files.pathOf(capture.nextOffset)
+    this.#files.remove(capture.nextOffset)
     try {
-      file = disk.open(path, 'create')
-      let position = 0
-      let pauseAt = WRITTEN_PER_TURN_BYTES
-      for (const chunk of encodeSnapshot(capture, codec)) {
-        file.write(chunk, position)
-        position += chunk.length
-        if (position < pauseAt) continue
-        pauseAt += WRITTEN_PER_TURN_BYTES
-        await yieldToEventLoop(clock)
-      }
+      const file = await this.#files.write(path, async (append) => {
+        let writtenBytes = 0
+        let pauseAt = WRITTEN_PER_TURN_BYTES
+        for (const chunk of encodeSnapshot(capture, codec)) {
+          append(chunk)
+          writtenBytes += chunk.length
+          if (writtenBytes < pauseAt) continue
+          pauseAt += WRITTEN_PER_TURN_BYTES
+          await yieldToEventLoop(clock)
+        }
+      })
+      file.close()
       return true
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       if (error.code !== 'no-space') events.warn('producer-snapshot-unwritable', { path, why: error.message })
-      disk.remove(path)
       return false
-    } finally {
-      file?.close()
     }
   }
 
@@ -246,12 +241,13 @@ export class ProducerSnapshotStore {
    */
   async #loadOrRepair(offset: number): Promise<VerifiedSnapshot | null> {
     const { disk, commits } = this.#context
-    const path = this.#pathOf(offset)
+    const path = this.#files.pathOf(offset)
     const found = await this.#readVerified(path, offset)
     if (found !== null) return found
-    const copied = await this.#readVerified(backupPathOf(path), offset)
+    const backupPath = this.#files.pathOf(offset, BACKUP_SUFFIX)
+    const copied = await this.#readVerified(backupPath, offset)
     if (copied === null) return null
-    disk.rename(backupPathOf(path), path)
+    disk.rename(backupPath, path)
     await commits.syncNow([], [this.#folder])
     return copied
   }
@@ -278,28 +274,4 @@ export class ProducerSnapshotStore {
       throw error
     }
   }
-
-  #list(): void {
-    const offsets = new Set<number>()
-    for (const name of this.#context.disk.list(this.#folder)) {
-      const match = NAME.exec(name)
-      if (match !== null) offsets.add(Number(match[1]))
-    }
-    this.#offsets.length = 0
-    this.#offsets.push(...[...offsets].sort((a, b) => a - b))
-  }
-
-  #drop(offset: number): void {
-    const path = this.#pathOf(offset)
-    this.#context.disk.remove(path)
-    this.#context.disk.remove(backupPathOf(path))
-  }
-
-  #pathOf(offset: number): string {
-    return `${this.#folder}/${String(offset).padStart(20, '0')}.producers`
-  }
-}
-
-function backupPathOf(path: string): string {
-  return `${path}.copy`
 }

@@ -9,7 +9,7 @@
 // therefore corruption, not an incomplete write.
 
 import { yieldToEventLoop } from '../base/index.ts'
-import type { LogContext } from '../log/index.ts'
+import { type LogContext, SnapshotDirectory } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type Codec, type Disk, DiskError, type DiskFile } from '../ports/index.ts'
 import {
@@ -22,8 +22,8 @@ import {
 import { BatchBuilder, batchBytesOf, isControlBatch, RecordReader, validateStoredBatch } from '../record/index.ts'
 import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 
-const NAME = /^(\d{20})\.snapshot$/
-const ANY_NAME = /^(\d{20})\.snapshot(\.new|\.received)?$/
+const WRITING_SUFFIX = '.new'
+const RECEIVING_SUFFIX = '.received'
 /** The number of records written before yielding to the event loop. */
 const RECORDS_PER_TURN = 1_000
 /** Number of snapshots kept on disk. The second newest is a fallback in case the newest is unreadable. */
@@ -32,8 +32,9 @@ const SNAPSHOTS_RETAINED = 2
 export class RaftSnapshots {
   readonly #folder: string
   readonly #context: LogContext
+  readonly #files: SnapshotDirectory
   /** The heads of the readable snapshots, oldest first. */
-  #heads: RaftSnapshotMetadata[]
+  #heads: RaftSnapshotMetadata[] = []
   /** The snapshot that another broker is sending. */
   #receiving: DiskFile | null = null
   #receivingPath = ''
@@ -42,24 +43,22 @@ export class RaftSnapshots {
    */
   #sending: DiskFile | null = null
 
-  private constructor(folder: string, context: LogContext, heads: RaftSnapshotMetadata[]) {
+  private constructor(folder: string, context: LogContext) {
     this.#folder = folder
     this.#context = context
-    this.#heads = heads
+    this.#files = new SnapshotDirectory(context.disk, folder, '.snapshot', [WRITING_SUFFIX, RECEIVING_SUFFIX])
   }
 
   /** Lists the snapshots in a folder. Corrupt ones are logged and skipped. */
   static open(folder: string, context: LogContext): RaftSnapshots {
     const { disk, codec, events } = context
-    const heads: RaftSnapshotMetadata[] = []
-    for (const name of disk.list(folder)) {
-      if (!NAME.test(name)) continue
-      const path = `${folder}/${name}`
+    const snapshots = new RaftSnapshots(folder, context)
+    for (const { path } of snapshots.#files.listSnapshots()) {
       const head = parseSnapshotHead(readFile(disk, path), codec)
-      if (head !== null && nameOf(head) === name) heads.push(head)
+      if (head !== null && snapshots.#pathOf(head) === path) snapshots.#heads.push(head)
       else events.error('snapshot-damaged', { path })
     }
-    return new RaftSnapshots(folder, context, heads)
+    return snapshots
   }
 
   get newest(): RaftSnapshotMetadata | null {
@@ -96,7 +95,7 @@ export class RaftSnapshots {
     records: Iterable<StoredRecord>,
   ): Promise<'made' | 'overtaken' | 'disk-full'> {
     const { disk, commits } = this.#context
-    const path = `${this.#pathOf(head)}.new`
+    const path = this.#pathOf(head, WRITING_SUFFIX)
     const file = await this.#write(path, head, records)
     if (file === null) return 'disk-full'
     await commits.syncNow([file], [])
@@ -146,7 +145,7 @@ export class RaftSnapshots {
   /** Starts receiving a snapshot and abandons any transfer in progress. */
   beginReceiving(head: RaftSnapshotMetadata): void {
     this.#endReceiving()
-    this.#receivingPath = `${this.#pathOf(head)}.received`
+    this.#receivingPath = this.#pathOf(head, RECEIVING_SUFFIX)
   }
 
   /** Writes a chunk of the incoming snapshot. If the disk is full, deletes the partial file and returns false. */
@@ -180,7 +179,7 @@ export class RaftSnapshots {
   /** Durably renames a verified snapshot to its final name. */
   async install(head: RaftSnapshotMetadata): Promise<void> {
     this.#endReceiving()
-    await this.#publish(`${this.#pathOf(head)}.received`, head)
+    await this.#publish(this.#pathOf(head, RECEIVING_SUFFIX), head)
   }
 
   close(): void {
@@ -201,55 +200,39 @@ export class RaftSnapshots {
     await commits.syncNow([], [this.#folder])
     this.#heads = [...this.#heads.filter(({ index }) => index !== head.index), head].sort((a, b) => a.index - b.index)
     this.#heads = this.#heads.slice(-SNAPSHOTS_RETAINED)
-    const kept = this.#heads.map(nameOf)
-    const newest = this.newest!.index + 1
-    for (const name of disk.list(this.#folder)) {
-      const offset = Number(ANY_NAME.exec(name)?.[1] ?? Infinity)
-      if (offset <= newest && !kept.includes(name)) disk.remove(`${this.#folder}/${name}`)
-    }
+    const retained = this.#heads.map((one) => this.#pathOf(one))
+    const newestOffset = this.newest!.index + 1
+    this.#files.prune((file) => file.offset <= newestOffset && !retained.includes(file.path))
   }
 
   /** Writes a snapshot file. If the disk is full, deletes the file and returns null. */
   async #write(path: string, head: RaftSnapshotMetadata, records: Iterable<StoredRecord>): Promise<DiskFile | null> {
-    const { disk, clock, codec } = this.#context
+    const { clock, codec } = this.#context
     const builder = new BatchBuilder(codec)
     const { index, term, voters } = head
-    let file: DiskFile | null = null
     try {
-      file = disk.open(path, 'create')
-      file.truncate(0)
-      let position = 0
-      const put = (batch: Uint8Array): void => {
-        file!.write(batch, position)
-        position += batch.length
-      }
-      put(encodeControlBatch({ kind: 'snapshot', index, term, voters }, index, term, codec))
+ return await this.#files.write(path, async (append) => {
+      append(encodeControlBatch({ kind: 'snapshot', index, term, voters }, index, term, codec))
       let some: StoredRecord[] = []
       for (const record of records) {
         some.push(record)
         if (some.length < RECORDS_PER_TURN) continue
-        put(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
+        append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
         some = []
         await yieldToEventLoop(clock)
       }
-      if (some.length > 0) put(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
-      put(encodeControlBatch({ kind: 'end' }, index, term, codec))
-      return file
+      if (some.length > 0) append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
+      append(encodeControlBatch({ kind: 'end' }, index, term, codec))
+      })
     } catch (error) {
-      file?.close()
-      disk.remove(path)
       if (isNoSpace(error)) return null
       throw error
     }
   }
 
-  #pathOf(head: RaftSnapshotMetadata): string {
-    return `${this.#folder}/${nameOf(head)}`
+  #pathOf({ index }: RaftSnapshotMetadata, suffix = ''): string {
+    return this.#files.pathOf(index + 1, suffix)
   }
-}
-
-function nameOf({ index }: RaftSnapshotMetadata): string {
-  return `${String(index + 1).padStart(20, '0')}.snapshot`
 }
 
 /** Validates a snapshot and returns its head, or null if it is incomplete or corrupt. */
