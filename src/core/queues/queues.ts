@@ -26,8 +26,7 @@ import {
   type RequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchService, type FetchSessionDependencies, OldestUnreadTimestampCache } from '../fetch/index.ts'
-import { fetchOffsetBounds } from '../groups/index.ts'
+import type { FetchService, FetchSessionDependencies } from '../fetch/index.ts'
 import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
 import type { ProduceService } from '../produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
@@ -35,7 +34,6 @@ import type { TransactionService } from '../transactions/index.ts'
 import {
   type AppendTimeRange,
   type QueueDelivery,
-  type QueuePartitionDescription,
   type DescribedQueue,
   type UnacknowledgedPartitionRecords,
   type QueuePeekRequest,
@@ -50,6 +48,7 @@ import {
 import { type RequiredOffsetSources, AcknowledgedRecordTrimmer } from './done-trimmer.ts'
 import { newLeaseName } from './lease-name.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
+import { QueueDescriber } from './queue-describer.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
 
@@ -80,8 +79,7 @@ export class QueueService implements CoordinatedService {
   readonly #timers: Timers
   readonly #coordinators: CoordinatorRegistry<QueueCoordinator>
   readonly #trimmer: AcknowledgedRecordTrimmer
-  /** Caches append times for metrics, which request the same offsets repeatedly. */
-  readonly #times: OldestUnreadTimestampCache
+  readonly #describer: QueueDescriber
 
   constructor(options: QueueServiceOptions) {
     const { routes, fetchPath, clock, codec } = options
@@ -89,7 +87,7 @@ export class QueueService implements CoordinatedService {
     this.#fetchPath = fetchPath
     this.#random = options.random
     this.#timers = options.timers
-    this.#times = new OldestUnreadTimestampCache(fetchPath)
+    this.#describer = new QueueDescriber(routes, fetchPath)
     this.#trimmer = new AcknowledgedRecordTrimmer({
       queues: this,
       groups: options.groups,
@@ -203,7 +201,7 @@ export class QueueService implements CoordinatedService {
         const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
-        if (differing?.kind !== 'queue-differs') return { isNew, queue: await this.#describeView(view) }
+        if (differing?.kind !== 'queue-differs') return { isNew, queue: await this.#describer.describe(view) }
         // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
         // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
         // change.
@@ -236,7 +234,7 @@ export class QueueService implements CoordinatedService {
 
   async describe(address: QueueAddress): Promise<DescribedQueue | QueuesRefusal> {
     const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }), 'described')
-    return reply.kind === 'described' ? this.#describeView(reply.view) : reply
+    return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
   /** Lists the queues of a topic that this broker coordinates, sorted by name. */
@@ -247,7 +245,7 @@ export class QueueService implements CoordinatedService {
     for (const coordinator of this.#coordinators.all()) {
       const reply = await coordinator.submit({ kind: 'list', topicId: name.topicId })
       if (reply.kind !== 'listed') return reply as QueuesRefusal
-      for (const view of reply.views) queues.push(await this.#describeView(view))
+      for (const view of reply.views) queues.push(await this.#describer.describe(view))
     }
     return queues.sort((a, b) => (a.queue < b.queue ? -1 : 1))
   }
@@ -271,17 +269,8 @@ export class QueueService implements CoordinatedService {
   }
 
   /** Describes local queues for metrics, stopping before their total partition count exceeds `partitionsMax`. */
-  async measure(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
-    const measured: (CountedQueue & { readonly topic: string })[] = []
-    let partitions = 0
-    for (const view of this.localQueues()) {
-      const topic = this.#routes.image.topicById(view.topicId)
-      if (topic === null) continue
-      partitions += topic.partitions.length
-      if (partitions > partitionsMax) break
-      measured.push({ ...(await this.#withBacklog(view)), topic: topic.name })
-    }
-    return this.#withOldestTime(measured, this.#times)
+  measure(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+    return this.#describer.measure(this.localQueues(), partitionsMax)
   }
 
   /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
@@ -441,54 +430,11 @@ export class QueueService implements CoordinatedService {
     }
     return offsets
   }
-
-  async #describeView(view: QueueView): Promise<DescribedQueue> {
-    return (
-      await this.#withOldestTime([await this.#withBacklog(view)], new OldestUnreadTimestampCache(this.#fetchPath))
-    )[0]
-  }
-
-  /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */
-  async #withBacklog(view: QueueView): Promise<CountedQueue> {
-    const topic = this.#routes.image.topicById(view.topicId)
-    const known = new Map(view.places.map((place) => [place.partition, place]))
-    const places = (topic?.partitions ?? []).map(async ({ partition }): Promise<QueuePartitionDescription> => {
-      const place = known.get(partition) ?? { partition, nextOffset: 0, ...NO_UNACKNOWLEDGED_RECORDS }
-      const end = await fetchOffsetBounds(this.#fetchPath, view.topicId, partition)
-      if ('kind' in end) return { ...place, backlog: null }
-      return { ...place, backlog: Math.max(0, end.visibleEnd - Math.max(place.nextOffset, end.logStartOffset)) }
-    })
-    return { ...view, places: await Promise.all(places) }
-  }
-
-  /** Adds to each queue the append time of its oldest record that is neither acknowledged nor dead. */
-  async #withOldestTime<Counted extends CountedQueue>(
-    queues: readonly Counted[],
-    times: OldestUnreadTimestampCache,
-  ): Promise<(Counted & Pick<DescribedQueue, 'oldestAt'>)[]> {
-    const oldest = queues.flatMap(({ topicId, places }, queue) =>
-      places
-        .filter(({ firstLive, backlog }) => firstLive !== null || (backlog ?? 0) > 0)
-        .map(({ partition, firstLive, nextOffset }) => {
-          return { queue, topicId, partition, nextOffset: firstLive ?? nextOffset }
-        }),
-    )
-    const ages: number[] = queues.map(() => Infinity)
-    for (const { queue, appendedAt } of await times.lookUp(oldest)) ages[queue] = Math.min(ages[queue], appendedAt)
-    return queues.map((queue, i) => ({ ...queue, oldestAt: ages[i] === Infinity ? null : ages[i] }))
-  }
 }
 
 /** How long a request waits for dead-letter copies. It must stay below the 15 s for which a forwarding broker waits. */
 const DEAD_LETTER_WAIT_MS = 10_000
 const DEAD_LETTER_POLL_INTERVAL_MS = 20
 
-type CountedQueue = Omit<DescribedQueue, 'oldestAt'>
-
 const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
 const NONE_GONE: SettleDeadRecordsCommand['gone'] = new Map()
-const NO_UNACKNOWLEDGED_RECORDS = {
-  firstHeld: null,
-  firstLive: null,
-  held: { ready: 0, leased: 0, waiting: 0, dead: 0 },
-}
