@@ -22,7 +22,12 @@ import {
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Archive, Clock, Codec, Events, Meter, Random } from '../ports/index.ts'
-import { type CoordinatedService, CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
+import {
+  type CoordinatedService,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
+  StateBatchEncoder,
+} from '../coordinator/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal, ReaderScheduler } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import { TopicRoute } from '../replicas/index.ts'

@@ -46,6 +46,7 @@ import {
 import { classifyNonContiguousObjects, findContiguousArchiveParts, type ListedArchivePart } from './found-parts.ts'
 import { readLineDelimitedObject } from './line-objects.ts'
 import type { ArchiveOwnership } from './ownership.ts'
+import { RestoreStorage } from './restore-storage.ts'
 
 const { isCount, isString } = schema
 
@@ -62,9 +63,6 @@ const EPOCH_SAFETY_MARGIN = 10_000
 const PARTS_PER_ADOPTION_MAX = 100
 const COMMAND_ATTEMPTS_MAX = 60
 const COMMAND_RETRY_INTERVAL_MS = 500
-/** Transient storage errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
-const STORAGE_TRIES = 6
-const STORAGE_RETRY_DELAY_MS = 500
 const SKIPPED_OBJECTS_MAX = 100
 const SKIP_ADVICE = 'To restore without it, pass --accept-data-loss'
 /**
@@ -162,6 +160,7 @@ export class ArchiveRestore {
   readonly ended: Promise<void>
   readonly #context: RestoreContext
   readonly #request: ArchiveRestoreRequest
+  readonly #storage: RestoreStorage
   /** The archive end offset of each partition. */
   readonly #ends = new Map<string, number>()
   /**
@@ -175,6 +174,7 @@ export class ArchiveRestore {
   constructor(context: RestoreContext, ask: ArchiveRestoreRequest) {
     this.#context = context
     this.#request = ask
+    this.#storage = new RestoreStorage(context.store, context.timers)
     this.#commits = context.clock.now()
     this.ended = this.#run()
   }
@@ -187,7 +187,7 @@ export class ArchiveRestore {
       await this.#raiseStarts()
       for (const topic of lost.topics) await this.#restoreTopic(topic)
       await this.#restoreGroupOffsets()
-      await this.#retry(`write ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.take())
+      await this.#storage.retry(`write ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.take())
       progress.state = 'done'
     } catch (error) {
       const why =
@@ -204,17 +204,19 @@ export class ArchiveRestore {
     if (image().featureLevel < ARCHIVE_FEATURE_LEVEL) {
       throw new RestoreError('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
     }
-    const owner = await this.#retry(`read ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())
+    const owner = await this.#storage.retry(`read ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())
     if (owner === clusterId) throw new RestoreError('is-ours', 'this cluster already owns the archive')
-    const lines = await this.#retry(`read ${CLUSTER_METADATA_OBJECT_NAME}`, () =>
-      readLineDelimitedObject(store, CLUSTER_METADATA_OBJECT_NAME, codec),
-    ).catch((error: unknown) => {
-      nullIfMissing(error)
-      throw new RestoreError(
-        'nothing-archived',
-        `the archive has no cluster metadata (object "${CLUSTER_METADATA_OBJECT_NAME}")`,
+    const lines = await this.#storage
+      .retry(`read ${CLUSTER_METADATA_OBJECT_NAME}`, () =>
+        readLineDelimitedObject(store, CLUSTER_METADATA_OBJECT_NAME, codec),
       )
-    })
+      .catch((error: unknown) => {
+        nullIfMissing(error)
+        throw new RestoreError(
+          'nothing-archived',
+          `the archive has no cluster metadata (object "${CLUSTER_METADATA_OBJECT_NAME}")`,
+        )
+      })
     if (lines === null) throw new RestoreError('damaged', `object ${CLUSTER_METADATA_OBJECT_NAME} is corrupt`)
     await this.#checkSeen(owner)
     const lost = parseTopicBackup(lines)
@@ -233,9 +235,9 @@ export class ArchiveRestore {
   /** Throws if the old cluster may still be running, unless `takeOver` is set. */
   async #checkSeen(owner: string | null): Promise<void> {
     const { store, clock } = this.#context
-    const seen = await this.#retry(`read ${LAST_SEEN_OBJECT_NAME}`, () =>
-      store.read(LAST_SEEN_OBJECT_NAME, 0, 100),
-    ).catch(nullIfMissing)
+    const seen = await this.#storage
+      .retry(`read ${LAST_SEEN_OBJECT_NAME}`, () => store.read(LAST_SEEN_OBJECT_NAME, 0, 100))
+      .catch(nullIfMissing)
     const seenAt = seen === null ? null : Number(new TextDecoder().decode(seen))
     if (seenAt !== null && !Number.isSafeInteger(seenAt))
       throw new RestoreError('damaged', `object ${LAST_SEEN_OBJECT_NAME} does not contain a valid timestamp`)
@@ -271,7 +273,7 @@ export class ArchiveRestore {
       } else this.progress.unknownObjects += found.length
       found = []
     }
-    for await (const page of this.#pages(RECORD_OBJECT_PREFIX)) {
+    for await (const page of this.#storage.pages(RECORD_OBJECT_PREFIX)) {
       for (const object of await Promise.all(page.map((one) => this.#inspectObject(one)))) {
         if (object === null) continue
         if (name !== null && archivedPartitionKey(name) !== archivedPartitionKey(object.of)) await finish()
@@ -292,7 +294,9 @@ export class ArchiveRestore {
     if (read === null) return null
     const { topicId, partition, attempt } = read
     const of = { topicId, partition }
-    const tail = await this.#readObject(name, () => store.readAll(name, Math.max(0, bytes - OBJECT_TAIL_BYTES), bytes))
+    const tail = await this.#storage.readObject(name, () =>
+      store.readAll(name, Math.max(0, bytes - OBJECT_TAIL_BYTES), bytes),
+    )
     if (tail instanceof ArchiveError) return { of, object: name, part: null, readError: tail.message }
     this.progress.objects++
     return { of, object: name, part: parseObjectTail(tail, bytes, attempt, codec) }
@@ -354,10 +358,10 @@ export class ArchiveRestore {
 
   async *#linesOf(prefix: string): AsyncIterable<readonly Uint8Array[]> {
     const { store, codec } = this.#context
-    for await (const page of this.#pages(prefix)) {
+    for await (const page of this.#storage.pages(prefix)) {
       for (const { name } of page) {
         if (!LINES_OBJECT.test(name)) continue
-        const lines = await this.#readObject(name, () => readLineDelimitedObject(store, name, codec))
+        const lines = await this.#storage.readObject(name, () => readLineDelimitedObject(store, name, codec))
         if (Array.isArray(lines)) yield lines
         else if (this.#request.acceptDataLoss) this.#noteSkipped(name)
         else throw new RestoreError('damaged', `${describeBad(name, lines?.message)}. ${SKIP_ADVICE}`)
@@ -368,64 +372,6 @@ export class ArchiveRestore {
   #noteSkipped(object: string): void {
     const { skippedObjects } = this.progress
     if (skippedObjects.length < SKIPPED_OBJECTS_MAX) skippedObjects.push(object)
-  }
-
-  // --- storage access ------------------------------------------------------------------------------------------------
-
-  /** Yields every page of a listing. */
-  async *#pages(prefix: string): AsyncIterable<readonly ListedObject[]> {
-    for (let after = ''; ;) {
-      const page = await this.#retry(`list ${prefix}`, () => this.#context.store.list(prefix, after))
-      if (page.length === 0) return
-      yield page
-      after = page.at(-1)!.name
-    }
-  }
-
-  /**
-   * Reads one object by calling `read`. If only this object is unreadable, returns the error instead of throwing it.
-   * Rejects if the entire storage is failing, for example after an outage or expired credentials, because
-   * `acceptDataLoss` would otherwise skip intact objects.
-   */
-  async #readObject<T>(name: string, read: () => Promise<T>): Promise<T | ArchiveError> {
-    const { store } = this.#context
-    const keepError = (error: unknown): ArchiveError => {
-      if (error instanceof ArchiveError) return error
-      throw error
-    }
-    const isStorageUp = (): Promise<boolean> =>
-      store.read(CLUSTER_METADATA_OBJECT_NAME, 0, 1).then(
-        () => true,
-        (error: unknown) => {
-          keepError(error)
-          return false
-        },
-      )
-    const first = await this.#retry(`read ${name}`, read).catch(keepError)
-    if (!(first instanceof ArchiveError)) return first
-    if (!(await isStorageUp())) throw first
-    // The storage is up, but it may have been down during the first read. Read once more, and if that fails too, check
-    // that the storage is still up.
-    const second = await read().catch(keepError)
-    if (second instanceof ArchiveError && !(await isStorageUp())) throw first
-    return second
-  }
-
-  /** Retries transient errors. The error of the last attempt names the action, such as "read cluster". */
-  async #retry<T>(action: string, run: () => Promise<T>): Promise<T> {
-    const { timers, store } = this.#context
-    for (let tries = 1; ; tries++) {
-      try {
-        return await run()
-      } catch (error) {
-        if (!(error instanceof ArchiveError)) throw error
-        if (error.code !== 'unavailable' || tries === STORAGE_TRIES || store.isClosed) {
-          throw new ArchiveError(error.code, `cannot ${action}: ${error.message}`)
-        }
-      }
-      const retryAtMs = timers.nowMs() + STORAGE_RETRY_DELAY_MS * 2 ** (tries - 1)
-      await new Promise<void>((resolve) => timers.at(retryAtMs, { expire: resolve }))
-    }
   }
 
   // --- topics and groups ---------------------------------------------------------------------------------------------

@@ -115,7 +115,11 @@ export class StateSnapshotStore {
     return 'saved'
   }
 
-  async #writeBatches(append: (batch: Uint8Array) => void, nextOffset: number, records: Iterable<StoredRecord>): Promise<void> {
+  async #writeBatches(
+    append: (batch: Uint8Array) => void,
+    nextOffset: number,
+    records: Iterable<StoredRecord>,
+  ): Promise<void> {
     const { batchEncoder: pen, clock } = this.#context
     const epoch = this.#replica.epochAt(nextOffset - 1)
     const slices = new TimeSlicer(clock)

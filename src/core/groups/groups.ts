@@ -20,7 +20,8 @@ import type {
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, Codec, Events } from '../ports/index.ts'
 import {
-  type CoordinatedService, CoordinatorRegistry,
+  type CoordinatedService,
+  CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,

@@ -103,7 +103,8 @@ export class ProducerSnapshotStore {
       this.newestBytes = snapshotBytes(capture)
     }
     if (durably) await this.#makeDurable(this.newestOffset)
-    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log)) this.#files.remove(this.#offsets.shift()!)
+    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log))
+      this.#files.remove(this.#offsets.shift()!)
     return 'saved'
   }
 

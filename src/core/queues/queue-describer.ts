@@ -28,7 +28,10 @@ export class QueueDescriber {
   }
 
   /** Describes queues with cached append times, stopping before their total partition count exceeds `partitionsMax`. */
-  async measure(views: Iterable<QueueView>, partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
+  async measure(
+    views: Iterable<QueueView>,
+    partitionsMax: number,
+  ): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
     const measured: (CountedQueue & { readonly topic: string })[] = []
     let partitions = 0
     for (const view of views) {

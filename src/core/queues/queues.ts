@@ -17,7 +17,8 @@ import type { Clock, Codec, Events, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import {
-  type CoordinatedService, CoordinatorRegistry,
+  type CoordinatedService,
+  CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,

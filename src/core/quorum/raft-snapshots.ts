@@ -211,18 +211,18 @@ export class RaftSnapshots {
     const builder = new BatchBuilder(codec)
     const { index, term, voters } = head
     try {
- return await this.#files.write(path, async (append) => {
-      append(encodeControlBatch({ kind: 'snapshot', index, term, voters }, index, term, codec))
-      let some: StoredRecord[] = []
-      for (const record of records) {
-        some.push(record)
-        if (some.length < RECORDS_PER_TURN) continue
-        append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
-        some = []
-        await yieldToEventLoop(clock)
-      }
-      if (some.length > 0) append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
-      append(encodeControlBatch({ kind: 'end' }, index, term, codec))
+      return await this.#files.write(path, async (append) => {
+        append(encodeControlBatch({ kind: 'snapshot', index, term, voters }, index, term, codec))
+        let some: StoredRecord[] = []
+        for (const record of records) {
+          some.push(record)
+          if (some.length < RECORDS_PER_TURN) continue
+          append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
+          some = []
+          await yieldToEventLoop(clock)
+        }
+        if (some.length > 0) append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
+        append(encodeControlBatch({ kind: 'end' }, index, term, codec))
       })
     } catch (error) {
       if (isNoSpace(error)) return null

@@ -21,7 +21,8 @@ import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './ma
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
-  type CoordinatedService, CoordinatorRegistry,
+  type CoordinatedService,
+  CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type NotCoordinatorRefusal,
   FollowerSnapshotter,

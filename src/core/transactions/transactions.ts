@@ -12,7 +12,12 @@ import { isTransactionComplete } from './machine/transaction-machine.ts'
 import type { TransactionPartition } from './machine/commands.ts'
 import type { TransactionOwnerBroker } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
-import { type CoordinatedService, CoordinatorRegistry, type CoordinatorRegistryContext, StateBatchEncoder } from '../coordinator/index.ts'
+import {
+  type CoordinatedService,
+  CoordinatorRegistry,
+  type CoordinatorRegistryContext,
+  StateBatchEncoder,
+} from '../coordinator/index.ts'
 import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type {

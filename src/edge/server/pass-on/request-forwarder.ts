@@ -19,7 +19,13 @@ import {
 } from '../../http/index.ts'
 import { removeTicketParam } from '../door/authorise.ts'
 import type { Route } from '../route.ts'
-import { type CoordinatorLookup, createDelayedRecordLookup, createGroupLookup, createQueueLookup, createScheduleLookup } from './coordinator-lookup.ts'
+import {
+  type CoordinatorLookup,
+  createDelayedRecordLookup,
+  createGroupLookup,
+  createQueueLookup,
+  createScheduleLookup,
+} from './coordinator-lookup.ts'
 import { ForwardedRequest, type ForwardedRequestDeps } from './forwarded-request.ts'
 
 /** Kinds of routes that the receiving broker handles by contacting the partition leaders. */
@@ -55,7 +61,8 @@ export class RequestForwarder {
     const broker = this.#broker
     if (leader === 'group') return this.#forwardToCoordinator(route, createGroupLookup(broker, address), call)
     if (leader === 'queue') return this.#forwardToCoordinator(route, createQueueLookup(broker, address), call)
-    if (leader === 'scheduled') return this.#forwardToCoordinator(route, createDelayedRecordLookup(broker, address), call)
+    if (leader === 'scheduled')
+      return this.#forwardToCoordinator(route, createDelayedRecordLookup(broker, address), call)
     if (leader === 'schedule') return this.#forwardToCoordinator(route, createScheduleLookup(broker, address), call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
