@@ -54,7 +54,7 @@ const GROUP: World<group.GroupSimResult, BugDetectedBy<'group'>> = {
   run: group.runGroupSim,
   counts: (sum) =>
     `events ${sum((it) => it.events)}  records ${sum((it) => it.records)}  ` +
-    `commits acknowledged ${sum((it) => it.commits)}  refusals ${sum((it) => it.refusals)}`,
+    `commits acknowledged ${sum((it) => it.commits)}  rejections ${sum((it) => it.refusals)}`,
 }
 
 const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
@@ -62,7 +62,7 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
   run: quorum.runQuorumSim,
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  committed ${sum((it) => it.committed)}  ` +
-    `acknowledged ${sum((it) => it.acknowledged)}, ${sum((it) => it.unwritten)} of them unwritten, unknown ${sum((it) => it.unknown)}`,
+    `acknowledged ${sum((it) => it.acknowledged)}, ${sum((it) => it.unwritten)} of them without a log write, unknown ${sum((it) => it.unknown)}`,
 }
 
 const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
@@ -121,12 +121,12 @@ async function runWorld<Of extends SimulationOutcome>(
     .filter((error) => !(error instanceof DiskError && error.code === 'io'))
     .map((error) => (error instanceof Error ? error.stack : null) ?? String(error))
   if (errors.length === 0) return outcome
-  return { ...outcome, failure: [outcome.failure ?? 'not handled', ...errors].join('\n') }
+  return { ...outcome, failure: [outcome.failure ?? 'unhandled rejection', ...errors].join('\n') }
 }
 
 async function runSingleSeed<Of extends SimulationOutcome>(world: World<Of>, seed: number): Promise<never> {
   const outcome = await runWorld(world, seed, values.bug, (line) => console.log(line))
-  console.log(`\nseed ${seed}: ${outcome.failure ?? 'good'}`)
+  console.log(`\nseed ${seed}: ${outcome.failure ?? 'passed'}`)
   console.log(formatTotals(world, [outcome]))
   process.exit(outcome.failure === null ? 0 : 1)
 }
@@ -147,8 +147,8 @@ async function runSeedRange<Of extends SimulationOutcome>(world: World<Of>, from
   const { user, system } = process.cpuUsage()
   console.log(formatTotals(world, outcomes))
   console.log(
-    `${outcomes.length} seeds, ${failures} failed, ${seconds.toFixed(1)} s, ${((user + system) / 1e6).toFixed(1)} s of processor, ` +
-      `${Math.round(events / seconds)} events a second`,
+    `${outcomes.length} seeds, ${failures} failed, ${seconds.toFixed(1)} s, ${((user + system) / 1e6).toFixed(1)} s of CPU time, ` +
+      `${Math.round(events / seconds)} events per second`,
   )
   process.exit(failures === 0 ? 0 : 1)
 }
@@ -164,7 +164,7 @@ async function searchForInjectedBugs<Of extends SimulationOutcome>(
     let failure: string | null = null
     while (seed <= to && (failure = (await runWorld(world, seed, bug)).failure) === null) seed++
     if (failure === null) missed++
-    console.log(`${bug.padEnd(32)} ${failure === null ? 'not found' : `${seed - from + 1}  ${firstLineOf(failure)}`}`)
+    console.log(`${bug.padEnd(32)} ${failure === null ? 'not detected' : `${seed - from + 1}  ${firstLineOf(failure)}`}`)
   }
   process.exit(missed === 0 ? 0 : 1)
 }
@@ -183,7 +183,7 @@ function formatTotals<Of extends SimulationOutcome>(world: World<Of>, outcomes: 
 
 function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promise<never> {
   if (values.bug !== undefined && !world.bugs.includes(values.bug)) {
-    exitWithUsageError(`--bug is one of: ${world.bugs.join(' ')}`)
+    exitWithUsageError(`--bug must be one of: ${world.bugs.join(' ')}`)
   }
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
@@ -195,9 +195,9 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)
 }
 
-if (values.transactions && values.world !== 'cluster') exitWithUsageError('--transactions is for --world cluster')
+if (values.transactions && values.world !== 'cluster') exitWithUsageError('--transactions requires --world cluster')
 if (values.world === 'cluster') await runFromArguments(CLUSTER)
 if (values.world === 'group') await runFromArguments(GROUP)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
-if (values.world !== 'raft') exitWithUsageError('--world is one of: raft quorum cluster group')
+if (values.world !== 'raft') exitWithUsageError('--world must be one of: raft quorum cluster group')
 await runFromArguments(RAFT)

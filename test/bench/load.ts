@@ -184,7 +184,7 @@ class LoadConnection {
     const pending = this.#pending
     if (pending === null) return
     const written = this.#socket!.write(pending)
-    if (written < 0) return this.#slice.fail(new Error('the server closed a connection while it was written to'))
+    if (written < 0) return this.#slice.fail(new Error('the server closed a connection during a write'))
     this.#pending = written < pending.length ? pending.subarray(written) : null
   }
 

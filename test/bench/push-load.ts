@@ -64,7 +64,7 @@ export class CountingSubscribers {
     const deadline = Date.now() + DELIVER_MS_MAX
     const last = this.bytes.length - 1
     while (this.records < records || this.bytes.some((bytes) => this.bytes[last] - bytes > DRIFT_BYTES)) {
-      if (Date.now() > deadline) throw new Error(`${this.records} of ${records} records; not all have the same bytes`)
+      if (Date.now() > deadline) throw new Error(`received ${this.records} of ${records} records, or the subscribers received different byte counts`)
       await Bun.sleep(2)
     }
   }

@@ -123,7 +123,7 @@ class ReceiverConnection {
     const pending = this.#pending
     if (pending === null) return
     const written = this.#socket!.write(pending)
-    if (written < 0) return this.#onFailed(new Error('the broker closed a connection while it was written to'))
+    if (written < 0) return this.#onFailed(new Error('the broker closed a connection during a write'))
     this.#pending = written < pending.length ? pending.subarray(written) : null
   }
 

@@ -46,7 +46,7 @@ export async function startRedis(folder: string): Promise<RedisProcess | null> {
   for (const deadline = Date.now() + START_MS_MAX; !(await acceptsConnections(port));) {
     if (Date.now() > deadline) {
       await stop()
-      throw new Error('redis-server does not answer')
+      throw new Error('redis-server does not respond')
     }
     await Bun.sleep(20)
   }

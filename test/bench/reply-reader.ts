@@ -49,14 +49,14 @@ export class HttpReplyParser implements ReplyParser {
       if (length < 0) length = parseContentLength(head, lineStart, at)
       lineStart = at + 1
     }
-    if (head.length > HEAD_BYTES_MAX) throw new Error('a reply whose head does not end')
+    if (head.length > HEAD_BYTES_MAX) throw new Error('the response headers are not terminated')
     this.#head = head
     return false
   }
 
   #begunChunks(head: Uint8Array, bodyAt: number): boolean {
     const text = new TextDecoder().decode(head.subarray(0, bodyAt)).toLowerCase()
-    if (!text.includes(CHUNKED)) throw new Error('a reply without an end')
+    if (!text.includes(CHUNKED)) throw new Error('the response has no delimited end')
     this.#tail = Buffer.alloc(0)
     return this.#takeChunks(head.subarray(bodyAt))
   }
@@ -71,7 +71,7 @@ export class HttpReplyParser implements ReplyParser {
   #takeBody(bytes: number): boolean {
     this.#left -= bytes
     if (this.#left > 0) return false
-    if (this.#left < 0) throw new Error('more bytes than the reply declared')
+    if (this.#left < 0) throw new Error('the response is longer than its declared length')
     this.#left = -1
     return true
   }

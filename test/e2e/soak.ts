@@ -94,7 +94,7 @@ if (options.transactions !== undefined) {
     report: (line) => console.log(line),
   })
   console.log(
-    `seed ${seed}: each input in one output, in order for each key, no transaction in part: ${JSON.stringify(figures)}`,
+    `seed ${seed}: every input was copied exactly once and in key order, and every transaction was atomic: ${JSON.stringify(figures)}`,
   )
   process.exit(0)
 }
@@ -105,7 +105,7 @@ if (options.schedules !== undefined) {
     seed,
     report: (line) => console.log(line),
   })
-  console.log(`seed ${seed}: each delivered once, none early, none that was cancelled: ${JSON.stringify(figures)}`)
+  console.log(`seed ${seed}: every record was delivered once and not early, unless it was cancelled: ${JSON.stringify(figures)}`)
   process.exit(0)
 }
 if (options.archive !== undefined) {
@@ -114,20 +114,20 @@ if (options.archive !== undefined) {
     seed,
     report: (line) => console.log(line),
   })
-  console.log(`seed ${seed}: every record read in order and unchanged, damage told: ${JSON.stringify(figures)}`)
+  console.log(`seed ${seed}: every record was read in order and unchanged, and corruption was reported: ${JSON.stringify(figures)}`)
   process.exit(0)
 }
 if (options.queues !== undefined) {
   const figures = await runQueueSoak({ jobs: Number(options.queues), seed, report: (line) => console.log(line) })
   console.log(
-    `seed ${seed}: every job done or dead, none lost, none after its acknowledgement: ${JSON.stringify(figures)}`,
+    `seed ${seed}: every job was acknowledged or dead-lettered, and no acknowledged job was redelivered: ${JSON.stringify(figures)}`,
   )
   process.exit(0)
 }
 if (options.failovers !== undefined) {
   const faults = options.fault as FailoverScenario[] | undefined
   const unknown = faults?.find((fault) => !(fault in FAILOVER_LATENCY_TARGETS))
-  if (unknown !== undefined) throw new Error(`--fault: there is no "${unknown}"`)
+  if (unknown !== undefined) throw new Error(`--fault: unknown fault "${unknown}"`)
   const figures = await runFailoverSoak({
     rounds: Number(options.failovers),
     ...(faults && { faults }),
@@ -149,8 +149,8 @@ if (options.cluster !== undefined) {
     })
     console.log(
       `seed ${seed}, ${brokers} brokers, ${rounds} rounds: ${JSON.stringify(faults)}\n` +
-        `${acknowledged} records acknowledged, ${records} in the log, the same on each broker and for each reader: none lost, doubled, ` +
-        `out of order or elsewhere; ${handled} handled by the group, ${topicLives} topics made and deleted; replicas byte for byte the same`,
+        `${acknowledged} records acknowledged, ${records} in the log; no broker or reader has lost, duplicated, ` +
+        `reordered or misplaced records; ${handled} processed by the group, ${topicLives} topics created and deleted; replicas are byte-identical`,
     )
   }
   process.exit(0)

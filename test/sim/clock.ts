@@ -113,7 +113,7 @@ export class SimClock implements Clock {
     )
     drainMicrotasks()
     while (end.settled === undefined) {
-      if (!this.world.step()) throw new SimDeadlockError('nothing is due and the promise has not settled')
+      if (!this.world.step()) throw new SimDeadlockError('the promise has not settled and no events are pending')
       drainMicrotasks()
     }
     if ('error' in end.settled) throw end.settled.error

@@ -169,7 +169,7 @@ export class SimDisk implements Disk {
 
   async sync(files: readonly DiskFile[]): Promise<void> {
     const taken = files.map((file) => {
-      if (!(file instanceof SimFile)) throw new Error('a file of another disk')
+      if (!(file instanceof SimFile)) throw new Error('the file belongs to another disk')
       return { inode: file.inode, operations: new Set(this.lies === 'sync' ? [] : file.inode.unsynced) }
     })
     this.called('sync', files.map((file) => file.path).join(' '))

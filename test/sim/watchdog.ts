@@ -29,7 +29,7 @@ function watch({ progress, seedSecondsMax }: WatchdogWorkerData): void {
     const seconds = process.cpuUsage().user / 1e6
     if (progress[0] !== begun) [begun, begunAtSeconds] = [progress[0], seconds]
     if (seconds - begunAtSeconds <= seedSecondsMax) return
-    writeSync(1, `seed ${progress[1]}: has not ended after ${seedSecondsMax} s of processor\n`)
+    writeSync(1, `seed ${progress[1]}: exceeded the limit of ${seedSecondsMax} s of CPU time\n`)
     process.kill(process.pid, 'SIGKILL')
   }, CHECK_INTERVAL_MS)
 }

@@ -1,6 +1,6 @@
 // Runs compaction concurrently with random appends, reads, timestamp lookups, trims, retention, truncations,
 // cancellations, full disks, restarts and crashes. A reader must always see the latest value and every deletion of each
-// key, and only records that were appended. `NARU_COMPACTION_LIVES` sets the number of runs.
+// key, and only records that were appended. `NARU_COMPACTION_RUNS` sets the number of runs.
 
 import { expect, test } from 'bun:test'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
@@ -9,7 +9,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { type KeyedRecordInput, KeyedLogModel, readKeyedBatches, collectLatestValues } from './keyed-log-model.ts'
 import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
-const RUN_COUNT = Number(process.env.NARU_COMPACTION_LIVES ?? 60)
+const RUN_COUNT = Number(process.env.NARU_COMPACTION_RUNS ?? 60)
 const STEPS = 50
 const IDENTITY_MS = 5_000
 

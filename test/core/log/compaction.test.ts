@@ -182,7 +182,7 @@ test('with retention enabled, compaction merges segments only if they span at mo
   expect(rig.log.startOffset).toBeLessThan(27)
 })
 
-const HISTORIES = Number(process.env.NARU_COMPACTION_LIVES ?? 4)
+const HISTORIES = Number(process.env.NARU_COMPACTION_RUNS ?? 4)
 
 test(`the compacted log matches the reference model in ${HISTORIES} random histories`, () => {
   for (const seed of testSeeds(HISTORIES)) {

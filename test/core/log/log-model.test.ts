@@ -1,6 +1,6 @@
 // Compares a log with a simple model under random operations: appends across epochs, truncation, reset, trim, segment
 // rolls, retention, clean and unclean restarts, full disks, failed syncs and crashes at random disk calls.
-// `NARU_LOG_LIVES` sets the number of runs.
+// `NARU_LOG_RUNS` sets the number of runs.
 
 import { expect, test } from 'bun:test'
 import { DiskError } from '../../../src/core/ports/index.ts'
@@ -10,7 +10,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { CrashModel } from './crash-model.ts'
 import { TEST_LOG_CONFIG, LogRig, decodeBatchValues } from './log-rig.ts'
 
-const RUN_COUNT = Number(process.env.NARU_LOG_LIVES ?? 60)
+const RUN_COUNT = Number(process.env.NARU_LOG_RUNS ?? 60)
 const STEPS = 60
 
 class RandomLogRun {

@@ -124,7 +124,7 @@ export class ChaosCluster {
     const others = this.ids.filter((other) => other !== id)
     const joins = id !== 1 && others.length > 0
     await this.wires.open(id)
-    if (this.#ending !== null) throw new Error('it is over')
+    if (this.#ending !== null) throw new Error('the chaos run has ended')
     stand.process = BrokerProcess.spawn({
       data: stand.folder,
       outputFile: this.#outputOf(id),
@@ -206,7 +206,7 @@ export class ChaosCluster {
 
   /** Sends a request to the running brokers in turn until one succeeds. Throws with the last error after `withinMs`. */
   async call<Answer>(method: string, path: string, body?: object, withinMs = RECOVERY_TIMEOUT_MS): Promise<Answer> {
-    let refused = 'nobody is up'
+    let refused = 'no broker is running'
     let mayBeDone = false
     const deadline = Date.now() + withinMs
     for (let turn = 0; Date.now() < deadline; turn++) {
@@ -272,7 +272,7 @@ export class ChaosCluster {
         async (id) => `broker ${id}: ${JSON.stringify(await this.ask(id, 'GET', '/v1/cluster'))}`,
       )
       throw new Error(
-        `not whole again within ${RECOVERY_TIMEOUT_MS} ms: ${JSON.stringify(seen)}\n${(await Promise.all(told)).join('\n')}`,
+        `the cluster did not recover within ${RECOVERY_TIMEOUT_MS} ms: ${JSON.stringify(seen)}\n${(await Promise.all(told)).join('\n')}`,
       )
     }
   }

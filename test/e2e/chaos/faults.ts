@@ -47,7 +47,7 @@ const kill: ChaosFault = {
     await stage.kill(id, isSilent)
     await Bun.sleep(awayMs)
     await stage.start(id)
-    return `${awayMs} ms${isSilent ? ', its address silent' : ''}`
+    return `${awayMs} ms${isSilent ? ', connections dropped silently' : ''}`
   },
 }
 
@@ -199,7 +199,7 @@ export function chooseFault(stage: ChaosCluster, random: SeededRandom, kinds: re
     ({ kind, needsVolumes }) =>
       (kinds.length === 0 || kinds.includes(kind)) && (needsVolumes !== true || stage.hasVolumes),
   )
-  if (possible.length === 0) throw new Error(`no such fault here; there are ${FAULT_KINDS.join()}`)
+  if (possible.length === 0) throw new Error(`the fault is unknown or unavailable; known faults: ${FAULT_KINDS.join()}`)
   let at = random.next() * possible.reduce((sum, { weight }) => sum + weight, 0)
   return possible.find(({ weight }) => (at -= weight) < 0) ?? possible[0]
 }

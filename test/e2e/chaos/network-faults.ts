@@ -30,7 +30,7 @@ const INJECTORS_BY_KIND: Readonly<Record<string, NetworkFaultInjector>> = {
     const isHeard = random.chance(0.5)
     if (isHeard) wires.set(other, one, BLOCKED_LINK)
     else wires.set(one, other, BLOCKED_LINK)
-    return isHeard ? ', hears nothing' : ', is not heard'
+    return isHeard ? ', inbound traffic dropped' : ', outbound traffic dropped'
   },
   'half-open': ({ wires }, one, other) => {
     wires.halve(one, other)
@@ -46,7 +46,7 @@ const INJECTORS_BY_KIND: Readonly<Record<string, NetworkFaultInjector>> = {
     const delayMs = random.between(5, 1_500)
     wires.set(one, other, { ...HEALTHY_LINK, delayMs })
     wires.set(other, one, { ...HEALTHY_LINK, delayMs })
-    return `, ${delayMs} ms late`
+    return `, delayed by ${delayMs} ms`
   },
 }
 

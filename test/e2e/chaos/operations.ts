@@ -21,7 +21,7 @@ const wipe: ChaosFault = {
     await stage.call('DELETE', `/v1/brokers/${id}?lost=true`)
     const next = await stage.replace(id)
     await stage.start(next)
-    return `is broker ${next} now`
+    return `replaced by broker ${next}`
   },
 }
 
@@ -62,7 +62,7 @@ const drain: ChaosFault = {
       return left.leads === 0 && (!replicas || left.replicas === 0)
     })
     await stage.call('DELETE', `/v1/brokers/${id}/drain`)
-    return replicas ? 'of leads and data' : 'of leads'
+    return replicas ? 'leaders and replicas' : 'leaders only'
   },
 }
 
@@ -91,7 +91,7 @@ const transferLeadership: ChaosFault = {
     })
     await Bun.sleep(random.between(0, 1_000))
     await stage.call('POST', '/v1/cluster/balance', {})
-    return `partition ${partition} to ${broker}, and balanced`
+    return `partition ${partition} to ${broker}, then rebalanced`
   },
 }
 

@@ -72,7 +72,7 @@ abstract class PushReader {
   #take(pushed: PushMessage): void {
     const { op, type, cursor, records, problem } = pushed
     if (op === 'reset' || type === 'reset' || problem?.retryable === false) {
-      throw new Error(`a reader that lost nothing was told ${JSON.stringify(pushed)}`)
+      throw new Error(`a reader received an unexpected data loss notice: ${JSON.stringify(pushed)}`)
     }
     for (const { partition, offset, value } of records ?? []) {
       const { producer, counter } = parseSoakRecordId(value)

@@ -20,7 +20,7 @@ export async function findReplicaDifferences(stage: ChaosCluster): Promise<strin
       if (log.equals(logs[0])) continue
       const at = log.findIndex((byte, offset) => byte !== logs[0][offset])
       differences.push(
-        `partition ${partition}: brokers ${replicas[0]} and ${replicas[i]} hold ${logs[0].length} and ${log.length} bytes, which differ from ${at} on`,
+        `partition ${partition}: the logs of brokers ${replicas[0]} and ${replicas[i]} have ${logs[0].length} and ${log.length} bytes, and first differ at byte ${at}`,
       )
     }
   }

@@ -80,7 +80,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
       const struck = await injectRoundFaults(stage, random, kinds, faults)
       const struckAtMs = Date.now()
       await stage.whole()
-      report(`round ${rounds}: ${struck}; whole after ${Date.now() - struckAtMs} ms`)
+      report(`round ${rounds}: ${struck}; recovered after ${Date.now() - struckAtMs} ms`)
       if (load.failure !== null) throw load.failure
       await Bun.sleep(random.between(0, ROUND_GAP_MS_MAX))
     }
@@ -96,7 +96,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
     // process.
     if (isInterrupted) await new Promise<never>(() => {})
     report(
-      `seed ${seed}, ${JSON.stringify(faults)}: failed; data and output of the brokers are kept in ${scratch.folder}`,
+      `seed ${seed}, ${JSON.stringify(faults)}: failed; broker data and output are kept in ${scratch.folder}`,
     )
     await stage.end()
     throw error
@@ -143,7 +143,7 @@ async function verifyWorkload(stage: ChaosCluster, load: ChaosWorkload): Promise
   for (const [reader, view] of load.views) {
     const isThere = async (): Promise<boolean> => load.failure !== null || view.recordCount >= stored.recordCount
     await pollUntilTrue(Date.now() + CATCH_UP_TIMEOUT_MS, isThere).catch(() =>
-      wrong.push(`${reader}: did not come to the end`),
+      wrong.push(`${reader}: did not reach the end of the log`),
     )
     wrong.push(...findConsumerMismatches(view, stored).map((difference) => `${reader}: ${difference}`))
   }
@@ -166,11 +166,11 @@ async function findGroupViolations(stage: ChaosCluster, load: ChaosWorkload, sto
   }
   const faults: string[] = []
   await pollUntilTrue(Date.now() + CATCH_UP_TIMEOUT_MS, isAtEnd).catch(() => {
-    faults.push(`the group did not come to the end: ${JSON.stringify(places)}`)
+    faults.push(`the group did not reach the end of the log: ${JSON.stringify(places)}`)
   })
   for (const [partition, { length }] of stored.partitions.entries()) {
     const missed = load.handled.missedBelow(partition, length)
-    if (missed.length > 0) faults.push(`never handled: ${missed.slice(0, 20).join()} (${missed.length})`)
+    if (missed.length > 0) faults.push(`records were never processed: ${missed.slice(0, 20).join()} (${missed.length})`)
   }
   return faults
 }

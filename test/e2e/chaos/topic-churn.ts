@@ -61,7 +61,7 @@ export class TopicChurn {
       const found = records.map(({ value }) => value)
       missing = values.filter((value) => !found.includes(value))
       if (found.length + missing.length !== values.length || Date.now() > deadline) {
-        throw new Error(`${name}, life ${life}: ${values.join()} was acknowledged, and ${found.join()} is there`)
+        throw new Error(`${name}, incarnation ${life}: acknowledged ${values.join()}, but found ${found.join()}`)
       }
     }
     await this.#say('DELETE', path)
@@ -74,7 +74,7 @@ export class TopicChurn {
       .partitions
     const there = await this.#say('GET', `${path}/partitions/${partition}/records/${baseOffset}`)
     if (there !== value)
-      throw new Error(`${path}: ${partition}/${baseOffset} is ${String(there)}, and was to be ${value}`)
+      throw new Error(`${path}: ${partition}/${baseOffset} is ${String(there)}, expected ${value}`)
   }
 
   /**

@@ -107,7 +107,7 @@ export class ChaosWorkload {
         onUnanswered: (url, sinceMs) => {
           if (!stage.hasRunSince(url, sinceMs)) return
           this.#failure ??= new Error(
-            `${PRODUCER_KINDS[id].name}: ${url} has not answered within ${RESPONSE_MS_MAX} ms`,
+            `${PRODUCER_KINDS[id].name}: ${url} did not respond within ${RESPONSE_MS_MAX} ms`,
           )
         },
       }),

@@ -17,7 +17,7 @@ const WAIT_TIMEOUT_MS = 20_000
 test(
   'failover takes seconds and loses no acknowledged record if a broker is killed, paused or stopped',
   async () => {
-    const faults = ['leader killed', 'controller killed', 'controller held up', 'stopped'] as const
+    const faults = ['leader killed', 'controller killed', 'controller paused', 'stopped'] as const
     const figures = await runFailoverSoak({ rounds: 1, faults })
     for (const fault of faults) expect(figures.get(fault)!.longestMs).toBeLessThan(FAILOVER_MS_MAX)
   },

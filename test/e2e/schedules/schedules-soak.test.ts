@@ -6,5 +6,5 @@ import { runScheduleSoak } from '../soak/schedule-run.ts'
 test('scheduled records are delivered once and never early while brokers are killed or paused', async () => {
   const figures = await runScheduleSoak({ records: 3_000, spanMs: 15_000, seed: 1, calmMsMax: 4_000 })
   expect(figures.delivered + figures.cancelled).toBe(3_000)
-  expect(figures.brokersKilled + figures.brokersHeldUp).toBeGreaterThan(1)
+  expect(figures.brokersKilled + figures.brokersPaused).toBeGreaterThan(1)
 }, 400_000)

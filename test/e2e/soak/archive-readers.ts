@@ -44,8 +44,8 @@ class SequenceChecker {
 
   take(value: unknown): void {
     const { n, text } = value as NumberedRecordValue
-    if (n !== this.next) throw new Error(`${n} came where ${this.next} was next`)
-    if (text !== buildNumberedValue(n).text) throw new Error(`${n} came back changed`)
+    if (n !== this.next) throw new Error(`received record ${n}, expected ${this.next}`)
+    if (text !== buildNumberedValue(n).text) throw new Error(`record ${n} differs from the produced record`)
     this.next++
   }
 }
@@ -74,7 +74,7 @@ async function curlLines({ url, topic, count }: TopicReadTarget): Promise<void> 
     if (line !== '') sequence.take(JSON.parse(line))
     if (sequence.next === count) return
   }
-  throw new Error(`the answer ended at ${sequence.next} of ${count}`)
+  throw new Error(`the response ended after ${sequence.next} of ${count} records`)
 }
 
 async function curlEvents({ url, topic, count }: TopicReadTarget): Promise<void> {
@@ -85,7 +85,7 @@ async function curlEvents({ url, topic, count }: TopicReadTarget): Promise<void>
     for (const { value } of records) if (sequence.next < count) sequence.take(value)
     if (sequence.next === count) return
   }
-  throw new Error(`the stream ended at ${sequence.next} of ${count}`)
+  throw new Error(`the stream ended after ${sequence.next} of ${count} records`)
 }
 
 /**
@@ -101,11 +101,11 @@ async function curlBatches({ url, topic, count, folder }: TopicReadTarget): Prom
     const before = next
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       const isGood = isLeaderHeaderIntact(bytes, at) && isBatchBodyIntact(bytes, at, hostCodec)
-      if (!isGood || baseOffsetOf(bytes, at) > next) throw new Error(`a batch is damaged, or missing before ${next}`)
+      if (!isGood || baseOffsetOf(bytes, at) > next) throw new Error(`the batch at offset ${next} is corrupt or missing`)
       next = lastOffsetOf(bytes, at) + 1
     }
     const told = /^naru-next-offset: (\d+)/im.exec(await Bun.file(head).text())?.[1]
-    if (next === before || told !== String(next)) throw new Error(`stored batches end at ${next}, and ${told} is told`)
+    if (next === before || told !== String(next)) throw new Error(`the batches end at offset ${next}, but Naru-Next-Offset is ${told}`)
   }
 }
 

@@ -56,9 +56,9 @@ export async function runArchiveSoak({
     const config = { archive: 'copy', segmentBytes: SEGMENT_BYTES, retentionBytes: 0 }
     await broker.call('PUT', PATH, { partitions: 1, config })
     const count = await fill(broker, bytes)
-    report(`${count} records are appended`)
+    report(`appended ${count} records`)
     const before = await waitUntilArchived(broker, count)
-    report(`${before} of them are in the archive only`)
+    report(`${before} records exist only in the archive`)
     const whole = { url: broker.url, topic: TOPIC, count, folder: scratch.folder }
     await runAllReaders(broker, whole, report)
     const { localStartOffset: after } = await partitionOf(broker)
@@ -150,7 +150,7 @@ async function lookUpTimes(broker: BrokerProcess, end: number, random: SeededRan
     const found = await first(`@${appendedAt}`)
     const isFirst = found.offset === 0 || (await first(found.offset - 1)).appendedAt < appendedAt
     if (found.appendedAt !== appendedAt || found.offset > offset || !isFirst) {
-      throw new Error(`@${appendedAt} leads to ${found.offset}, and ${offset} was appended then`)
+      throw new Error(`a seek to timestamp ${appendedAt} returned offset ${found.offset}, but offset ${offset} was appended at that time`)
     }
   }
 }
@@ -173,7 +173,7 @@ function flipBit(path: string): void {
 async function checkCorruptionReported(broker: BrokerProcess, object: string): Promise<void> {
   const told = await verify(broker, 1)
   if (!told.includes(object.slice(object.indexOf('topics/'))))
-    throw new Error(`${object} is damaged, and told is ${told}`)
+    throw new Error(`${object} is corrupt, but the report does not name it: ${told}`)
   let from = Number(/(\d{20})\.[^/]+$/.exec(object)![1])
   for (;;) {
     const answer = await fetch(`${broker.url}${PATH}/partitions/0/batches?from=${from}&maxBytes=8MiB`)
@@ -183,7 +183,7 @@ async function checkCorruptionReported(broker: BrokerProcess, object: string): P
     }
     const { code, offset, nextReadableOffset } = (await answer.json()) as Record<string, number | string>
     if (code !== 'damaged' || offset !== from)
-      throw new Error(`${object} is damaged, and ${from} is refused with ${code}`)
+      throw new Error(`${object} is corrupt, but the read at ${from} failed with ${code}`)
     await broker.call('GET', `${PATH}/partitions/0/records?from=${nextReadableOffset}&limit=1`)
     return
   }
@@ -198,7 +198,7 @@ async function verify(broker: BrokerProcess, damaged: number): Promise<string> {
   const child = Bun.spawn(command, { stdout: 'pipe', stderr: 'pipe' })
   const told = (await Promise.all([child.stdout, child.stderr].map((stream) => new Response(stream).text()))).join('')
   if (!told.includes(`: ${damaged} damaged`) || ((await child.exited) === 0) !== (damaged === 0)) {
-    throw new Error(`${damaged} objects are damaged, and naru archive verify says: ${told}`)
+    throw new Error(`${damaged} objects are corrupt, but naru archive verify printed: ${told}`)
   }
   return told
 }

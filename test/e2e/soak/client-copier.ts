@@ -37,7 +37,7 @@ export class ClientCopyWorker {
 
   async #watch(): Promise<void> {
     const said = await this.#process.stderr.text()
-    if (!this.#isOver) this.failure = new Error(`a worker ended by itself: ${said}`)
+    if (!this.#isOver) this.failure = new Error(`a worker exited unexpectedly: ${said}`)
   }
 }
 

@@ -42,7 +42,7 @@ function addResponseToView(view: LogView, answer: FetchResponse): void {
       throw new UnexpectedResponseError(`partition ${partition}: ${JSON.stringify(problem)}`)
   }
   if (answer.resets !== undefined)
-    throw new UnexpectedResponseError(`a place was lost: ${JSON.stringify(answer.resets)}`)
+    throw new UnexpectedResponseError(`the consumer position was lost: ${JSON.stringify(answer.resets)}`)
 }
 
 /**
@@ -105,7 +105,7 @@ export class LiveConsumer {
         answer = await fetchOnce(url, this.#topic, cursor, '200ms')
       } catch (error) {
         if (error instanceof UnexpectedResponseError)
-          throw new UnexpectedResponseError(`${url}: ${error.message}\nbefore that ${before}`)
+          throw new UnexpectedResponseError(`${url}: ${error.message}\nprevious fetch: ${before}`)
         await Bun.sleep(5)
         continue
       }

@@ -13,8 +13,8 @@ import { tryProduceRecord, SteadyProduceLoad } from './steady-load.ts'
 export const FAILOVER_LATENCY_TARGETS = {
   'leader killed': { medianMs: 500, p99Ms: 1_000 },
   'controller killed': { medianMs: 1_500, p99Ms: 3_000 },
-  'leader held up': { longestMs: 4_000 },
-  'controller held up': { longestMs: 4_000 },
+  'leader paused': { longestMs: 4_000 },
+  'controller paused': { longestMs: 4_000 },
   stopped: { longestMs: 500 },
   'rolling restart': { longestMs: 1_000 },
   'rolling upgrade': { longestMs: 1_000 },
@@ -103,11 +103,11 @@ async function runFailoverRound(
   const others = NODES.filter((id) => id !== controller)
   switch (fault) {
     case 'leader killed':
-    case 'leader held up':
-      return measureLeaderLoss(cluster, others[acknowledged.length % 2], fault === 'leader held up', name, acknowledged)
+    case 'leader paused':
+      return measureLeaderLoss(cluster, others[acknowledged.length % 2], fault === 'leader paused', name, acknowledged)
     case 'controller killed':
-    case 'controller held up':
-      return measureLeaderLoss(cluster, controller, fault === 'controller held up', name, acknowledged)
+    case 'controller paused':
+      return measureLeaderLoss(cluster, controller, fault === 'controller paused', name, acknowledged)
     case 'stopped':
       return measureUnderLoad(cluster, acknowledged, name, () => restart(cluster, NODES[acknowledged.length % 3]))
     case 'rolling restart':
@@ -152,7 +152,7 @@ async function measureRollingUpgrade(older: string, name: string): Promise<numbe
 async function measureLeaderLoss(
   cluster: ClusterProcesses,
   gone: number,
-  isHeldUp: boolean,
+  isPaused: boolean,
   value: string,
   acknowledged: string[],
 ): Promise<number> {
@@ -162,12 +162,12 @@ async function measureLeaderLoss(
   await Bun.sleep(SETTLE_MS)
   const { pid } = cluster.broker(gone)
   const fromMs = performance.now()
-  if (isHeldUp) process.kill(pid, 'SIGSTOP')
+  if (isPaused) process.kill(pid, 'SIGSTOP')
   else void cluster.kill(gone)
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => tryProduceRecord(other, 't', 0, value), 5)
   const tookMs = performance.now() - fromMs
   acknowledged.push(value)
-  if (isHeldUp) process.kill(pid, 'SIGCONT')
+  if (isPaused) process.kill(pid, 'SIGCONT')
   else await cluster.startBroker(gone)
   await waitUntilHealthy(cluster)
   return tookMs

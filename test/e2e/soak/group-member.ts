@@ -169,7 +169,7 @@ export class GroupMember {
       for (const { partition, offset } of polled.records) {
         if (offset >= committed[partition]) continue
         throw new Error(
-          `${this.name} was given ${partition}/${offset}, and ${committed[partition]} was committed before it asked`,
+          `${this.name} received ${partition}/${offset}, but offset ${committed[partition]} was committed before its poll`,
         )
       }
       if (this.#cursor !== '') for (const [partition, { offset }] of this.#next) ledger.acknowledge(partition, offset)
@@ -193,7 +193,7 @@ export class GroupMember {
       const isInOrder = due === undefined || offset === due.offset || (offset > due.offset && mayJump)
       if (!isInOrder) {
         throw new Error(
-          `${this.name} was given ${partition}/${offset} in generation ${generation}, and ${due.offset} was due of ${due.generation}`,
+          `${this.name} received ${partition}/${offset} in generation ${generation}, but offset ${due.offset} was next in generation ${due.generation}`,
         )
       }
       this.#world.ledger.handled(partition, offset, this.name)

@@ -22,8 +22,8 @@ export class JobLedger {
     this.deliveries++
     const doneAt = this.#doneAt[job]
     if (doneAt > 0 && doneAt < askedAt)
-      this.#violation ??= `job ${job} came again, ${askedAt - doneAt} ms after it was done`
-    if (attempt > this.#attemptsMax) this.#violation ??= `job ${job} came as attempt ${attempt}`
+      this.#violation ??= `job ${job} was redelivered ${askedAt - doneAt} ms after its acknowledgement`
+    if (attempt > this.#attemptsMax) this.#violation ??= `job ${job} was delivered with the unexpected attempt number ${attempt}`
   }
 
   acknowledging(job: number): void {
@@ -52,10 +52,10 @@ export class JobLedger {
   finish(dead: readonly number[]): void {
     this.judge()
     const copies = new Set(dead)
-    if (copies.size < dead.length) throw new Error(`${dead.length - copies.size} dead jobs were copied twice`)
+    if (copies.size < dead.length) throw new Error(`${dead.length - copies.size} jobs were dead-lettered twice`)
     const lost = this.unfinished().filter((job) => !copies.has(job))
     if (lost.length > 0) throw new Error(`${lost.length} jobs are lost: ${lost.slice(0, 10).join(' ')}`)
     const both = dead.filter((job) => this.#doneAt[job] > 0)
-    if (both.length > 0) throw new Error(`${both.length} jobs are done and dead: ${both.slice(0, 10).join(' ')}`)
+    if (both.length > 0) throw new Error(`${both.length} jobs were both acknowledged and dead-lettered: ${both.slice(0, 10).join(' ')}`)
   }
 }

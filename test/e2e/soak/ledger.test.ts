@@ -24,14 +24,14 @@ function buildLogView(...counters: number[]): LogView {
 
 describe('the soak checker compares stored records with producer acknowledgements', () => {
   const cases: [string, number[], RegExp | null][] = [
-    ['all acknowledged', [0, 1], null],
-    ['and the unknown', [0, 1, 3], null],
-    ['one lost', [0], /LOST 0:1/],
-    ['one twice', [0, 1, 1], /twice/],
-    ['out of order', [1, 0], /comes after/],
-    ['elsewhere than acknowledged', [3, 0, 1], /was acknowledged at/],
-    ['a refused one', [0, 1, 2], /refused/],
-    ['one never sent', [0, 1, 9], /never sent/],
+    ['accepts a log with all acknowledged records', [0, 1], null],
+    ['accepts a stored record whose outcome was unknown', [0, 1, 3], null],
+    ['reports a lost record', [0], /LOST 0:1/],
+    ['reports a duplicated record', [0, 1, 1], /twice/],
+    ['reports records that are out of order', [1, 0], /comes after/],
+    ['reports a record at a different offset than acknowledged', [3, 0, 1], /was acknowledged at/],
+    ['reports a stored record that was rejected', [0, 1, 2], /refused/],
+    ['reports a stored record that was never sent', [0, 1, 9], /never sent/],
   ]
   for (const [name, counters, expected] of cases) {
     test(name, () => {
@@ -42,7 +42,7 @@ describe('the soak checker compares stored records with producer acknowledgement
   }
 
   test('the soak test checker throws if a reader skips an offset', () => {
-    expect(() => new LogView(1).add(0, 1, 0, 0)).toThrow('offset 1 was read where 0 was next')
+    expect(() => new LogView(1).add(0, 1, 0, 0)).toThrow('read offset 1, expected 0')
   })
 
   test('the soak test checker reports a consumed record that is later missing from the log or different', () => {
@@ -85,17 +85,17 @@ describe('the soak checker detects a single corruption in a long history', () =>
     (log: { producer: number; counter: number }[], at: number, random: SeededRandom) => void
   > = {
     'a record is lost': (log, at) => log.splice(at, 1),
-    'the last is lost': (log) => log.pop(),
-    'the end is lost': (log, at) => log.splice(at),
-    'a record is doubled': (log, at) => log.splice(at, 0, log[at]),
-    'a record is doubled at the end': (log, at) => log.push(log[at]),
-    'two change places': (log, at) => {
+    'the last record is lost': (log) => log.pop(),
+    'the log tail is lost': (log, at) => log.splice(at),
+    'a record is duplicated': (log, at) => log.splice(at, 0, log[at]),
+    'a record is duplicated at the end': (log, at) => log.push(log[at]),
+    'two records are swapped': (log, at) => {
       ;[log[at], log[at + 1]] = [log[at + 1], log[at]]
     },
-    'one takes the place of another': (log, at) => {
+    'one record overwrites another': (log, at) => {
       log[at] = log[at + 1]
     },
-    'one is nobody’s': (log, at) => {
+    'a record has no known producer': (log, at) => {
       log[at] = { producer: 1, counter: 9_999 }
     },
   }
@@ -142,5 +142,5 @@ test('the soak checker requires a partially accepted request to have exactly the
   one.kept(one.take(3), 3, 2)
   expect(findLedgerViolations([one], buildLogView(0, 2))).toEqual([])
   for (const counters of [[1], [0, 1, 2]])
-    expect(findLedgerViolations([one], buildLogView(...counters)).join()).toMatch(/2 of 3 were said/)
+    expect(findLedgerViolations([one], buildLogView(...counters)).join()).toMatch(/2 of 3 were reported as stored/)
 })

@@ -95,7 +95,7 @@ export class LogView {
   add(partition: number, offset: number, producer: number, counter: number): void {
     const records = this.partitions[partition]
     if (offset !== records.length) {
-      throw new Error(`partition ${partition}: offset ${offset} was read where ${records.length} was next`)
+      throw new Error(`partition ${partition}: read offset ${offset}, expected ${records.length}`)
     }
     records.push(producer * COUNTERS_MAX + counter)
   }
@@ -113,7 +113,7 @@ export function findConsumerMismatches(live: LogView, stored: LogView): string[]
     if (at >= 0) {
       const was = formatRecordId(records[at])
       const is = at < now.length ? formatRecordId(now[at]) : 'nothing'
-      differences.push(`partition ${partition} offset ${at}: a consumer had read ${was}, now there is ${is}`)
+      differences.push(`partition ${partition} offset ${at}: a consumer read ${was}, but the log now contains ${is}`)
     }
   }
   return differences
@@ -136,7 +136,7 @@ export function findLedgerViolations(ledgers: readonly ProducerLedger[], view: L
         violations.push(`${where}: was never sent`)
         continue
       }
-      if (seen[producer][counter] !== 0) violations.push(`${where}: is there twice`)
+      if (seen[producer][counter] !== 0) violations.push(`${where}: is stored twice`)
       seen[producer][counter] = 1
       const answer = ledger.answerTo(counter)
       if (answer !== undefined) {
@@ -155,7 +155,7 @@ export function findLedgerViolations(ledgers: readonly ProducerLedger[], view: L
       const there = seen[ledger.id].subarray(first, first + count).reduce((sum, one) => sum + one, 0)
       if (there === accepted) continue
       violations.push(
-        `${ledger.id}:${first} (${ledger.kind}): ${accepted} of ${count} were said to be kept, ${there} are there`,
+        `${ledger.id}:${first} (${ledger.kind}): ${accepted} of ${count} were reported as stored, but the log contains ${there}`,
       )
     }
     for (let counter = 0; counter < ledger.sent; counter++) {

@@ -224,7 +224,7 @@ class UploadRejectedError extends Error {
     readonly status: number,
     text: string,
   ) {
-    super(`an upload was answered ${status}: ${text}`)
+    super(`an upload returned ${status}: ${text}`)
   }
 }
 

@@ -23,8 +23,8 @@ export interface QueueSoakResult {
   readonly deliveries: number
   readonly dead: number
   readonly brokersKilled: number
-  readonly brokersHeldUp: number
-  readonly receiversDied: number
+  readonly brokersPaused: number
+  readonly receiversKilled: number
   readonly seconds: number
 }
 
@@ -48,7 +48,7 @@ const COMPLETION_TIMEOUT_MS = 180_000
 export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResult> {
   const { jobs, seed, receivers = 100, calmMsMax = 3_000, report = () => {} } = run
   const random = new SeededRandom(seed)
-  const figures = { brokersKilled: 0, brokersHeldUp: 0, receiversDied: 0 }
+  const figures = { brokersKilled: 0, brokersPaused: 0, receiversKilled: 0 }
   const startedAt = performance.now()
   const ledger = new JobLedger(jobs, ATTEMPTS_MAX)
   let dead = 0
@@ -77,18 +77,18 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
         figures.brokersKilled++
       } else if (kind < 0.45) {
         await pauseAndResumeBroker(cluster, id, random)
-        figures.brokersHeldUp++
+        figures.brokersPaused++
       } else {
         const i = random.between(0, receivers - 1)
         all[i].die()
         all[i] = begin()
-        figures.receiversDied++
+        figures.receiversKilled++
       }
       ledger.judge()
       if (ledger.doneCount > before) progressAt = Date.now()
       before = ledger.doneCount
       if (Date.now() - progressAt > IDLE_MS_MAX) {
-        throw new Error(`nothing was done for ${IDLE_MS_MAX} ms: ${JSON.stringify(await counts())}`)
+        throw new Error(`no job was completed for ${IDLE_MS_MAX} ms: ${JSON.stringify(await counts())}`)
       }
       report(`${ledger.doneCount} of ${jobs}, ${JSON.stringify(figures)}`)
     }

@@ -38,6 +38,6 @@ export function parseSoakRecordId(value: unknown): SoakRecordId {
     name = { producer: p, counter: n }
     filling = fill
   }
-  if (filling !== paddingOf(name)) throw new Error(`a value came back changed: ${JSON.stringify(value)}`)
+  if (filling !== paddingOf(name)) throw new Error(`a value differs from the produced value: ${JSON.stringify(value)}`)
   return name
 }

@@ -23,7 +23,7 @@ export class RetryingHttpClient {
 
   /** Aborts the requests in flight and makes every later call throw. */
   end(): void {
-    this.#over.abort(new Error('the client is gone'))
+    this.#over.abort(new Error('the client has stopped'))
   }
 
   /** Retries the request until a JSON response arrives, and returns that response whatever its status. */

@@ -21,7 +21,7 @@ export interface ScheduleSoakResult {
   readonly delivered: number
   readonly cancelled: number
   readonly brokersKilled: number
-  readonly brokersHeldUp: number
+  readonly brokersPaused: number
   /** Number of records that were due while all brokers were healthy. The delay figures cover only these. */
   readonly calm: number
   readonly lateMsP99: number
@@ -49,7 +49,7 @@ const COMPLETION_TIMEOUT_MS = 180_000
 export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<ScheduleSoakResult> {
   const { records, spanMs, seed, calmMsMax = 20_000, report = () => {} } = run
   const random = new SeededRandom(seed)
-  const figures = { brokersKilled: 0, brokersHeldUp: 0 }
+  const figures = { brokersKilled: 0, brokersPaused: 0 }
   const shocks: { readonly from: number; readonly to: number }[] = []
   const dueAt = new Map<number, number>()
   const cancelled = new Set<number>()
@@ -66,7 +66,7 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
       })
       await scheduleRecords(url, some)
     }
-    report(`${records} records are scheduled, the first for ${startAt - Date.now()} ms from now`)
+    report(`scheduled ${records} records, due from ${startAt - Date.now()} ms from now`)
     while (Date.now() < startAt + spanMs) {
       await Bun.sleep(random.between(0, calmMsMax))
       const id = random.pick(NODES)
@@ -76,7 +76,7 @@ export async function runScheduleSoak(run: ScheduleSoakOptions): Promise<Schedul
         figures.brokersKilled++
       } else {
         await pauseAndResumeBroker(cluster, id, random)
-        figures.brokersHeldUp++
+        figures.brokersPaused++
       }
       shocks.push({ from: from - IN_FLIGHT_MARGIN_MS, to: Date.now() + FAULT_RECOVERY_MS })
       for (let i = 0; i < 5; i++) {
@@ -132,8 +132,8 @@ function verifyDeliveries(
   const late = delivered.map(({ value, appendedAt }) => {
     const dueMs = dueAt.get(value)!
     if (seen.has(value)) throw new Error(`record ${value} was delivered twice`)
-    if (cancelled.has(value)) throw new Error(`record ${value} was cancelled, and delivered`)
-    if (appendedAt < dueMs) throw new Error(`record ${value} was due at ${dueMs}, and came at ${appendedAt}`)
+    if (cancelled.has(value)) throw new Error(`record ${value} was delivered although it was cancelled`)
+    if (appendedAt < dueMs) throw new Error(`record ${value} was due at ${dueMs}, but was delivered at ${appendedAt}`)
     seen.add(value)
     return { dueMs, lateMs: appendedAt - dueMs }
   })

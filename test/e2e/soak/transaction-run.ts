@@ -22,8 +22,8 @@ export interface TransactionSoakResult {
   readonly outputs: number
   readonly transactions: number
   readonly brokersKilled: number
-  readonly brokersHeldUp: number
-  readonly workersDied: number
+  readonly brokersPaused: number
+  readonly workersKilled: number
   readonly seconds: number
 }
 
@@ -51,7 +51,7 @@ interface FetchResponse {
 export async function runTransactionSoak(run: TransactionSoakOptions): Promise<TransactionSoakResult> {
   const { records, seed, workers = 6, calmMsMax = 1_500, report = () => {} } = run
   const random = new SeededRandom(seed)
-  const figures = { brokersKilled: 0, brokersHeldUp: 0, workersDied: 0 }
+  const figures = { brokersKilled: 0, brokersPaused: 0, workersKilled: 0 }
   const startedAt = performance.now()
   let transactions = 0
   const seen = new OutputChecker(records)
@@ -84,13 +84,13 @@ export async function runTransactionSoak(run: TransactionSoakOptions): Promise<T
         figures.brokersKilled++
       } else if (kind < 0.5) {
         await pauseAndResumeBroker(cluster, id, random)
-        figures.brokersHeldUp++
+        figures.brokersPaused++
       } else {
         const i = random.between(0, workers - 1)
         await copiers[i].die()
         transactions += copiers[i].transactions
         copiers[i] = begin(i)
-        figures.workersDied++
+        figures.workersKilled++
       }
       const failed = copiers.find(({ failure }) => failure !== null)
       if (failed !== undefined) throw failed.failure!
@@ -166,7 +166,7 @@ class OutputChecker {
 
   #take({ n, key, of, count }: CopiedRecordValue): void {
     if (this.#seen[n]++ > 0) throw new Error(`input ${n} was copied twice, the second time by ${of}`)
-    if ((this.#latest.get(key) ?? -1) > n) throw new Error(`input ${n} of ${key} comes behind ${this.#latest.get(key)}`)
+    if ((this.#latest.get(key) ?? -1) > n) throw new Error(`input ${n} of key ${key} was copied after input ${this.#latest.get(key)}`)
     this.#latest.set(key, n)
     const left = (this.#ofTransaction.get(of) ?? count) - 1
     if (left === 0) this.#ofTransaction.delete(of)
@@ -177,7 +177,7 @@ class OutputChecker {
   judge(): void {
     const [torn] = this.#ofTransaction
     if (torn !== undefined)
-      throw new Error(`of ${torn[0]} ${torn[1]} records are missing (${this.#ofTransaction.size} are torn)`)
+      throw new Error(`transaction ${torn[0]} lacks ${torn[1]} records (${this.#ofTransaction.size} transactions are incomplete)`)
     const missing = this.#seen.indexOf(0)
     if (missing >= 0) throw new Error(`input ${missing} has no output`)
   }

@@ -1,7 +1,7 @@
 // Tests that a broker keeps its guarantees to clients if it crashes or loses power at any disk call.
 //
-//   NARU_BROKER_LIVES=1..5000 bun test test/sim/broker     runs this range of seeds instead of the default sample
-//   NARU_BROKER_LIVES=17 …                                 runs one seed and prints its trace
+//   NARU_BROKER_SEEDS=1..5000 bun test test/sim/broker     runs this range of seeds instead of the default sample
+//   NARU_BROKER_SEEDS=17 …                                 runs one seed and prints its trace
 
 import { describe, expect, test } from 'bun:test'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
@@ -10,13 +10,13 @@ import { sampledCrashPoints, testSeeds } from '../seeds.ts'
 import { runCrashRecoverySim } from './crash-recovery.ts'
 
 const SEEDS =
-  process.env.NARU_BROKER_LIVES === undefined ? testSeeds(40) : parseSeedRange(process.env.NARU_BROKER_LIVES)
+  process.env.NARU_BROKER_SEEDS === undefined ? testSeeds(40) : parseSeedRange(process.env.NARU_BROKER_SEEDS)
 const TIMEOUT_MS = 60_000 + SEEDS.length * 500
 const SHORT_RUN_OPTIONS = { lives: 3, steps: 8 }
 
 function parseSeedRange(text: string): number[] {
   const match = /^(\d+)(?:\.\.(\d+))?$/.exec(text)
-  if (match === null) throw new Error('NARU_BROKER_LIVES is a seed, or a range like 1..500')
+  if (match === null) throw new Error('NARU_BROKER_SEEDS must be a seed or a range such as 1..500')
   const first = Number(match[1])
   return Array.from({ length: Number(match[2] ?? first) - first + 1 }, (_, i) => first + i)
 }
@@ -39,8 +39,8 @@ test(
 )
 
 describe.each([
-  ['as it is', false],
-  ['behind the shared journal', true],
+  ['without a journal', false],
+  ['with the shared journal', true],
 ])('broker crash at each disk call of a short workload (disk: %s)', (_, isJournaled) => {
   /** With this seed every client runs, and topics are created, altered, expanded, trimmed and deleted. */
   const seed = 31
@@ -48,9 +48,9 @@ describe.each([
   const { calls } = runCrashRecoverySim(seed, { ...short, dieAt: Infinity })
 
   test.each([
-    ['what was not synced is lost', () => loseAllUnsynced],
+    ['unsynced writes are lost', () => loseAllUnsynced],
     [
-      'it is kept, torn, or all there since only the process ended',
+      'unsynced writes are kept, torn, or survive a process crash',
       (dieAt: number) =>
         [keepAllUnsynced, randomPowerLossPolicy(new SimRandom(dieAt, 'power')), 'killed' as const][dieAt % 3],
     ],
@@ -60,7 +60,7 @@ describe.each([
       expect(calls).toBeGreaterThan(200)
       for (const dieAt of sampledCrashPoints(calls)) {
         const { failure } = runCrashRecoverySim(seed, { ...short, dieAt, ending: ending(dieAt) })
-        expect(failure === null ? null : `at call ${dieAt}: ${failure}`).toBeNull()
+        expect(failure === null ? null : `at disk call ${dieAt}: ${failure}`).toBeNull()
       }
     },
     TIMEOUT_MS,

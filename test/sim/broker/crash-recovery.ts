@@ -103,12 +103,12 @@ class CrashRecoverySim {
       await this.ledger.check(rig.broker)
       this.note(`started, ${this.ledger.acknowledged} of ${this.ledger.entries.size} acknowledged`)
       if (this.#options.lies !== undefined) rig.disk.lies = this.#options.lies
-      if (dieAt !== Infinity) this.#plantFaults()
+      if (dieAt !== Infinity) this.#injectFaults()
       await Promise.all(this.clients.map((client) => this.#work(client, steps)))
       if (this.#faults.chance(0.5) || dieAt === Infinity) await this.#stop()
     })
     const alarm = rig.complaints.find((event) => FORBIDDEN_EVENTS.includes(event))
-    assertGuarantee(alarm === undefined, `${alarm} was told`)
+    assertGuarantee(alarm === undefined, `the broker logged the forbidden event ${alarm}`)
     assertGuarantee(rig.halts.length === 0 || this.#isFailingSync, `the broker halted: ${rig.halts.join()}`)
   }
 
@@ -127,12 +127,12 @@ class CrashRecoverySim {
         error instanceof StartupRefusedError || (error instanceof DiskError && error.code === 'no-space')
       if (!isNoSpace || this.rig.disk.totalBytes === Infinity) throw error
       this.rig.disk.totalBytes = Infinity
-      this.note('refused to start, for want of space')
+      this.note('refused to start because the disk is full')
       await this.rig.starting()
     }
   }
 
-  #plantFaults(): void {
+  #injectFaults(): void {
     const { rig } = this
     const faults = this.#faults
     if (faults.chance(0.25)) {
@@ -144,7 +144,7 @@ class CrashRecoverySim {
       })
       rig.clock.after(faults.between(30, 3_000), () => {
         rig.disk.totalBytes = Infinity
-        this.note('disk has room')
+        this.note('disk space freed')
       })
     }
     if (faults.chance(0.1)) {

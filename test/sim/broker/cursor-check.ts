@@ -30,7 +30,7 @@ export class CursorEpochChecker {
       const where = `${position.topic.name}/${place.partition}`
       assertGuarantee(
         epoch === read.epoch,
-        `the cursor names epoch ${epoch} for ${where} at ${offset}, and ${read.epoch} was read`,
+        `the cursor has epoch ${epoch} for ${where} at offset ${offset}, but the record that was read has epoch ${read.epoch}`,
       )
     }
   }

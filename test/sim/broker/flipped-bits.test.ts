@@ -174,7 +174,7 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
         for (const { offset: at, value } of rig.run(drainFetchSession(whole)).get(partition) ?? [])
           values.set(at, value)
       damaged.push([problem.offset, problem.nextReadableOffset])
-      if (problem.nextReadableOffset <= offset) throw new Error(`no way on from ${offset}`, { cause: error })
+      if (problem.nextReadableOffset <= offset) throw new Error(`no readable offset was reported after ${offset}`, { cause: error })
       offset = problem.nextReadableOffset
       if (offset >= replicasOf(rig, topic).find((one) => one.partition === partition)!.status.endOffset)
         return { values, damaged }
@@ -186,7 +186,7 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
 function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: AcknowledgedState): void {
   const { image } = rig.broker
   for (const [name, id] of sure.topics)
-    if (image.topicNamed(name)?.id !== id) throw new Error(`topic ${name} is not there`)
+    if (image.topicNamed(name)?.id !== id) throw new Error(`topic ${name} does not exist`)
   for (const [name, { startOffset, endOffset, values }] of sure.partitions) {
     const [topic, number] = name.split('/')
     const partition = Number(number)
@@ -196,21 +196,21 @@ function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: Acknow
     const known = all.partitions.get(name)!.values
     const found = readPartition(rig, topic, partition)
     for (const [offset, value] of found.values)
-      if (known.get(offset) !== value) throw new Error(`${name}: ${value} at ${offset}, not ${known.get(offset)}`)
+      if (known.get(offset) !== value) throw new Error(`${name}: found ${value} at offset ${offset}, expected ${known.get(offset)}`)
     const replica = replicasOf(rig, topic).find((one) => one.partition === partition)!
     const { isDamaged, startOffset: start } = replica.status
     const lastStart = all.partitions.get(name)!.startOffset
-    if (start > lastStart && !isDamaged) throw new Error(`${name} starts at ${start}, not ${startOffset}`)
+    if (start > lastStart && !isDamaged) throw new Error(`${name} starts at offset ${start}, expected ${startOffset}`)
     for (const offset of values.keys()) {
       if (found.values.has(offset) || offset < lastStart) continue
       if (isDamaged || found.damaged.some(([from, to]) => offset >= from && offset < to)) continue
       if (topic === 'compact') continue
-      throw new Error(`${name}: offset ${offset} is gone, and nothing is said`)
+      throw new Error(`${name}: offset ${offset} is missing, and no corruption was reported`)
     }
     const produced = rig.produce(topic, [{ key: 'new', value: 'new' }], { partition })
     const [given] = produced.partitions
     if (produced.refusal === null && given.baseOffset < endOffset)
-      throw new Error(`${name}: offset ${given.baseOffset} is given again`)
+      throw new Error(`${name}: offset ${given.baseOffset} was reused`)
     if (produced.refusal !== null && produced.refusal.kind !== 'damaged') throw new Error(produced.refusal.kind)
   }
   for (const { topic, value, fields, baseOffset } of sure.repeatables) {
@@ -219,7 +219,7 @@ function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: Acknow
     session.abandon()
     const repeat = rig.produce(topic, [value], structuredClone(fields))
     if (repeat.refusal === null && repeat.partitions[0].baseOffset !== baseOffset)
-      throw new Error(`${topic}: what was kept at ${baseOffset} was kept again at ${repeat.partitions[0].baseOffset}`)
+      throw new Error(`${topic}: the batch at offset ${baseOffset} was stored again at offset ${repeat.partitions[0].baseOffset}`)
   }
   checkGroup(rig, sure, all)
 }
@@ -230,12 +230,12 @@ function checkGroup(rig: GroupRig, sure: AcknowledgedState, all: AcknowledgedSta
   if (!('places' in described)) {
     const route = rig.broker.routeOf('__groups')
     const isDamaged = route instanceof TopicRoute && route.replicas.some(({ status }) => status.isDamaged)
-    if (!isDamaged && !rig.complaints.includes('partition-stale-epoch')) throw new Error(`the group: ${described.kind}`)
+    if (!isDamaged && !rig.complaints.includes('partition-stale-epoch')) throw new Error(`describing the group returned ${described.kind}`)
     return
   }
   const found = committed(rig.places('g')).join()
   if (found !== committed(sure.places).join() && found !== committed(all.places).join())
-    throw new Error(`the group stands at ${found}, not ${committed(all.places).join()}`)
+    throw new Error(`the committed offsets of the group are ${found}, expected ${committed(all.places).join()}`)
 }
 
 const historyCache = new Map<ShutdownKind, BrokerHistory>()
@@ -324,7 +324,7 @@ function tryStart(rig: GroupRig, mayRefuse: boolean): boolean {
     if (error instanceof DiskError && error.code === 'io') return false
     if (!(error instanceof StartupRefusedError || error instanceof StorageRefusal)) throw error
     if (!RECOVERY_ADVICE_PATTERN.test(error.message))
-      throw new Error(`no advice in: ${error.message}`, { cause: error })
+      throw new Error(`the error message has no recovery advice: ${error.message}`, { cause: error })
     return false
   }
 }

@@ -93,13 +93,13 @@ class GroupCrashScenario {
     for (const [group, { isJoined, committed, asked }] of this.promises) {
       const described = rig.run(rig.broker.groups.describe(group))
       if (!('places' in described)) {
-        if (isJoined || committed > 0) return `${group} is gone: ${described.kind}`
+        if (isJoined || committed > 0) return `group ${group} is missing: ${described.kind}`
         continue
       }
       const isMember = described.group.members.has('m')
       if (isJoined && !isMember) return `${group} has lost its member`
       const place = described.places.find(({ nextOffset }) => nextOffset !== null)?.nextOffset ?? 0
-      if (place < committed || place > asked) return `${group} is at ${place}, committed ${committed}, asked ${asked}`
+      if (place < committed || place > asked) return `group ${group} has committed offset ${place}, expected between ${committed} (acknowledged) and ${asked} (requested)`
     }
     return rig.halts[0] ?? rig.complaints.find((event) => FORBIDDEN_EVENTS.includes(event)) ?? null
   }
@@ -117,8 +117,8 @@ test('without faults, the crash scenario stores each consumer group in its own _
 })
 
 describe.each([
-  ['as it is', false],
-  ['behind the shared journal', true],
+  ['without a journal', false],
+  ['with the shared journal', true],
 ])('consumer group durability (disk: %s)', (_, isJournaled) => {
   test(
     'a crash at any disk call loses no acknowledged commit or member, and the groups continue after the restart',
@@ -132,12 +132,12 @@ describe.each([
         const outcomes = [loseAllUnsynced, keepAllUnsynced, randomPowerLossPolicy(new SimRandom(at, 'power')), null]
         life.end(at, outcomes[at % outcomes.length]!)
         const broken = life.check()
-        expect(broken === null ? null : `at call ${at}: ${broken}`).toBeNull()
+        expect(broken === null ? null : `at disk call ${at}: ${broken}`).toBeNull()
         if (life.rig.partitionsOf('t') === 0) continue
         life.rig.run(Promise.all(GROUPS.map((group) => life.work(group))))
         life.rig.restart()
         const later = life.check()
-        expect(later === null ? null : `after call ${at}: ${later}`).toBeNull()
+        expect(later === null ? null : `after disk call ${at}: ${later}`).toBeNull()
       }
     },
     TIMEOUT_MS,

@@ -127,7 +127,7 @@ export class GuaranteeLedger {
     const ackedAt = this.#moment++
     let count = 0
     for (const place of places) count += place.lastOffset - place.baseOffset + 1
-    assertGuarantee(entries.length === 0 || count > 0, 'records are acknowledged without a place')
+    assertGuarantee(entries.length === 0 || count > 0, 'records were acknowledged without offsets')
     for (const entry of entries) {
       entry.ackedAt = ackedAt
       entry.topicId = topic.id
@@ -140,7 +140,7 @@ export class GuaranteeLedger {
     for (const { offset, value } of records) {
       const place = `${topicId}/${partition}/${offset}`
       const before = this.#seen.get(place)
-      assertGuarantee(before === undefined || before === idOf(value), `${place} was ${before} and is ${idOf(value)}`)
+      assertGuarantee(before === undefined || before === idOf(value), `the record at ${place} changed from ${before} to ${idOf(value)}`)
       this.#seen.set(place, idOf(value))
     }
   }
@@ -197,7 +197,7 @@ export class GuaranteeLedger {
 
   factsOf(id: TopicId): ExpectedTopicState {
     const facts = this.#topics.get(id)
-    assertGuarantee(facts !== undefined, `topic ${id} is not known`)
+    assertGuarantee(facts !== undefined, `unknown topic ${id}`)
     return facts
   }
 
@@ -220,14 +220,14 @@ export class GuaranteeLedger {
   #checkTopics(broker: Broker): void {
     for (const topic of this.#topicsOf(broker)) {
       const isKnown = this.#topics.has(topic.id)
-      assertGuarantee(isKnown || this.#namesAsked.has(topic.name), `nobody asked for a topic ${topic.name}`)
+      assertGuarantee(isKnown || this.#namesAsked.has(topic.name), `topic ${topic.name} exists, but no client created it`)
       const facts = this.know(topic)
-      assertGuarantee(!facts.isGone, `${topic.name} was deleted and is there again`)
+      assertGuarantee(!facts.isGone, `deleted topic ${topic.name} has reappeared`)
       const count = topic.partitions.length
       const most = Math.max(facts.partitionsAsked, this.#countsAsked.get(topic.name) ?? 0)
       assertGuarantee(
         count >= facts.partitions && count <= most,
-        `${topic.name} has ${count} partitions, not ${facts.partitions} to ${most}`,
+        `${topic.name} has ${count} partitions, expected ${facts.partitions} to ${most}`,
       )
       this.#checkConfig(topic, facts)
       // The recovered state is committed, so it becomes the new baseline.
@@ -238,7 +238,7 @@ export class GuaranteeLedger {
     for (const [id, facts] of this.#topics) {
       if (broker.image.topicById(id) !== null) continue
       const isAsked = facts.isDeleteAsked || (this.#deletesAsked.get(facts.name) ?? 0) > 0
-      assertGuarantee(isAsked || facts.isGone, `topic ${facts.name} is gone`)
+      assertGuarantee(isAsked || facts.isGone, `topic ${facts.name} is missing`)
       facts.isGone = true
     }
   }
@@ -248,7 +248,7 @@ export class GuaranteeLedger {
     const candidates = [facts.config, ...(this.#configsAsked.get(name) ?? [])]
     for (const key of Object.keys({ ...config, ...facts.config }) as (keyof TopicConfigPatch)[]) {
       const isAsked = candidates.some((one) => one[key] === config[key])
-      assertGuarantee(isAsked, `${name} has ${JSON.stringify(config)}, not ${JSON.stringify(facts.config)}`)
+      assertGuarantee(isAsked, `${name} has settings ${JSON.stringify(config)}, expected ${JSON.stringify(facts.config)}`)
     }
   }
 
@@ -269,8 +269,8 @@ export class GuaranteeLedger {
       const records = read.get(place.partition) ?? []
       const start = starts[i]
       this.#starts.set(`${topic.id}/${place.partition}`, start)
-      assertGuarantee(records.length === offset - start, `${topic.name}/${place.partition} has a hole`)
-      records.forEach((record, at) => assertGuarantee(record.offset === start + at, `${topic.name} has a hole`))
+      assertGuarantee(records.length === offset - start, `${topic.name}/${place.partition} has a gap in its offsets`)
+      records.forEach((record, at) => assertGuarantee(record.offset === start + at, `${topic.name} has a gap in its offsets`))
       this.#checkStart(topic, place.partition, start)
       this.#checkPlaces(topic, place.partition, records, found)
       this.#checkOrder(topic, records)
@@ -280,7 +280,7 @@ export class GuaranteeLedger {
     for (const place of this.#seen.keys()) {
       const [id, partition, offset] = place.split('/')
       if (id === topic.id)
-        assertGuarantee(Number(offset) < ends.get(Number(partition))!, `${place} was read and is not there`)
+        assertGuarantee(Number(offset) < ends.get(Number(partition))!, `the record at ${place} was read earlier and is now missing`)
     }
   }
 
@@ -288,12 +288,12 @@ export class GuaranteeLedger {
     const { trimmedTo, trimAsked, config } = this.factsOf(topic.id)
     assertGuarantee(
       start >= (trimmedTo[partition] ?? 0),
-      `${topic.name}/${partition} was trimmed and begins at ${start}`,
+      `${topic.name}/${partition} starts at offset ${start}, below an acknowledged trim`,
     )
     if (config.retentionBytes !== undefined) return
     assertGuarantee(
       start <= (trimAsked[partition] ?? 0),
-      `${topic.name}/${partition} begins at ${start}, and nobody asked`,
+      `${topic.name}/${partition} starts at offset ${start}, but no client requested that trim`,
     )
   }
 
@@ -304,15 +304,15 @@ export class GuaranteeLedger {
       const place = `${topic.name}/${partition}@${offset}`
       assertGuarantee(
         entry !== undefined && entry.topic === topic.name && entry.key === key,
-        `nobody sent ${id}, at ${place}`,
+        `record ${id} at ${place} was never sent`,
       )
-      assertGuarantee(!found.has(id), `${id} is there twice, also at ${place}`)
+      assertGuarantee(!found.has(id), `record ${id} has a duplicate at ${place}`)
       found.add(id)
       if (entry.topicId !== topic.id) continue
       const isThere = entry.places.some(
         (result) => result.partition === partition && offset >= result.baseOffset && offset <= result.lastOffset,
       )
-      assertGuarantee(isThere, `${id} is at ${place}, acknowledged at ${JSON.stringify(entry.places)}`)
+      assertGuarantee(isThere, `record ${id} is at ${place}, but was acknowledged at ${JSON.stringify(entry.places)}`)
     }
   }
 
@@ -328,10 +328,10 @@ export class GuaranteeLedger {
       // Ignore an acknowledgement from an earlier topic with the same name.
       const ackedAt = entry.topicId === topic.id ? entry.ackedAt : Infinity
       const isLater = latest !== null && latest.sentAt > ackedAt && latest.request !== entry.request
-      assertGuarantee(!isLater, `${latest?.id} stands before ${entry.id} in ${topic.name}`)
+      assertGuarantee(!isLater, `record ${latest?.id} precedes the earlier record ${entry.id} in ${topic.name}`)
       assertGuarantee(
         (lastIndex.get(entry.request) ?? -1) < entry.index,
-        `${entry.id} is out of its order in ${topic.name}`,
+        `record ${entry.id} is out of order in ${topic.name}`,
       )
       lastIndex.set(entry.request, entry.index)
       if (latest === null || entry.sentAt > latest.sentAt) latest = entry

@@ -59,8 +59,8 @@ export class ApiKeyClients {
     this.#checkOpenable(access)
     for (const { id, deniedAtMs, isDoubtful } of this.#holders) {
       const mayRead = this.#mayRead(broker, id)
-      assertGuarantee(deniedAtMs === Infinity || !mayRead, `key ${id} reads on after its right was taken`)
-      assertGuarantee(isDoubtful || mayRead, `key ${id} was made, and is good for nothing`)
+      assertGuarantee(deniedAtMs === Infinity || !mayRead, `API key ${id} can still read after its permission was revoked`)
+      assertGuarantee(isDoubtful || mayRead, `API key ${id} was created but is not accepted`)
     }
   }
 
@@ -107,7 +107,7 @@ export class ApiKeyClients {
     const isDone = reply.kind === 'key-gone' || reply.kind === 'key'
     if (!isDone) return
     holder.deniedAtMs = Math.min(holder.deniedAtMs, this.#nowMs())
-    site.note(`key ${holder.id} has lost its right`)
+    site.note(`revoked the permission of API key ${holder.id}`)
   }
 
   /** Checks that this broker rejects every key that was revoked more than one lease ago. */
@@ -116,7 +116,7 @@ export class ApiKeyClients {
     for (const { id, deniedAtMs } of this.#holders) {
       const lateMs = this.#nowMs() - deniedAtMs - LEASE_MS_MAX
       if (lateMs > 0)
-        assertGuarantee(!this.#mayRead(broker, id), `key ${id} reads on ${lateMs.toFixed()} ms after any lease`)
+        assertGuarantee(!this.#mayRead(broker, id), `API key ${id} can still read ${lateMs.toFixed()} ms after every lease has expired`)
     }
   }
 
@@ -124,7 +124,7 @@ export class ApiKeyClients {
     const isOpenable = [...keys.values()].some(
       ({ grants, expiresAt }) => expiresAt === null && isClusterActionAllowed(grants, 'access'),
     )
-    assertGuarantee(mode !== 'required' || isOpenable, 'nobody can change access any more')
+    assertGuarantee(mode !== 'required' || isOpenable, 'no API key has the access permission')
   }
 
   #mayRead(broker: Broker, id: string): boolean {

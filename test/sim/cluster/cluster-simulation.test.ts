@@ -49,8 +49,8 @@ test(
 )
 
 test.each([
-  [33_002_466, 'a start gives up on a full disk that was mended a moment before'],
-  [33_002_702, 'a follower is damaged and loses power while its word that it has synced is on the way'],
+  [33_002_466, 'startup fails on a full disk although space has just been freed'],
+  [33_002_702, 'a corrupt follower loses power while its sync acknowledgement is in flight'],
 ])(
   'regression seed %d violates no invariant: %s',
   (seed) => expect(runClusterSim(seed, { transactions: true, schedules: true, queues: true }).failure).toBeNull(),

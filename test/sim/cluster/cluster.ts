@@ -134,7 +134,7 @@ export class ClusterSimulation {
       brokerOf: (other) => this.brokerOf(other),
       onIdentity: (_, clusterId) => {
         this.#clusterId ??= clusterId
-        if (clusterId !== this.#clusterId) this.fail(`broker ${nodeId} is in a second cluster, ${clusterId}`)
+        if (clusterId !== this.#clusterId) this.fail(`broker ${nodeId} belongs to a second cluster, ${clusterId}`)
       },
       note: (_, event, fields) => this.#note(nodeId, event, fields),
       onEnding: (ending) => this.watch.lookLast(ending),
@@ -173,13 +173,13 @@ export class ClusterSimulation {
     if (this.#keys !== null) void this.#showKeys(this.#keys)
     this.#nemesis = new ClusterNemesis(this)
     this.pass(this.swarm.troubleMs)
-    this.say('all is healed')
+    this.say('all faults healed')
     this.isCalm = true
     this.#nemesis.heal()
     const rest = new ConvergenceChecker(this)
     do {
       this.until(
-        'everything comes together',
+        'the cluster converges',
         CONVERGENCE_TIMEOUT_MS,
         () => this.#working === 0 && rest.isReached,
         () => rest.why,
@@ -213,7 +213,7 @@ export class ClusterSimulation {
     if (schedules === null) return false
     if (!this.brokers.some(({ life }) => this.finish(schedules.areDueSoon(life!.broker!)))) return false
     if (this.world.now > this.swarm.troubleMs + FORMATION_TIMEOUT_MS + CONVERGENCE_TIMEOUT_MS)
-      throw new ClusterInvariantError('S2: what is due is not delivered')
+      throw new ClusterInvariantError('S2: scheduled records that are due were not delivered')
     this.pass(1_000)
     return true
   }
@@ -292,7 +292,7 @@ export class ClusterSimulation {
   until(what: string, ms: number, isThere: () => boolean, why: () => string = () => ''): void {
     const endMs = this.world.now + ms
     drainMicrotasks()
-    while (!isThere()) if (!this.#step(endMs)) throw new ClusterInvariantError(`${what}: not within ${ms} ms ${why()}`)
+    while (!isThere()) if (!this.#step(endMs)) throw new ClusterInvariantError(`timed out after ${ms} ms waiting until ${what} ${why()}`)
   }
 
   finish<T>(promise: Promise<T>): T {
@@ -301,7 +301,7 @@ export class ClusterSimulation {
       (value) => (end.settled = { value }),
       (error: unknown) => (end.settled = { error }),
     )
-    this.until('a broker answers', CONVERGENCE_TIMEOUT_MS, () => end.settled !== undefined)
+    this.until('a broker responds', CONVERGENCE_TIMEOUT_MS, () => end.settled !== undefined)
     const settled = end.settled!
     if ('error' in settled) throw settled.error
     return settled.value

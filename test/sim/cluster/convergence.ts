@@ -143,7 +143,7 @@ export class ConvergenceChecker {
           const place = `${topic.name}/${one.partition}: replicas ${one.replicas[0]} and ${one.replicas[i]}`
           if (contents[i] !== contents[0]) throw new ClusterInvariantError(`P3: ${place} differ`)
           if (!mayForget && live.stateChecksum() !== lives[0].stateChecksum())
-            throw new ClusterInvariantError(`T4: ${place} know producers differently`)
+            throw new ClusterInvariantError(`T4: the producer state differs between ${place}`)
         }
       }
     }

@@ -91,15 +91,15 @@ export class QueueExpiryClients {
       const dead = await this.#dead(broker)
       const there = new Set(dead)
       const twice = dead.find((value, at) => dead.indexOf(value) < at)
-      assertGuarantee(twice === undefined, `E2: ${twice} was copied twice`)
-      assertGuarantee(this.#received.isDisjointFrom(there), 'E2: a record that somebody got is dead')
+      assertGuarantee(twice === undefined, `E2: ${twice} was dead-lettered twice`)
+      assertGuarantee(this.#received.isDisjointFrom(there), 'E2: a record that was delivered was also dead-lettered')
       const missing = [...this.#kept].filter((value) => !there.has(value) && !this.#received.has(value))
       if (missing.length <= this.#unheard) return true
       // If a clock was ahead, many records may not have expired yet and are delivered one by one. Progress resets the
       // poll limit.
       if (missing.length < least) looks = IDLE_POLLS_MAX
       least = Math.min(least, missing.length)
-      assertGuarantee(looks > 0, `E1: ${missing.length} are neither dead nor received, ${missing[0]} is the first`)
+      assertGuarantee(looks > 0, `E1: ${missing.length} records were neither delivered nor dead-lettered, starting with ${missing[0]}`)
     }
   }
 

@@ -38,7 +38,7 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
       cluster.pass(random.pick([0, 300]))
       victim.start()
     }
-    cluster.until(`seed ${seed}: one cluster forms`, 60_000, () => isComplete(cluster))
+    cluster.until(`exactly one cluster forms (seed ${seed})`, 60_000, () => isComplete(cluster))
     expect(new Set(brokers.map(({ life }) => life!.broker!.identity.clusterId)).size).toBe(1)
   }
 }, 120_000)

@@ -88,7 +88,7 @@ class Committer implements SimBrokerClient {
     if (site.isDead || (!('places' in described) && described.kind !== 'unknown-group')) return
     const found = 'places' in described ? Number(described.places[0]?.metadata ?? 0) : 0
     const isKept = found >= least && found <= this.#asked && !this.#aborted.has(found)
-    assertGuarantee(isKept, `G3: ${this.#group} is at ${found}, committed ${least}, asked ${this.#asked}`)
+    assertGuarantee(isKept, `G3: group ${this.#group} has committed offset ${found}; acknowledged: ${least}, highest requested: ${this.#asked}`)
   }
 }
 
@@ -121,7 +121,7 @@ class AssignmentHistory {
     const { generation } = member
     const held = `${member.member} ${ownedPartitions(member).sort().join(' ')}`
     const before = this.assigned.get(generation) ?? held
-    assertGuarantee(before === held, `G1: generation ${generation} is ${before} and ${held}`)
+    assertGuarantee(before === held, `G1: generation ${generation} has two assignments, ${before} and ${held}`)
     this.assigned.set(generation, held)
     for (const place of ownedPartitions(member)) {
       if ((this.holders.get(place)?.generation ?? 0) < generation) this.holders.set(place, member)
@@ -166,10 +166,10 @@ class Member implements SimBrokerClient {
     const { generation } = told.member
     assertGuarantee(
       generation >= this.#generation,
-      `G4: ${this.#name} was at ${this.#generation} and is at ${generation}`,
+      `G4: the generation of ${this.#name} decreased from ${this.#generation} to ${generation}`,
     )
     if (generation > this.#generation) {
-      site.note(`${this.#name} is at ${generation}`)
+      site.note(`${this.#name} is at generation ${generation}`)
       this.#held.push(...ownedPartitions(told.member).map((place) => ({ place, generation })))
     }
     this.#generation = generation
@@ -188,7 +188,7 @@ class Member implements SimBrokerClient {
     const isHeld = holder.member === member || holder.generation < generation
     assertGuarantee(
       isHeld,
-      `G2: ${member} committed ${place} under ${generation}, ${holder.member} has it since ${holder.generation}`,
+      `G2: ${member} committed ${place} in generation ${generation}, but ${holder.member} has owned it since generation ${holder.generation}`,
     )
   }
 
@@ -198,7 +198,7 @@ class Member implements SimBrokerClient {
     const held = new Map<string, string>()
     for (const one of described.group.members.values()) {
       for (const place of ownedPartitions(one)) {
-        assertGuarantee(!held.has(place), `G1: ${place} is held by ${held.get(place)} and ${one.member}`)
+        assertGuarantee(!held.has(place), `G1: ${place} is owned by both ${held.get(place)} and ${one.member}`)
         held.set(place, one.member)
       }
     }

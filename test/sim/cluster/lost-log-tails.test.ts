@@ -47,7 +47,7 @@ function runLostTailScenario(first: number, second: number, late: number, shares
   cluster.brokerOf(second)!.start()
   cluster.pass(LATE_RESTART_DELAY_MS)
   cluster.brokerOf(late)!.start()
-  cluster.until('all are in sync', 60_000, () => {
+  cluster.until('all replicas are in sync', 60_000, () => {
     return cluster.image?.topicNamed('t')?.partitions[0].isr.length === 3
   })
   const session = cluster.finish(cluster.brokers[0].life!.broker!.openFetch(buildFetchRequest('t'))) as FetchSession

@@ -99,14 +99,14 @@ class DeliveryChecker {
       if (told.key !== key) continue
       const [partition, offset] = place.split('/').map(Number)
       const isOther = partition !== received.partition || offset !== received.offset
-      const where = `${received.partition}/${received.offset} came at ${now}`
+      const where = `${received.partition}/${received.offset} was delivered at ${now}`
       if (isOther && !told.isForgettable)
         assertGuarantee(
           told.leasedUntil <= now,
-          `Q7: ${where}, and ${place} of its key is leased until ${told.leasedUntil}`,
+          `Q7: ${where}, but ${place} has the same key and is leased until ${told.leasedUntil}`,
         )
       const isBefore = partition === received.partition && offset < received.offset
-      if (isBefore) assertGuarantee(this.#isFinished(told), `Q7: ${where} before ${place} of its key was done`)
+      if (isBefore) assertGuarantee(this.#isFinished(told), `Q7: ${where}, before ${place} with the same key was completed`)
     }
   }
 
@@ -129,15 +129,15 @@ class DeliveryChecker {
     const count = told.count + 1
     assertGuarantee(
       attempt <= count + this.unheard,
-      `Q3: ${place} came as attempt ${attempt}, after ${told.count} deliveries`,
+      `Q3: ${place} was delivered as attempt ${attempt} after ${told.count} deliveries`,
     )
-    assertGuarantee(told.ackedAt >= askedAt, `Q2: ${place} was acknowledged at ${told.ackedAt} and came at ${now}`)
+    assertGuarantee(told.ackedAt >= askedAt, `Q2: ${place} was acknowledged at ${told.ackedAt} and redelivered at ${now}`)
     assertGuarantee(
       told.isForgettable || told.leasedUntil <= now,
-      `Q1: ${place} came at ${now}, and is leased until ${told.leasedUntil}`,
+      `Q1: ${place} was delivered at ${now}, but is leased until ${told.leasedUntil}`,
     )
     const isNext = told.isReleased || told.isForgettable ? attempt >= told.attempt : attempt > told.attempt
-    assertGuarantee(isNext && attempt <= ATTEMPTS_MAX, `Q3: ${place} came as attempt ${attempt} after ${told.attempt}`)
+    assertGuarantee(isNext && attempt <= ATTEMPTS_MAX, `Q3: ${place} was delivered as attempt ${attempt} after attempt ${told.attempt}`)
     const leasedUntil = askedAt + LEASE_MS * (1 - CLOCK_DRIFT_MAX)
     this.#told.set(place, { ...told, attempt, leasedUntil, isForgettable: false, isReleased: false, count })
   }
@@ -242,10 +242,10 @@ class Receiver implements SimBrokerClient {
     if (site.isDead) return
     // A request that was rejected immediately cannot have leased any record.
     if (delivery.kind === 'delivery' || this.#deliveries.nowMs() === askedAt) this.#deliveries.unheard--
-    if (delivery.kind !== 'delivery') return site.note(`receives nothing: ${delivery.kind}`)
+    if (delivery.kind !== 'delivery') return site.note(`receive failed: ${delivery.kind}`)
     const isAlone = broker.image.topicNamed(QUEUES_TOPIC)?.partitions.some(({ replicas }) => replicas.length === 1)
     for (const received of decodeDelivery(delivery)) {
-      site.note(`has ${received.partition}/${received.offset}, attempt ${received.attempt}`)
+      site.note(`received ${received.partition}/${received.offset}, attempt ${received.attempt}`)
       this.#deliveries.note(received, askedAt)
       if (isAlone) this.#deliveries.mayBeForgotten(received, waitForLeasePersisted(site))
       this.#inHand.push(received)
@@ -274,7 +274,7 @@ class Receiver implements SimBrokerClient {
       const isLost = done.lost.includes(i)
       assertGuarantee(
         isLost || !lapsed[i],
-        `Q6: ${settlement.kind} of ${partition}/${offset} was taken by attempt ${attempt}, which had failed`,
+        `Q6: ${settlement.kind} of ${partition}/${offset} was accepted for attempt ${attempt}, which had already failed`,
       )
       if (!isLost) this.#deliveries.settled(receipt, settlement, askedAt)
     }
@@ -325,7 +325,7 @@ export class QueueClients {
 
   async #check(broker: Broker): Promise<void> {
     const seen = await broker.queues.peek({ ...JOB_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 })
-    assertGuarantee('parts' in seen, 'the dead cannot be seen')
+    assertGuarantee('parts' in seen, 'the dead records cannot be listed')
     const dead = new Set(
       seen.parts.flatMap(({ partition, held }) => [...held.keys()].map((at) => `${partition}/${at}`)),
     )
@@ -337,7 +337,7 @@ export class QueueClients {
     for (const { partition, nextOffset } of 'places' in described ? described.places : []) {
       for (let offset = 0; offset < nextOffset; offset++) {
         const isOver = this.#deliveries.mayBeDone(partition, offset) || dead.has(`${partition}/${offset}`)
-        assertGuarantee(isOver, `Q4: nobody has done ${partition}/${offset}, and it is gone`)
+        assertGuarantee(isOver, `Q4: ${partition}/${offset} left the queue without being processed`)
       }
     }
   }
@@ -349,9 +349,9 @@ export class QueueClients {
       const read =
         session instanceof FetchSession ? await drainFetchSession(session) : new Map<number, DecodedTestRecord[]>()
       const found = [...read.values()].flatMap((records) => records.map(({ value }) => value)).toSorted()
-      assertGuarantee(new Set(found).size === found.length, `Q5: copied twice: ${found.join(' ')}`)
+      assertGuarantee(new Set(found).size === found.length, `Q5: dead-lettered twice: ${found.join(' ')}`)
       if (found.join(' ') === expected.join(' ')) return
-      assertGuarantee(looks > 0, `Q5: there are copies of ${found.join(' ')}, and dead are ${expected.join(' ')}`)
+      assertGuarantee(looks > 0, `Q5: the dead-letter topic contains ${found.join(' ')}, but the dead records are ${expected.join(' ')}`)
       const deadlineMs = broker.monotonicMs() + 1_000
       await broker.queues.receive(JOB_QUEUE, {
         recordsMax: 1,

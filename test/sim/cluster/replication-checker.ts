@@ -108,7 +108,7 @@ export class ReplicationInvariantChecker {
     const ends = this.#cluster.brokers.map(({ life }) => life?.parts?.replicas.localPartition(topicId, partition)?.live)
     if (ends.some((live) => live !== undefined && live.highWatermark >= endOffset))
       this.#committed.set(place, endOffset)
-    else this.#cluster.fail(`P11: ${place} was read up to ${endOffset}, committed is ${committed}`)
+    else this.#cluster.fail(`P11: ${place} was read up to offset ${endOffset}, but is committed only up to ${committed}`)
   }
 
   #lookAtImage(nodeId: number, image: ClusterImage): void {
@@ -134,7 +134,7 @@ export class ReplicationInvariantChecker {
     const term = `${id}/${partition}@${leaderEpoch}`
     const known = this.#leaders.get(term)
     if (known !== undefined && known !== leader)
-      this.#cluster.fail(`P1: ${place}@${leaderEpoch} is led by ${known} and ${leader}`)
+      this.#cluster.fail(`P1: ${place}@${leaderEpoch} has two leaders, ${known} and ${leader}`)
     this.#leaders.set(term, leader)
   }
 
@@ -148,7 +148,7 @@ export class ReplicationInvariantChecker {
     if (newest === undefined || leaderEpoch >= newest.leaderEpoch) return
     const isGivenUp = this.#newest?.broker(nodeId)?.isFenced === true
     if (now - newest.sinceMs > (isGivenUp ? LEASE_LEFT_MS_MAX : LEASE_MS_MAX))
-      this.#cluster.fail(`P1: ${nodeId} answers for ${place}@${leaderEpoch}, long after @${newest.leaderEpoch} began`)
+      this.#cluster.fail(`P1: broker ${nodeId} serves ${place}@${leaderEpoch} long after epoch ${newest.leaderEpoch} began`)
   }
 
   #lookAt({ nodeId }: SimBroker, held: LocalPartition): void {
@@ -184,7 +184,7 @@ export class ReplicationInvariantChecker {
       const safe = [...synced].filter(([id, end]) => end >= highWatermark || hasGone(id)).length
       // A log that starts at the end of the archive has no local records yet.
       if (safe < least && live.startOffset < highWatermark)
-        this.#cluster.fail(`P4: ${place} is committed up to ${highWatermark} and safe at ${safe}, not ${least}`)
+        this.#cluster.fail(`P4: ${place} is committed up to offset ${highWatermark}, but is durable on ${safe} replicas instead of ${least}`)
     }
     seen.highWatermark = highWatermark
     seen.leadsUnder = leadsUnder
@@ -220,7 +220,7 @@ export class ReplicationInvariantChecker {
     const newest = partitionIn(this.#newest, held)
     if (newest !== undefined && isEligibleReplica(newest, nodeId))
       this.#cluster.fail(
-        `P3: ${nodeId} has ${live.syncedEnd} of ${committed} committed records of ${place}, and is counted on`,
+        `P3: broker ${nodeId} has ${live.syncedEnd} of ${committed} committed records of ${place}, but is eligible to lead`,
       )
   }
 

@@ -64,7 +64,7 @@ export class RoamingCursorReader implements SimBrokerClient {
 
   #refused(site: SimClientContext, name: string, kind: string): void {
     site.note(`cursor of ${name} ${kind}`)
-    assertGuarantee(kind !== 'diverged' && kind !== 'beyond-end', `a cursor of ${name} is refused: ${kind}`)
+    assertGuarantee(kind !== 'diverged' && kind !== 'beyond-end', `a cursor of ${name} was rejected: ${kind}`)
     // The topic was trimmed, deleted or recreated, so discard the cursor.
     if (kind !== 'loading' && kind !== 'not-leader') this.#cursors.delete(name)
   }
@@ -77,7 +77,7 @@ function checkCaughtUp(session: FetchSession, acknowledged: ReadonlyMap<string, 
     const end = acknowledged.get(`${topic.id}/${place.partition}`) ?? 0
     assertGuarantee(
       offset >= end,
-      `P12: a read of ${topic.name}/${place.partition} is caught up at ${offset}, below ${end}`,
+      `P12: a read of ${topic.name}/${place.partition} reported caughtUp at offset ${offset}, below ${end}`,
     )
   }
 }

@@ -16,7 +16,7 @@ test('a founding broker restored from a snapshot in which it was the only voter 
   cluster.form()
   expect(founder.life!.broker!.member.voters).toEqual([1])
   const snapshot = founder.disk.snapshot(founder.disk.clock)
-  cluster.until('all brokers vote', 30_000, () => brokers.every(({ life }) => life!.broker!.member.voters.length === 3))
+  cluster.until('all brokers are voters', 30_000, () => brokers.every(({ life }) => life!.broker!.member.voters.length === 3))
   cluster.pass(1_000)
   founder.end(null)
   cluster.pass(5_000)
@@ -25,7 +25,7 @@ test('a founding broker restored from a snapshot in which it was the only voter 
   founder.wasRolledBack = true
   founder.slowness = SLOW_SYNC_MS / swarm.shape.syncMsMean
   founder.start()
-  cluster.until('the founder is ready', 120_000, () => founder.isReady)
+  cluster.until('the founding broker is ready', 120_000, () => founder.isReady)
   expect(founder.life!.parts!.metadata.wasRestored).toBe(true)
   expect(founder.life!.broker!.member.voters).toEqual([1, 2, 3])
 }, 60_000)

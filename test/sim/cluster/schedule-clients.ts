@@ -78,7 +78,7 @@ class Scheduler implements SimBrokerClient {
 
   async #schedule(site: SimClientContext): Promise<void> {
     const session = await site.broker.schedules.open(buildProduceRequest(TOPIC))
-    if (!(session instanceof DelayedProduceSession)) return site.note(`schedules nothing: ${session.kind}`)
+    if (!(session instanceof DelayedProduceSession)) return site.note(`scheduling failed: ${session.kind}`)
     const wanted: TrackedDelayedRecord[] = []
     const earlier: TrackedDelayedRecord[] = []
     for (let left = this.#random.int(1, 6); left > 0; left--) {
@@ -172,7 +172,7 @@ export class ScheduleClients {
       const waiting = await this.#waiting(broker, Infinity)
       if (waiting === null) return false
       for (const value of waiting) {
-        assertGuarantee(!there.has(value), `S4: ${value} was delivered, and waits`)
+        assertGuarantee(!there.has(value), `S4: ${value} was delivered, but is still scheduled`)
         there.add(value)
       }
     }
@@ -189,9 +189,9 @@ export class ScheduleClients {
       const wanted = this.#all.get(value)
       assertGuarantee(!seen.has(value), `S4: ${value} was delivered twice`)
       seen.add(value)
-      assertGuarantee(wanted !== undefined && wanted.fate !== 'never', `S3: ${value} was to be never delivered`)
+      assertGuarantee(wanted !== undefined && wanted.fate !== 'never', `S3: ${value} was delivered although it was cancelled, rejected or never scheduled`)
       const isEarly = nowMs < wanted!.dueMs - 1 - nowMs * CLOCK_DRIFT_MAX
-      assertGuarantee(!isEarly || this.#hasJumped(), `S1: ${value} came at ${nowMs}, and was due at ${wanted!.dueMs}`)
+      assertGuarantee(!isEarly || this.#hasJumped(), `S1: ${value} was delivered at ${nowMs}, but was due at ${wanted!.dueMs}`)
     }
   }
 

@@ -147,7 +147,7 @@ export class SimBroker {
   /** Records that one disk fault has been healed. */
   mended(): void {
     this.excuses--
-    this.#around.note(this, 'has its disk mended')
+    this.#around.note(this, 'disk repaired')
     if (!this.isReady) this.#excusedStart = this.life
   }
 
@@ -160,7 +160,7 @@ export class SimBroker {
     this.life = life
     this.#lives++
     this.#around.note(this, 'starts')
-    this.#run(life).catch((error: unknown) => this.#broke(life, `it does not start: ${formatErrorWithStack(error)}`))
+    this.#run(life).catch((error: unknown) => this.#broke(life, `failed to start: ${formatErrorWithStack(error)}`))
   }
 
   async #run(life: SimBrokerProcess): Promise<void> {
@@ -203,7 +203,7 @@ export class SimBroker {
       },
       metadataSnapshotBytes: shape.metadataSnapshotBytes,
       scheduleSnapshotBytes: shape.metadataSnapshotBytes,
-      halt: (why, error) => this.#broke(life, `it halts: ${why}: ${formatErrorWithStack(error)}`),
+      halt: (why, error) => this.#broke(life, `halted: ${why}: ${formatErrorWithStack(error)}`),
     }
     life.parts = await startBrokerComponents(options)
     // Call the constructor directly, because `Broker.start` does not expose the parts.
@@ -247,7 +247,7 @@ export class SimBroker {
         this.end(null)
         closed()
       },
-      (error: unknown) => this.#broke(life!, `it does not close: ${formatErrorWithStack(error)}`),
+      (error: unknown) => this.#broke(life!, `failed to close: ${formatErrorWithStack(error)}`),
     )
   }
 
@@ -258,7 +258,7 @@ export class SimBroker {
   end(outcome: PowerLossPolicy | null): void {
     const { life, disk } = this
     this.#around.onEnding(this)
-    this.#around.note(this, outcome === null ? 'is dead' : 'has no power')
+    this.#around.note(this, outcome === null ? 'killed' : 'power lost')
     this.life = null
     disk.die()
     life?.end()

@@ -124,7 +124,7 @@ class Worker extends TransactionClient {
     if (work === null) return this.#begin(site)
     if (work.isEnding) return this.#end(site, work)
     if (random.chance(0.03)) {
-      site.note(`${work.attempt.name} is left alone`)
+      site.note(`${work.attempt.name} is abandoned`)
       this.#work = null
       return
     }
@@ -141,7 +141,7 @@ class Worker extends TransactionClient {
     const name = this.#isNamed ? this.#name : null
     const ask = { name, timeoutMs, waitMs: 500, partitions: [], request: null }
     const begun = await site.broker.transactions.begin(ask)
-    if (site.isDead || begun.kind !== 'begun') return site.note(`${this.#name} does not begin: ${begun.kind}`)
+    if (site.isDead || begun.kind !== 'begun') return site.note(`${this.#name} failed to begin a transaction: ${begun.kind}`)
     this.#begun = begun.handle
   }
 
@@ -199,7 +199,7 @@ class Worker extends TransactionClient {
     const offsets = [{ topicId, partition: 0, nextOffset: 0, metadata: String(this.#job) }]
     const ask = { group: this.#name, member: null, generation: null, offsets }
     const held = await site.broker.transactions.hold(handle, ask)
-    site.note(`${attempt.name} holds offsets: ${held.kind}`)
+    site.note(`${attempt.name} adds pending offsets: ${held.kind}`)
     if (held.kind === 'transaction-fenced') this.#isFenced = true
     if (held.kind !== 'held' && this.random.chance(0.5)) this.#work = null
     return held.kind === 'held'
@@ -225,11 +225,11 @@ class Worker extends TransactionClient {
   async #askEnd(site: SimClientContext, { attempt, handle }: WorkerTransaction, waitMs: number): Promise<void> {
     const isCommitted = attempt.isCommitAsked
     const ended = await this.patience(site, endTransaction(site, handle, isCommitted, waitMs))
-    if (ended === undefined) return site.note(`${attempt.name} has no answer`)
+    if (ended === undefined) return site.note(`${attempt.name} received no response`)
     site.note(`${attempt.name} ${isCommitted ? 'commits' : 'aborts'}: ${JSON.stringify(ended)}`)
     if (site.isDead) return
     const { kind } = ended
-    assertGuarantee(kind !== 'unknown-transaction', `${attempt.name} is not known`)
+    assertGuarantee(kind !== 'unknown-transaction', `${attempt.name} is unknown to the coordinator`)
     if (kind === 'ended' || kind === 'transaction-ended') this.history.told(attempt, ended.isCommitted)
     if (kind !== 'transaction-fenced') return
     this.#isFenced = true
@@ -311,7 +311,7 @@ class OneShotClient extends TransactionClient {
     const { result } = outcome
     assertGuarantee(
       (request.result ?? result) === result,
-      `${attempt.name} is answered ${request.result}, then ${result}`,
+      `the result of ${attempt.name} changed from ${request.result} to ${result}`,
     )
     if (request.result === null) attempt.kept.push(...parts.flatMap(({ ids }) => ids))
     request.result = result
@@ -392,7 +392,7 @@ export class TransactionClients {
       const isWhole = Array.from({ length: count }, (_, i) => `${name}.${i + 1}`).every((job) => done.has(job))
       assertGuarantee(
         isWhole && position === count,
-        `exactly once: ${name} has done ${count} jobs, and stands at ${position}`,
+        `exactly once: ${name} has completed ${count} jobs, but its committed offset is ${position}`,
       )
     }
     return true

@@ -67,8 +67,8 @@ export class TransactionHistory {
 
   told(attempt: TransactionAttempt, isCommitted: boolean): void {
     const { name, isCommitAsked, isCommitted: before } = attempt
-    assertGuarantee(!isCommitted || isCommitAsked, `T6: ${name} is committed, and nobody asked`)
-    assertGuarantee((before ?? isCommitted) === isCommitted, `T3: ${name} is told to be committed, and aborted`)
+    assertGuarantee(!isCommitted || isCommitAsked, `T6: ${name} is committed, but no commit was requested`)
+    assertGuarantee((before ?? isCommitted) === isCommitted, `T3: ${name} was reported as both committed and aborted`)
     attempt.isCommitted = isCommitted
   }
 
@@ -78,7 +78,7 @@ export class TransactionHistory {
     const ids = records.map(({ value }) => idOf(value))
     for (const id of ids) {
       const isAsked = this.#attempts.get(attemptOf(id))?.isCommitAsked === true
-      assertGuarantee(isAsked, `G1a: ${id} is read in ${place}, and nobody has asked for its commit`)
+      assertGuarantee(isAsked, `G1a: ${id} was read from ${place} before its commit was requested`)
     }
     this.#stretches.push({ place, from, upTo, seen: ids.join(' ') })
   }
@@ -96,7 +96,7 @@ export class TransactionHistory {
         if (!isTransactional(bytes, at)) continue
         const transaction = `${producerIdOf(bytes, at)}@${producerEpochOf(bytes, at)}`
         const where = `${transaction} in ${place} at ${baseOffsetOf(bytes, at)}`
-        assertGuarantee(!ended.has(transaction), `T3: there is something behind the marker of ${where}`)
+        assertGuarantee(!ended.has(transaction), `T3: a batch follows the marker of ${where}`)
         if (isTransactionMarker(bytes, at)) {
           const isCommitted = isCommitMarker(bytes, at)
           const before = this.#outcomes.get(transaction) ?? isCommitted
@@ -115,7 +115,7 @@ export class TransactionHistory {
         }
       }
     }
-    assertGuarantee(open.size === 0, `T3: ${place} has no marker of ${[...open].join(' ')}`)
+    assertGuarantee(open.size === 0, `T3: ${place} has no marker for ${[...open].join(' ')}`)
     this.#stored.set(place, stored)
   }
 
@@ -126,7 +126,7 @@ export class TransactionHistory {
       for (const { id, offset, transaction } of stored) {
         if (this.#outcomes.get(transaction) !== true) continue
         const where = `at ${offset} of ${place} by ${transaction}`
-        assertGuarantee(!found.has(id), `T2: ${id} is committed ${found.get(id)}, and ${where}`)
+        assertGuarantee(!found.has(id), `T2: ${id} was committed twice: ${found.get(id)} and ${where}`)
         found.set(id, where)
       }
     }
@@ -141,7 +141,7 @@ export class TransactionHistory {
       .join(' ')
     assertGuarantee(
       seen === expected,
-      `T7: ${place} from ${from} to ${upTo} was read as "${seen}", and is "${expected}"`,
+      `T7: ${place} from offset ${from} to ${upTo} was read as "${seen}", but contains "${expected}"`,
     )
   }
 
@@ -150,12 +150,12 @@ export class TransactionHistory {
     const done = new Set<string>()
     for (const { name, job, kept, isCommitAsked, isCommitted } of this.#attempts.values()) {
       if (!committed.has(name)) {
-        assertGuarantee(isCommitted !== true, `T6: ${name} was told to be committed, and is not`)
+        assertGuarantee(isCommitted !== true, `T6: ${name} was reported as committed, but is not committed`)
         continue
       }
-      assertGuarantee(isCommitAsked && isCommitted !== false, `T6: ${name} is committed, and was not to be`)
-      for (const id of kept) assertGuarantee(found.has(id), `T6: ${name} is committed without ${id}`)
-      assertGuarantee(!done.has(job), `exactly once: ${job} was done twice, the second time as ${name}`)
+      assertGuarantee(isCommitAsked && isCommitted !== false, `T6: ${name} is committed, but was reported as aborted or had no commit request`)
+      for (const id of kept) assertGuarantee(found.has(id), `T6: committed transaction ${name} lacks record ${id}`)
+      assertGuarantee(!done.has(job), `exactly once: job ${job} was processed twice, the second time in ${name}`)
       done.add(job)
     }
     return done

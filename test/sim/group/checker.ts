@@ -94,7 +94,7 @@ export class GroupInvariantChecker {
       const found = this.#loggedAt.get(place) ?? -1
       assertGroupInvariant(
         found >= at || this.#gone.has(place),
-        () => `G3: the commit of ${place} at ${at} was acknowledged, and the log has ${found}`,
+        () => `G3: the commit of ${place} at offset ${at} was acknowledged, but the log has ${found}`,
       )
     }
   }
@@ -165,11 +165,11 @@ export class GroupInvariantChecker {
         if (before !== undefined) {
           assertGroupInvariant(
             generation >= before.generation,
-            () => `G4: ${key} fell from ${before.generation} to ${generation}`,
+            () => `G4: the generation of ${key} decreased from ${before.generation} to ${generation}`,
           )
           assertGroupInvariant(
             generation > before.generation || held === before.held,
-            () => `G4: ${key} at ${generation} held ${before.held}, and now ${held}`,
+            () => `G4: the assignment of ${key} changed within generation ${generation} from ${before.held} to ${held}`,
           )
         }
         this.#generations.set(key, { generation, held })
@@ -191,7 +191,7 @@ export class GroupInvariantChecker {
     counts[offset]++
     assertGroupInvariant(
       this.deliveries.get(group) === 'at-least-once' || counts[offset] === 1,
-      () => `C: ${key} at ${offset} was handled twice under ${this.deliveries.get(group)}`,
+      () => `C: ${key} at offset ${offset} was processed twice with ${this.deliveries.get(group)} delivery`,
     )
   }
 
@@ -208,7 +208,7 @@ export class GroupInvariantChecker {
         for (const partition of partitions) {
           const place = `${group}/${topicId}/${partition}`
           const other = holders.get(place)
-          assertGroupInvariant(other === undefined, () => `G1: ${place} is in the hands of ${other} and ${key}`)
+          assertGroupInvariant(other === undefined, () => `G1: ${place} is owned by both ${other} and ${key}`)
           holders.set(place, key)
         }
       }
@@ -221,7 +221,7 @@ export class GroupInvariantChecker {
         const holder = holders.get(`${believer.group}/${owned}`)
         assertGroupInvariant(
           holder === undefined || holder === key,
-          () => `G1: ${key} works on ${owned}, which is in the hands of ${holder}`,
+          () => `G1: ${key} processes ${owned}, which is owned by ${holder}`,
         )
       }
     }
@@ -235,7 +235,7 @@ export class GroupInvariantChecker {
       const until = this.#patience.get(key) ?? Infinity
       assertGroupInvariant(
         this.#now() <= until + SESSION_EXPIRY_SLACK_MS,
-        () => `S: ${key} should have given a sign of life by ${until.toFixed(0)}, and is still a member`,
+        () => `S: the session of ${key} expired at ${until.toFixed(0)}, but it is still a member`,
       )
     }
   }
@@ -291,11 +291,11 @@ export class GroupInvariantChecker {
       const held = [...(holder?.holding ?? []), ...(holder?.revoking ?? [])].find(
         ({ topicId, partitions }) => topicId === record.topicId && partitions.includes(record.partition),
       )
-      assertGroupInvariant(held !== undefined, () => `G2: ${key} committed ${place}, which it does not hold`)
+      assertGroupInvariant(held !== undefined, () => `G2: ${key} committed ${place}, which it does not own`)
       const { generation } = command
       assertGroupInvariant(
         generation === null || (generation >= held.since && generation <= holder!.generation),
-        () => `G2: ${key} committed ${place} with generation ${generation}, held since ${held.since}`,
+        () => `G2: ${key} committed ${place} with generation ${generation}, but has owned it only since generation ${held.since}`,
       )
     }
     if (this.deliveries.get(command.group) === 'at-most-once' || record.kind === 'pending') return
@@ -304,7 +304,7 @@ export class GroupInvariantChecker {
     for (let offset = from; offset < record.nextOffset; offset++) {
       assertGroupInvariant(
         (counts?.[offset] ?? 0) > 0,
-        () => `C: ${place} is committed to ${record.nextOffset}, ${offset} was not handled`,
+        () => `C: ${place} is committed up to offset ${record.nextOffset}, but offset ${offset} was not processed`,
       )
     }
   }

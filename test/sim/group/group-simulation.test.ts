@@ -24,12 +24,12 @@ const EXPECTED_FAULT_KINDS = [
   'lost append',
   'disk full',
   'pause',
-  'die',
+  'kill',
   'leave',
-  'come',
+  'join',
   'grow',
   'recreate',
-].concat(['lost request', 'lost answer', 'repeated request'])
+].concat(['lost request', 'lost response', 'repeated request'])
 
 describe('consumer group simulation', () => {
   test('the consumer group simulation produces the same trace for the same seed, with or without printing, and a different trace for another seed', () => {

@@ -98,12 +98,12 @@ class GroupWorld {
     const every = (chance: number, low: number, high: number): number => draw(chance, low, high) || Infinity
     this.#faultMs = {
       crash: every(0.4, 5_000, 40_000),
-      lose: every(0.4, 1_000, 20_000),
+      'lose-append': every(0.4, 1_000, 20_000),
       fill: every(0.2, 10_000, 40_000),
       pause: every(0.5, 1_000, 20_000),
-      die: every(0.5, 3_000, 30_000),
+      kill: every(0.5, 3_000, 30_000),
       leave: every(0.4, 3_000, 30_000),
-      come: every(0.6, 3_000, 20_000),
+      join: every(0.6, 3_000, 20_000),
       grow: every(0.3, 10_000, 60_000),
       recreate: every(0.2, 10_000, 60_000),
     }
@@ -196,7 +196,7 @@ class GroupWorld {
       random,
     )
     this.consumers.push(consumer)
-    this.note(`${member} of ${group} comes, a ${options.style}`)
+    this.note(`${member} joins ${group} (style: ${options.style})`)
     consumer.start()
   }
 
@@ -240,7 +240,7 @@ class GroupWorld {
         this.coordinator.crash()
         this.clock.after(nemesis.between(50, 4_000), () => this.coordinator.start())
         return
-      case 'lose':
+      case 'lose-append':
         return this.coordinator.lose()
       case 'fill':
         this.coordinator.fill(true)
@@ -262,7 +262,7 @@ class GroupWorld {
         })
         return
       }
-      case 'come':
+      case 'join':
         if (living.length < 10) this.#bear(nemesis.int(0, this.#groups.length - 1))
         return
     }
@@ -309,18 +309,18 @@ class GroupWorld {
 
   #unsettled(): string {
     const { view, topics } = this.coordinator
-    if (view === null) return 'the coordinator is not there'
+    if (view === null) return 'the coordinator is unavailable'
     for (const { group, join } of this.#groups) {
       const state = view.groups.get(group)?.state
       if (state !== 'stable') return `${group} is ${state}`
       for (const [place, end] of topics.ends) {
         const counts = this.checker.handled.get(`${group}/${place}`)
         for (let offset = 0; offset < end && join.delivery === 'at-least-once'; offset++) {
-          if ((counts?.[offset] ?? 0) === 0) return `${group} has not handled ${place} at ${offset}`
+          if ((counts?.[offset] ?? 0) === 0) return `${group} has not processed ${place} at offset ${offset}`
         }
         const committed = this.checker.committed(group, place) ?? 0
         if (join.delivery === 'at-most-once' && committed < end)
-          return `${group} is at ${committed} of ${end} in ${place}`
+          return `${group} has committed ${committed} of ${end} records in ${place}`
       }
     }
     return ''

@@ -243,7 +243,7 @@ export class SimGroupCoordinator {
         }
         this.#outside.after(arrival, () => {
           const handled = this.#handle(command).then((answer) => {
-            if (answer === null || this.#network.chance(loss)) this.#count('lost answer')
+            if (answer === null || this.#network.chance(loss)) this.#count('lost response')
             else this.#outside.after(this.#delay(), () => settle(answer))
           })
           this.#checker.guard(handled)

@@ -35,12 +35,12 @@ export class QuorumInvariantChecker {
     const { replica, life } = node
     let seen = this.#seen.get(replica)
     if (seen === undefined) this.#seen.set(replica, (seen = { term: 0, life, commit: 0 }))
-    if (raft.term < seen.term) this.#fail(`R2: ${replica} falls from term ${seen.term} to ${raft.term}`)
+    if (raft.term < seen.term) this.#fail(`R2: the term of ${replica} decreased from ${seen.term} to ${raft.term}`)
     if (raft.role === 'leader') this.#noteLeader(replica, raft.term)
     const commitIndex = node.metadata!.quorum.committedEnd - 1
     // After a restart, the commit index may fall back to the snapshot.
     if (seen.life === life && commitIndex < seen.commit)
-      this.#fail(`R2: the commit index of ${replica} falls from ${seen.commit} to ${commitIndex}`)
+      this.#fail(`R2: the commit index of ${replica} decreased from ${seen.commit} to ${commitIndex}`)
     if (commitIndex === seen.commit && seen.life === life) return
     seen.life = life
     seen.commit = commitIndex
@@ -48,7 +48,7 @@ export class QuorumInvariantChecker {
     if (commitIndex === 0 || term === null) return
     const known = this.#terms.get(commitIndex)
     if (known !== undefined && known !== term)
-      this.#fail(`R7: ${replica} has committed ${commitIndex} in term ${term}, others in term ${known}`)
+      this.#fail(`R7: ${replica} committed index ${commitIndex} with term ${term}, but other replicas committed it with term ${known}`)
     this.#terms.set(commitIndex, term)
     this.committed = Math.max(this.committed, commitIndex)
   }
@@ -58,7 +58,7 @@ export class QuorumInvariantChecker {
     const { from, to, term, kind } = message
     if (kind === 'pre-vote' || kind === 'pre-vote-reply') return
     const seen = this.#seen.get(from)
-    if (seen !== undefined && term < seen.term) this.#fail(`R2: ${from} shows term ${term} after ${seen.term}`)
+    if (seen !== undefined && term < seen.term) this.#fail(`R2: ${from} sent term ${term} after term ${seen.term}`)
     if (seen !== undefined) seen.term = term
     if (kind === 'vote' || (kind === 'vote-reply' && message.granted)) {
       const candidate = kind === 'vote' ? from : to

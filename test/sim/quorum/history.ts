@@ -110,7 +110,7 @@ export class QuorumClientHistory {
       if (decided?.kind !== 'decided' || decided.reply.kind !== 'producer-ids') return
       const { firstId, count } = decided.reply
       for (let id = firstId; id < firstId + count; id++) {
-        if (this.idsGiven.has(id)) this.#world.fail(`the id ${id} was given twice`)
+        if (this.idsGiven.has(id)) this.#world.fail(`id ${id} was allocated twice`)
         this.idsGiven.add(id)
       }
     }
@@ -138,9 +138,9 @@ export class QuorumClientHistory {
         if (decided?.kind === 'refused') known.unsettled--
         if (decided?.kind !== 'decided') return
         if (decided.reply.kind !== 'registered')
-          return this.#world.fail(`a registration is answered ${decided.reply.kind}`)
+          return this.#world.fail(`a registration returned ${decided.reply.kind}`)
         const { brokerEpoch } = decided.reply
-        if (brokerEpoch <= epoch) this.#world.fail(`broker ${nodeId} is given epoch ${brokerEpoch} after ${epoch}`)
+        if (brokerEpoch <= epoch) this.#world.fail(`broker ${nodeId} was assigned epoch ${brokerEpoch} after epoch ${epoch}`)
         known.unsettled--
         known.epoch = Math.max(known.epoch, brokerEpoch)
         known.given.push(brokerEpoch)
@@ -161,10 +161,10 @@ export class QuorumClientHistory {
         if (decided?.kind !== 'decided') return
         this.unwritten++
         if (decided.reply.kind === 'heard' && brokerEpoch < epoch)
-          this.#world.fail(`broker ${nodeId} is heard under epoch ${brokerEpoch} after it was given ${epoch}`)
+          this.#world.fail(`a heartbeat of broker ${nodeId} was accepted with epoch ${brokerEpoch} after epoch ${epoch} was assigned`)
         const isCurrent = brokerEpoch === known.epoch && unsettled === 0 && known.unsettled === 0
         if (decided.reply.kind === 'stale-broker' && isCurrent)
-          this.#world.fail(`broker ${nodeId} is not known under its epoch ${brokerEpoch}`)
+          this.#world.fail(`broker ${nodeId} is not registered with its epoch ${brokerEpoch}`)
       },
       next,
     )

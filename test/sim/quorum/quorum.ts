@@ -127,7 +127,7 @@ export class QuorumSimulation {
         if (voters !== undefined) this.#votersSeen.set(node.replica, voters)
       }
       if (this.#failure !== null) throw new QuorumInvariantError(this.#failure)
-      if (world.events > EVENTS_MAX) throw new QuorumInvariantError('more events than there should ever be')
+      if (world.events > EVENTS_MAX) throw new QuorumInvariantError('the simulation exceeded its event limit')
       if (done()) return true
     }
     return false
@@ -201,7 +201,7 @@ function simulate(seed: number, quorum: QuorumSimulation): QuorumSimResult {
 
 function assertLiveness(quorum: QuorumSimulation): void {
   const { world, nodes, wires, history } = quorum
-  quorum.say('all is healed')
+  quorum.say('all faults healed')
   wires.calm()
   for (const node of nodes) {
     node.slowness = Math.min(1, 2 / quorum.swarm.syncMsMean)
@@ -214,11 +214,11 @@ function assertLiveness(quorum: QuorumSimulation): void {
       const raft = metadata?.quorum.raft
       return `${replica}: ${raft ? `${raft.role} T${raft.term} ${raft.commitIndex}/${raft.lastIndex} of ${raft.voters.join()}` : 'down'}`
     })
-    throw new QuorumInvariantError(`not live: ${where.join('; ')}`)
+    throw new QuorumInvariantError(`liveness violated: ${where.join('; ')}`)
   }
   const { image } = nodes[0].metadata!
   for (const id of history.idsGiven)
-    if (!image.isProducerId(id)) throw new QuorumInvariantError(`the id ${id} was given and is not known`)
+    if (!image.isProducerId(id)) throw new QuorumInvariantError(`id ${id} was allocated but is missing from the metadata`)
 }
 
 /** Returns true if there is a controller with the desired voters and all nodes have the same metadata image. */

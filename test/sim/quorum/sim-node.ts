@@ -115,7 +115,7 @@ export class SimQuorumNode {
       () => (isClosed = true),
     )
     this.#around.world.after(CLOSE_MS_MAX * Math.max(1, this.slowness), () => {
-      if (!isClosed && life === this.life) this.#around.fail(`node ${this.nodeId} does not close`)
+      if (!isClosed && life === this.life) this.#around.fail(`node ${this.nodeId} failed to close`)
     })
   }
 
@@ -131,7 +131,7 @@ export class SimQuorumNode {
     if (this.isRunning) this.#stop()
     this.folder++
     this.disk = this.#emptyDisk()
-    this.#around.note(this, `wiped, is ${this.replica}`)
+    this.#around.note(this, `wiped, new replica id ${this.replica}`)
   }
 
   #stop(): void {
@@ -152,7 +152,7 @@ export class SimQuorumNode {
 
   #onHalt(life: number, why: string): void {
     if (life !== this.life) return
-    if (!this.mayHalt) this.#around.fail(`node ${this.nodeId} halts: ${why}`)
+    if (!this.mayHalt) this.#around.fail(`node ${this.nodeId} halted: ${why}`)
     this.#around.note(this, 'halted')
     this.#stop()
     this.disk = this.disk.kill()
@@ -161,8 +161,8 @@ export class SimQuorumNode {
   #onRefused(life: number, error: unknown): void {
     if (life !== this.life) return
     if (!this.mayHalt && !/disk is full|no space/.test(String(error)))
-      this.#around.fail(`node ${this.nodeId} does not start: ${String(error)}`)
-    this.#around.note(this, 'does not start')
+      this.#around.fail(`node ${this.nodeId} failed to start: ${String(error)}`)
+    this.#around.note(this, 'failed to start')
     this.#stop()
     this.disk = this.disk.kill()
   }

@@ -75,7 +75,7 @@ export class RaftInvariantChecker {
     const from = entries[0].index
     for (let index = from; index <= Math.min(log.lastIndex, this.committed); index++)
       if (log.chain(index) === this.#chains[index] && this.#chains[index] !== undefined)
-        throwViolation('R5', `${replica.id} cuts off the committed entry at ${index}`)
+        throwViolation('R5', `${replica.id} truncated the committed entry at index ${index}`)
   }
 
   /** Checks R3 and R8 after `entries` have been written to the log of `replica`. */
@@ -86,7 +86,7 @@ export class RaftInvariantChecker {
       const chain = log.chain(entry.index)!
       const known = this.#chainOf.get(key)
       if (known === undefined) this.#chainOf.set(key, chain)
-      else if (known !== chain) throwViolation('R3', `two logs differ up to ${entry.index} of term ${entry.term}`)
+      else if (known !== chain) throwViolation('R3', `two logs contain index ${entry.index} with term ${entry.term}, but differ up to that entry`)
       if (entry.body.kind === 'voters') {
         this.#sets.set(key, entry.body.voters)
         this.#checkSets(replica, log, lastIndexOf(entry))
@@ -98,7 +98,7 @@ export class RaftInvariantChecker {
     const { term, from } = message
     if (message.kind === 'pre-vote' || message.kind === 'pre-vote-reply') return
     if (term < (this.#shown.get(from) ?? 0))
-      throwViolation('R2', `${from} shows term ${term} after ${this.#shown.get(from)}`)
+      throwViolation('R2', `${from} sent term ${term} after term ${this.#shown.get(from)}`)
     this.#shown.set(from, Math.max(term, this.#shown.get(from) ?? 0))
     switch (message.kind) {
       case 'vote-reply':
@@ -110,7 +110,7 @@ export class RaftInvariantChecker {
         if (replica.disk.durable.lastIndex < message.matchIndex)
           throwViolation(
             'R6',
-            `${from} acknowledges ${message.matchIndex}, durable is ${replica.disk.durable.lastIndex}`,
+            `${from} acknowledged index ${message.matchIndex}, but its log is durable only up to ${replica.disk.durable.lastIndex}`,
           )
         return
       default:
@@ -122,7 +122,7 @@ export class RaftInvariantChecker {
     const { raft } = replica
     if (raft === null) return
     if (raft.term < (this.#shown.get(replica.id) ?? 0))
-      throwViolation('R2', `${replica.id} fell back to term ${raft.term}`)
+      throwViolation('R2', `the term of ${replica.id} decreased to ${raft.term}`)
     this.noteCommit(replica)
     if (raft.role === 'leader') this.#noteLeader(replica, raft.term)
   }
@@ -132,21 +132,21 @@ export class RaftInvariantChecker {
     const { commitIndex } = raft
     if (commitIndex === replica.commitSeen) return
     if (commitIndex < replica.commitSeen)
-      throwViolation('R2', `the commit index of ${replica.id} falls to ${commitIndex}`)
+      throwViolation('R2', `the commit index of ${replica.id} decreased to ${commitIndex}`)
     const log = replica.disk.written
     // The entries are accepted, but their write waits for a vote to be persisted. Check again after the write.
     if (log.lastIndex < commitIndex || log.term(commitIndex) !== raft.termOf(commitIndex)) return
     const chain = log.chain(commitIndex)
     if (chain === null)
-      throwViolation('R9', `${replica.id} has committed ${commitIndex} and neither entry nor snapshot of it`)
+      throwViolation('R9', `${replica.id} committed index ${commitIndex}, but has neither that entry nor a snapshot that covers it`)
     replica.commitSeen = commitIndex
     if (commitIndex <= this.committed) {
       if (chain !== this.#chains[commitIndex])
-        throwViolation('R7', `${replica.id} has committed something else at ${commitIndex}`)
+        throwViolation('R7', `${replica.id} committed a different entry at index ${commitIndex}`)
       return
     }
     if (raft.role === 'leader' && log.term(commitIndex) !== raft.term)
-      throwViolation('R4', `${replica.id} commits ${commitIndex}, an entry of an earlier term, by counting`)
+      throwViolation('R4', `${replica.id} committed index ${commitIndex}, an entry of an earlier term, by counting replicas`)
     this.#checkMajority(raft.voters, commitIndex, chain)
     for (let index = this.committed + 1; index <= commitIndex; index++) {
       this.#chains.push(log.chain(index)!)
@@ -159,8 +159,8 @@ export class RaftInvariantChecker {
 
   onApply(replica: SimRaftReplica, index: number, chain: number): void {
     this.noteCommit(replica)
-    if (index > this.committed) throwViolation('R7', `${replica.id} applies ${index}, which is not committed`)
-    if (this.#chains[index] !== chain) throwViolation('R7', `${replica.id} has applied something else up to ${index}`)
+    if (index > this.committed) throwViolation('R7', `${replica.id} applied the uncommitted index ${index}`)
+    if (this.#chains[index] !== chain) throwViolation('R7', `${replica.id} applied different entries up to index ${index}`)
   }
 
   onSnapshot(replica: SimRaftReplica): void {
@@ -168,22 +168,22 @@ export class RaftInvariantChecker {
     if (snapshot === null) return
     const { index } = snapshot.head
     if (index > this.committed)
-      throwViolation('R9', `${replica.id} has a snapshot at ${index} of what is not committed`)
-    if (firstIndex > index + 1) throwViolation('R9', `the log of ${replica.id} begins behind its snapshot`)
+      throwViolation('R9', `${replica.id} has a snapshot at the uncommitted index ${index}`)
+    if (firstIndex > index + 1) throwViolation('R9', `${replica.id} has a gap between its snapshot and its log`)
     if (snapshot.chain !== this.#chains[index])
-      throwViolation('R9', `${replica.id} has a snapshot of something else at ${index}`)
+      throwViolation('R9', `the snapshot of ${replica.id} at index ${index} differs from the committed state`)
   }
 
   onRead(replica: SimRaftReplica, mustSee: number): void {
     if (replica.appliedIndex < mustSee)
       throwViolation(
         'R10',
-        `${replica.id} answers a read at ${replica.appliedIndex}; ${mustSee} was acknowledged before it`,
+        `${replica.id} served a read at index ${replica.appliedIndex}, but index ${mustSee} was acknowledged before the read began`,
       )
   }
 
   onAcknowledged(index: number): void {
-    if (index > this.committed) throwViolation('R7', `${index} is acknowledged and not committed`)
+    if (index > this.committed) throwViolation('R7', `index ${index} was acknowledged before it was committed`)
     this.ackedIndex = Math.max(this.ackedIndex, index)
   }
 
@@ -216,7 +216,7 @@ export class RaftInvariantChecker {
       (voter) => holds(this.#replicaOf(voter)?.disk.durable) || this.#ghosts.get(voter)?.some(holds),
     )
     if (holders.length < majorityQuorumSize(voters.length))
-      throwViolation('R6', `${index} is committed and durable only at ${holders.join(' ')} of ${voters.join(' ')}`)
+      throwViolation('R6', `index ${index} is committed, but is durable only on ${holders.join(' ')} of the voters ${voters.join(' ')}`)
   }
 
   /** Checks R8 for the membership entries of one log. */
@@ -231,7 +231,7 @@ export class RaftInvariantChecker {
       before = set
       if (log.chain(index) !== this.#chains[index]) uncommitted++
     }
-    if (uncommitted > 1) throwViolation('R8', `${replica.id} has ${uncommitted} uncommitted memberships in its log`)
+    if (uncommitted > 1) throwViolation('R8', `${replica.id} has ${uncommitted} uncommitted membership changes in its log`)
   }
 }
 

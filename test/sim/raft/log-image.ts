@@ -57,7 +57,7 @@ export class SimRaftLog {
     let bytes = 0
     for (let index = from; index <= upTo;) {
       const { entry } = this.#slot(index)!
-      assert(entry.index === index, 'entries are read from their start')
+      assert(entry.index === index, 'a read must start at the first index of an entry')
       bytes += entryBytes(entry)
       if (lastIndexOf(entry) > upTo || (found.length > 0 && bytes > bytesMax)) break
       found.push(entry)

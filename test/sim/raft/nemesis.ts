@@ -69,7 +69,7 @@ export class RaftNemesis extends Nemesis<RaftFaultKind> {
         return this.#rollBack(victim)
       case 'state-file-rot':
         victim.kill()
-        cluster.note(`a copy of the state file of ${victim.id} rots`)
+        cluster.note(`one copy of the state file of ${victim.id} is corrupted`)
         return this.#startLater(victim) && victim.disk.rotStateFile(random)
       case 'unreachable':
         for (const replica of cluster.replicas.values()) victim.raft!.unreachable(replica.id)
@@ -124,7 +124,7 @@ export class RaftNemesis extends Nemesis<RaftFaultKind> {
     const lowest = Math.max(disk.durable.snapshot?.head.index ?? 0, disk.durable.firstIndex) + 1
     if (disk.durable.lastIndex <= lowest) return this.#startLater(victim) && false
     const at = this.random.int(lowest + 1, disk.durable.lastIndex)
-    this.#cluster.note(`entries of ${victim.id} from ${at} on are damaged`)
+    this.#cluster.note(`the entries of ${victim.id} are corrupted from index ${at}`)
     this.#cluster.checker.ghost(victim.id, disk.durable.copy())
     disk.damage(at)
     return this.#startLater(victim)

@@ -12,8 +12,8 @@ const TEST_TIMEOUT_MS = 240_000
 
 /** Regression seeds, each with the problem that it exposed. */
 const REGRESSIONS: readonly (readonly [number, string])[] = [
-  [11_499, 'life was demanded of a core whose syncs and links were as slow as its election timeout'],
-  [8_761, 'a voter removed while cut off knew none who lead, and never heard of its removal'],
+  [11_499, 'the liveness check ran with disk and network latencies as long as the election timeout'],
+  [8_761, 'a voter that was removed during a network partition knew no leader and never learned of its removal'],
 ]
 
 /** A seed that detects each injected bug. */

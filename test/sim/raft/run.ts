@@ -73,11 +73,11 @@ function simulate(seed: number, cluster: SimRaftCluster, safetyMs = cluster.swar
 /** Checks liveness, first with only a core majority and then with all replicas. Throws if they do not converge. */
 export function assertRaftLiveness(cluster: SimRaftCluster): void {
   const core = chooseCore(cluster)
-  cluster.note(`the core is ${core.map(({ id }) => id).join(' ')}`)
+  cluster.note(`the minimal majority is ${core.map(({ id }) => id).join(' ')}`)
   for (const replica of cluster.replicas.values()) if (!core.includes(replica) && replica.up) replica.kill()
   heal(cluster)
   for (const replica of core) resumeOrStart(replica)
-  runUntilSettled(cluster, 'the healed core', () => hasConverged(cluster, core))
+  runUntilSettled(cluster, 'the minimal majority', () => hasConverged(cluster, core))
   for (const replica of cluster.replicas.values()) resumeOrStart(replica)
   runUntilSettled(cluster, 'all replicas', () => hasConverged(cluster, [...cluster.replicas.values()]))
 }
@@ -126,7 +126,7 @@ function runUntilSettled(cluster: SimRaftCluster, who: string, settled: () => bo
     if (durable !== reached) end = world.now + patienceMs
     reached = durable
   }
-  throw new LivenessError(`not live: ${who} did not come to agree, and nothing moved for ${patienceMs} ms`)
+  throw new LivenessError(`liveness violated: ${who} did not converge and made no progress for ${patienceMs} ms`)
 }
 
 /**

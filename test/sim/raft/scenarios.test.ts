@@ -36,7 +36,7 @@ class RaftScenario {
 
   get leader(): SimRaftReplica {
     const leader = this.cluster.leaders.find(({ raft }) => raft!.established)
-    if (leader === undefined) throw new Error('nobody leads')
+    if (leader === undefined) throw new Error('there is no leader')
     return leader
   }
 

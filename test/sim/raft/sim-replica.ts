@@ -98,7 +98,7 @@ export class SimRaftReplica {
 
   start(): void {
     const { disk } = this
-    assert(this.raft === null, 'it runs already')
+    assert(this.raft === null, 'the replica is already running')
     disk.recover()
     const snapshot = disk.written.snapshot
     this.appliedIndex = this.commitSeen = snapshot?.head.index ?? 0
@@ -215,7 +215,7 @@ export class SimRaftReplica {
       this.#reads.get(id)?.done(false)
       this.#reads.delete(id)
     }
-    assert(this.raft === raft, 'it stopped in the middle')
+    assert(this.raft === raft, 'the replica stopped while it processed a Ready')
   }
 
   // Storage
@@ -297,7 +297,7 @@ export class SimRaftReplica {
 
   #apply(entries: readonly RaftEntry[]): void {
     for (const entry of entries) {
-      assert(entry.index === this.appliedIndex + 1, 'entries are applied without gaps')
+      assert(entry.index === this.appliedIndex + 1, 'entries must be applied without gaps')
       this.appliedIndex = lastIndexOf(entry)
       this.appliedChain = extendChainHash(this.appliedChain, entry)
       this.#appliedTerm = entry.term
