@@ -81,9 +81,10 @@ export function generateRaftSwarmConfig(seed: number, bug: RaftSimInjectedBug | 
   const rollbacks: [RaftFaultKind, number][] = new SimRandom(seed, 'rollback').chance(0.3) ? [['roll-back', 1]] : []
   const tickMs = random.pick([20, 50, 100])
   const election = electionTicks * tickMs
-  const drawn = new Map(faults.filter(() => random.chance(churn ? 0.8 : 0.4)).map((it) => [it, random.between(0.2, 1)]))
-  if (random.chance(0.4))
-    for (const change of ['add-voter', 'remove-voter'] as const) drawn.set(change, random.between(2, 6))
+  // These draws are discarded. They only advance the random stream to the position that the pinned seeds depend on.
+  const discarded = faults.filter(() => random.chance(churn ? 0.8 : 0.4)).length
+  for (let i = 0; i < discarded; i++) random.between(0, 1)
+  if (random.chance(0.4)) for (let i = 0; i < 2; i++) random.between(0, 1)
   return {
     seed,
     voters,
