@@ -164,7 +164,9 @@ async function searchForInjectedBugs<Of extends SimulationOutcome>(
     let failure: string | null = null
     while (seed <= to && (failure = (await runWorld(world, seed, bug)).failure) === null) seed++
     if (failure === null) missed++
-    console.log(`${bug.padEnd(32)} ${failure === null ? 'not detected' : `${seed - from + 1}  ${firstLineOf(failure)}`}`)
+    console.log(
+      `${bug.padEnd(32)} ${failure === null ? 'not detected' : `${seed - from + 1}  ${firstLineOf(failure)}`}`,
+    )
   }
   process.exit(missed === 0 ? 0 : 1)
 }

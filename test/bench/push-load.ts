@@ -64,7 +64,10 @@ export class CountingSubscribers {
     const deadline = Date.now() + DELIVER_MS_MAX
     const last = this.bytes.length - 1
     while (this.records < records || this.bytes.some((bytes) => this.bytes[last] - bytes > DRIFT_BYTES)) {
-      if (Date.now() > deadline) throw new Error(`received ${this.records} of ${records} records, or the subscribers received different byte counts`)
+      if (Date.now() > deadline)
+        throw new Error(
+          `received ${this.records} of ${records} records, or the subscribers received different byte counts`,
+        )
       await Bun.sleep(2)
     }
   }

@@ -105,7 +105,9 @@ if (options.schedules !== undefined) {
     seed,
     report: (line) => console.log(line),
   })
-  console.log(`seed ${seed}: every record was delivered once and not early, unless it was cancelled: ${JSON.stringify(figures)}`)
+  console.log(
+    `seed ${seed}: every record was delivered once and not early, unless it was cancelled: ${JSON.stringify(figures)}`,
+  )
   process.exit(0)
 }
 if (options.archive !== undefined) {
@@ -114,7 +116,9 @@ if (options.archive !== undefined) {
     seed,
     report: (line) => console.log(line),
   })
-  console.log(`seed ${seed}: every record was read in order and unchanged, and corruption was reported: ${JSON.stringify(figures)}`)
+  console.log(
+    `seed ${seed}: every record was read in order and unchanged, and corruption was reported: ${JSON.stringify(figures)}`,
+  )
   process.exit(0)
 }
 if (options.queues !== undefined) {

@@ -95,9 +95,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
     // An interrupt makes in-flight operations fail. Ignore the error and wait for the signal handler to exit the
     // process.
     if (isInterrupted) await new Promise<never>(() => {})
-    report(
-      `seed ${seed}, ${JSON.stringify(faults)}: failed; broker data and output are kept in ${scratch.folder}`,
-    )
+    report(`seed ${seed}, ${JSON.stringify(faults)}: failed; broker data and output are kept in ${scratch.folder}`)
     await stage.end()
     throw error
   } finally {

@@ -73,8 +73,7 @@ export class TopicChurn {
     const [{ partition, baseOffset }] = (answer as { partitions: { partition: number; baseOffset: number }[] })
       .partitions
     const there = await this.#say('GET', `${path}/partitions/${partition}/records/${baseOffset}`)
-    if (there !== value)
-      throw new Error(`${path}: ${partition}/${baseOffset} is ${String(there)}, expected ${value}`)
+    if (there !== value) throw new Error(`${path}: ${partition}/${baseOffset} is ${String(there)}, expected ${value}`)
   }
 
   /**

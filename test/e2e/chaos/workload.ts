@@ -106,9 +106,7 @@ export class ChaosWorkload {
         answerMsMax: RESPONSE_MS_MAX,
         onUnanswered: (url, sinceMs) => {
           if (!stage.hasRunSince(url, sinceMs)) return
-          this.#failure ??= new Error(
-            `${PRODUCER_KINDS[id].name}: ${url} did not respond within ${RESPONSE_MS_MAX} ms`,
-          )
+          this.#failure ??= new Error(`${PRODUCER_KINDS[id].name}: ${url} did not respond within ${RESPONSE_MS_MAX} ms`)
         },
       }),
     )

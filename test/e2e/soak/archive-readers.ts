@@ -101,11 +101,13 @@ async function curlBatches({ url, topic, count, folder }: TopicReadTarget): Prom
     const before = next
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       const isGood = isLeaderHeaderIntact(bytes, at) && isBatchBodyIntact(bytes, at, hostCodec)
-      if (!isGood || baseOffsetOf(bytes, at) > next) throw new Error(`the batch at offset ${next} is corrupt or missing`)
+      if (!isGood || baseOffsetOf(bytes, at) > next)
+        throw new Error(`the batch at offset ${next} is corrupt or missing`)
       next = lastOffsetOf(bytes, at) + 1
     }
     const told = /^naru-next-offset: (\d+)/im.exec(await Bun.file(head).text())?.[1]
-    if (next === before || told !== String(next)) throw new Error(`the batches end at offset ${next}, but Naru-Next-Offset is ${told}`)
+    if (next === before || told !== String(next))
+      throw new Error(`the batches end at offset ${next}, but Naru-Next-Offset is ${told}`)
   }
 }
 

@@ -150,7 +150,9 @@ async function lookUpTimes(broker: BrokerProcess, end: number, random: SeededRan
     const found = await first(`@${appendedAt}`)
     const isFirst = found.offset === 0 || (await first(found.offset - 1)).appendedAt < appendedAt
     if (found.appendedAt !== appendedAt || found.offset > offset || !isFirst) {
-      throw new Error(`a seek to timestamp ${appendedAt} returned offset ${found.offset}, but offset ${offset} was appended at that time`)
+      throw new Error(
+        `a seek to timestamp ${appendedAt} returned offset ${found.offset}, but offset ${offset} was appended at that time`,
+      )
     }
   }
 }

@@ -177,7 +177,9 @@ class GroupChurnRunner {
     const { partitions } = await this.#described()
     for (const { partition, nextOffset } of partitions) {
       if ((nextOffset ?? 0) < acknowledged[partition]) {
-        throw new Error(`partition ${partition}: a commit of offset ${acknowledged[partition]} was acknowledged, but the committed offset is ${nextOffset}`)
+        throw new Error(
+          `partition ${partition}: a commit of offset ${acknowledged[partition]} was acknowledged, but the committed offset is ${nextOffset}`,
+        )
       }
     }
     this.#site.letProducersIn()
@@ -209,7 +211,8 @@ class GroupChurnRunner {
     const shares = members.map(({ assignment }) =>
       assignment.reduce((sum, { partitions }) => sum + partitions.length, 0),
     )
-    if (shares.reduce((sum, share) => sum + share, 0) !== this.#run.partitions) throw new Error('some partitions are unassigned')
+    if (shares.reduce((sum, share) => sum + share, 0) !== this.#run.partitions)
+      throw new Error('some partitions are unassigned')
     if (Math.max(...shares) - Math.min(...shares) > 1) throw new Error(`the assignment is unbalanced: ${shares.join()}`)
     return settleMs
   }
@@ -230,14 +233,18 @@ class GroupChurnRunner {
   #judge(): void {
     const { delivery } = this.#run
     const fenced = this.#alive.filter(({ fencings }) => fencings > 0)
-    if (fenced.length > 0) throw new Error(`live members were removed from the group: ${fenced.map(({ name }) => name).join()}`)
+    if (fenced.length > 0)
+      throw new Error(`live members were removed from the group: ${fenced.map(({ name }) => name).join()}`)
     const missed = this.#missed()
-    if (missed.length > 0 && delivery === 'at-least-once') throw new Error(`records were never processed: ${missed.join()}`)
+    if (missed.length > 0 && delivery === 'at-least-once')
+      throw new Error(`records were never processed: ${missed.join()}`)
     for (const { place, members } of this.#ledger.repeated()) {
       if (delivery === 'at-most-once') throw new Error(`${place} was processed by ${members.join()}`)
       // Members commit before they leave, so only the uncommitted records of crashed members may be redelivered.
       if (members.slice(0, -1).some((member) => !this.#abrupt.has(member))) {
-        throw new Error(`${place} was processed by ${members.join()}, although an earlier one of these members had not crashed`)
+        throw new Error(
+          `${place} was processed by ${members.join()}, although an earlier one of these members had not crashed`,
+        )
       }
     }
   }

@@ -23,7 +23,8 @@ export class JobLedger {
     const doneAt = this.#doneAt[job]
     if (doneAt > 0 && doneAt < askedAt)
       this.#violation ??= `job ${job} was redelivered ${askedAt - doneAt} ms after its acknowledgement`
-    if (attempt > this.#attemptsMax) this.#violation ??= `job ${job} was delivered with the unexpected attempt number ${attempt}`
+    if (attempt > this.#attemptsMax)
+      this.#violation ??= `job ${job} was delivered with the unexpected attempt number ${attempt}`
   }
 
   acknowledging(job: number): void {
@@ -56,6 +57,7 @@ export class JobLedger {
     const lost = this.unfinished().filter((job) => !copies.has(job))
     if (lost.length > 0) throw new Error(`${lost.length} jobs are lost: ${lost.slice(0, 10).join(' ')}`)
     const both = dead.filter((job) => this.#doneAt[job] > 0)
-    if (both.length > 0) throw new Error(`${both.length} jobs were both acknowledged and dead-lettered: ${both.slice(0, 10).join(' ')}`)
+    if (both.length > 0)
+      throw new Error(`${both.length} jobs were both acknowledged and dead-lettered: ${both.slice(0, 10).join(' ')}`)
   }
 }

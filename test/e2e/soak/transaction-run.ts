@@ -166,7 +166,8 @@ class OutputChecker {
 
   #take({ n, key, of, count }: CopiedRecordValue): void {
     if (this.#seen[n]++ > 0) throw new Error(`input ${n} was copied twice, the second time by ${of}`)
-    if ((this.#latest.get(key) ?? -1) > n) throw new Error(`input ${n} of key ${key} was copied after input ${this.#latest.get(key)}`)
+    if ((this.#latest.get(key) ?? -1) > n)
+      throw new Error(`input ${n} of key ${key} was copied after input ${this.#latest.get(key)}`)
     this.#latest.set(key, n)
     const left = (this.#ofTransaction.get(of) ?? count) - 1
     if (left === 0) this.#ofTransaction.delete(of)
@@ -177,7 +178,9 @@ class OutputChecker {
   judge(): void {
     const [torn] = this.#ofTransaction
     if (torn !== undefined)
-      throw new Error(`transaction ${torn[0]} lacks ${torn[1]} records (${this.#ofTransaction.size} transactions are incomplete)`)
+      throw new Error(
+        `transaction ${torn[0]} lacks ${torn[1]} records (${this.#ofTransaction.size} transactions are incomplete)`,
+      )
     const missing = this.#seen.indexOf(0)
     if (missing >= 0) throw new Error(`input ${missing} has no output`)
   }

@@ -153,13 +153,19 @@ class IdempotencyKeySender extends Sender {
     if (site.isDead || typeof outcome === 'string') return
     const { refusal } = outcome
     const isSame = first === null || first.topic.id === outcome.topic.id
-    assertGuarantee(refusal?.kind !== 'key-conflict', `a retry with idempotency key ${key} was rejected as a key conflict`)
+    assertGuarantee(
+      refusal?.kind !== 'key-conflict',
+      `a retry with idempotency key ${key} was rejected as a key conflict`,
+    )
     if (refusal !== null || sent !== records) return
     site.ledger.kept(entries, outcome.topic, outcome.partitions)
     request.first = outcome
     if (random.chance(0.6)) this.#request = null
     if (mayHaveLostProducerState(site, outcome.topic)) return
-    assertGuarantee(outcome.count === records.length, `the response for idempotency key ${key} counts ${outcome.count} of ${records.length} records`)
+    assertGuarantee(
+      outcome.count === records.length,
+      `the response for idempotency key ${key} counts ${outcome.count} of ${records.length} records`,
+    )
     if (first !== null && isSame) {
       assertGuarantee(outcome.replayed, `the request with idempotency key ${key} was stored twice`)
       const places = JSON.stringify([first.partitions, outcome.partitions])
@@ -271,7 +277,10 @@ class SequencedSender extends Sender {
       if (kind === 'producer-unknown' || kind === 'sequence-gap') this.#producer = null
       return
     }
-    assertGuarantee(kind !== 'producer-unknown', `producer ${this.name} was reported as unknown at sequence ${sequence}`)
+    assertGuarantee(
+      kind !== 'producer-unknown',
+      `producer ${this.name} was reported as unknown at sequence ${sequence}`,
+    )
     if (refusal!.kind === 'sequence-gap') {
       assertGuarantee(
         refusal.expectedSequence < sequence,
@@ -300,11 +309,17 @@ class ExpectedOffsetSender extends Sender {
     if (site.isDead || typeof outcome === 'string') return
     const { refusal } = outcome
     if (refusal === null) {
-      assertGuarantee(outcome.partitions[0].baseOffset === expectOffset, `the batch was not appended at the expected offset ${expectOffset}`)
+      assertGuarantee(
+        outcome.partitions[0].baseOffset === expectOffset,
+        `the batch was not appended at the expected offset ${expectOffset}`,
+      )
       site.ledger.kept(entries, outcome.topic, outcome.partitions)
       this.#next = expectOffset + records.length
     } else if (refusal.kind === 'offset-mismatch') {
-      assertGuarantee(refusal.nextOffset !== expectOffset, `an append was rejected with offset-mismatch, although offset ${expectOffset} was next`)
+      assertGuarantee(
+        refusal.nextOffset !== expectOffset,
+        `an append was rejected with offset-mismatch, although offset ${expectOffset} was next`,
+      )
       this.#next = refusal.nextOffset
     }
   }
@@ -409,7 +424,10 @@ class Operator implements SimBrokerClient {
     const reply = await broker.trim(name, partition, to)
     site.note(`trim ${name} ${partition} ${to}`)
     if (!site.isDead && !('kind' in reply)) {
-      assertGuarantee(reply.logStartOffset >= to, `after a trim to offset ${to}, the log start offset is ${reply.logStartOffset}`)
+      assertGuarantee(
+        reply.logStartOffset >= to,
+        `after a trim to offset ${to}, the log start offset is ${reply.logStartOffset}`,
+      )
       facts.trimmedTo[partition] = Math.max(facts.trimmedTo[partition] ?? 0, to)
     }
   }

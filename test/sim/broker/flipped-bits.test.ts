@@ -174,7 +174,8 @@ function readPartition(rig: GroupRig, topic: string, partition: number) {
         for (const { offset: at, value } of rig.run(drainFetchSession(whole)).get(partition) ?? [])
           values.set(at, value)
       damaged.push([problem.offset, problem.nextReadableOffset])
-      if (problem.nextReadableOffset <= offset) throw new Error(`no readable offset was reported after ${offset}`, { cause: error })
+      if (problem.nextReadableOffset <= offset)
+        throw new Error(`no readable offset was reported after ${offset}`, { cause: error })
       offset = problem.nextReadableOffset
       if (offset >= replicasOf(rig, topic).find((one) => one.partition === partition)!.status.endOffset)
         return { values, damaged }
@@ -196,7 +197,8 @@ function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: Acknow
     const known = all.partitions.get(name)!.values
     const found = readPartition(rig, topic, partition)
     for (const [offset, value] of found.values)
-      if (known.get(offset) !== value) throw new Error(`${name}: found ${value} at offset ${offset}, expected ${known.get(offset)}`)
+      if (known.get(offset) !== value)
+        throw new Error(`${name}: found ${value} at offset ${offset}, expected ${known.get(offset)}`)
     const replica = replicasOf(rig, topic).find((one) => one.partition === partition)!
     const { isDamaged, startOffset: start } = replica.status
     const lastStart = all.partitions.get(name)!.startOffset
@@ -219,7 +221,9 @@ function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: Acknow
     session.abandon()
     const repeat = rig.produce(topic, [value], structuredClone(fields))
     if (repeat.refusal === null && repeat.partitions[0].baseOffset !== baseOffset)
-      throw new Error(`${topic}: the batch at offset ${baseOffset} was stored again at offset ${repeat.partitions[0].baseOffset}`)
+      throw new Error(
+        `${topic}: the batch at offset ${baseOffset} was stored again at offset ${repeat.partitions[0].baseOffset}`,
+      )
   }
   checkGroup(rig, sure, all)
 }
@@ -230,7 +234,8 @@ function checkGroup(rig: GroupRig, sure: AcknowledgedState, all: AcknowledgedSta
   if (!('places' in described)) {
     const route = rig.broker.routeOf('__groups')
     const isDamaged = route instanceof TopicRoute && route.replicas.some(({ status }) => status.isDamaged)
-    if (!isDamaged && !rig.complaints.includes('partition-stale-epoch')) throw new Error(`describing the group returned ${described.kind}`)
+    if (!isDamaged && !rig.complaints.includes('partition-stale-epoch'))
+      throw new Error(`describing the group returned ${described.kind}`)
     return
   }
   const found = committed(rig.places('g')).join()

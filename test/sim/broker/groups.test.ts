@@ -99,7 +99,8 @@ class GroupCrashScenario {
       const isMember = described.group.members.has('m')
       if (isJoined && !isMember) return `${group} has lost its member`
       const place = described.places.find(({ nextOffset }) => nextOffset !== null)?.nextOffset ?? 0
-      if (place < committed || place > asked) return `group ${group} has committed offset ${place}, expected between ${committed} (acknowledged) and ${asked} (requested)`
+      if (place < committed || place > asked)
+        return `group ${group} has committed offset ${place}, expected between ${committed} (acknowledged) and ${asked} (requested)`
     }
     return rig.halts[0] ?? rig.complaints.find((event) => FORBIDDEN_EVENTS.includes(event)) ?? null
   }

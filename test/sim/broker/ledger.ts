@@ -140,7 +140,10 @@ export class GuaranteeLedger {
     for (const { offset, value } of records) {
       const place = `${topicId}/${partition}/${offset}`
       const before = this.#seen.get(place)
-      assertGuarantee(before === undefined || before === idOf(value), `the record at ${place} changed from ${before} to ${idOf(value)}`)
+      assertGuarantee(
+        before === undefined || before === idOf(value),
+        `the record at ${place} changed from ${before} to ${idOf(value)}`,
+      )
       this.#seen.set(place, idOf(value))
     }
   }
@@ -220,7 +223,10 @@ export class GuaranteeLedger {
   #checkTopics(broker: Broker): void {
     for (const topic of this.#topicsOf(broker)) {
       const isKnown = this.#topics.has(topic.id)
-      assertGuarantee(isKnown || this.#namesAsked.has(topic.name), `topic ${topic.name} exists, but no client created it`)
+      assertGuarantee(
+        isKnown || this.#namesAsked.has(topic.name),
+        `topic ${topic.name} exists, but no client created it`,
+      )
       const facts = this.know(topic)
       assertGuarantee(!facts.isGone, `deleted topic ${topic.name} has reappeared`)
       const count = topic.partitions.length
@@ -248,7 +254,10 @@ export class GuaranteeLedger {
     const candidates = [facts.config, ...(this.#configsAsked.get(name) ?? [])]
     for (const key of Object.keys({ ...config, ...facts.config }) as (keyof TopicConfigPatch)[]) {
       const isAsked = candidates.some((one) => one[key] === config[key])
-      assertGuarantee(isAsked, `${name} has settings ${JSON.stringify(config)}, expected ${JSON.stringify(facts.config)}`)
+      assertGuarantee(
+        isAsked,
+        `${name} has settings ${JSON.stringify(config)}, expected ${JSON.stringify(facts.config)}`,
+      )
     }
   }
 
@@ -270,7 +279,9 @@ export class GuaranteeLedger {
       const start = starts[i]
       this.#starts.set(`${topic.id}/${place.partition}`, start)
       assertGuarantee(records.length === offset - start, `${topic.name}/${place.partition} has a gap in its offsets`)
-      records.forEach((record, at) => assertGuarantee(record.offset === start + at, `${topic.name} has a gap in its offsets`))
+      records.forEach((record, at) =>
+        assertGuarantee(record.offset === start + at, `${topic.name} has a gap in its offsets`),
+      )
       this.#checkStart(topic, place.partition, start)
       this.#checkPlaces(topic, place.partition, records, found)
       this.#checkOrder(topic, records)
@@ -280,7 +291,10 @@ export class GuaranteeLedger {
     for (const place of this.#seen.keys()) {
       const [id, partition, offset] = place.split('/')
       if (id === topic.id)
-        assertGuarantee(Number(offset) < ends.get(Number(partition))!, `the record at ${place} was read earlier and is now missing`)
+        assertGuarantee(
+          Number(offset) < ends.get(Number(partition))!,
+          `the record at ${place} was read earlier and is now missing`,
+        )
     }
   }
 

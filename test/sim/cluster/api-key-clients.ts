@@ -59,7 +59,10 @@ export class ApiKeyClients {
     this.#checkOpenable(access)
     for (const { id, deniedAtMs, isDoubtful } of this.#holders) {
       const mayRead = this.#mayRead(broker, id)
-      assertGuarantee(deniedAtMs === Infinity || !mayRead, `API key ${id} can still read after its permission was revoked`)
+      assertGuarantee(
+        deniedAtMs === Infinity || !mayRead,
+        `API key ${id} can still read after its permission was revoked`,
+      )
       assertGuarantee(isDoubtful || mayRead, `API key ${id} was created but is not accepted`)
     }
   }
@@ -116,7 +119,10 @@ export class ApiKeyClients {
     for (const { id, deniedAtMs } of this.#holders) {
       const lateMs = this.#nowMs() - deniedAtMs - LEASE_MS_MAX
       if (lateMs > 0)
-        assertGuarantee(!this.#mayRead(broker, id), `API key ${id} can still read ${lateMs.toFixed()} ms after every lease has expired`)
+        assertGuarantee(
+          !this.#mayRead(broker, id),
+          `API key ${id} can still read ${lateMs.toFixed()} ms after every lease has expired`,
+        )
     }
   }
 

@@ -49,7 +49,9 @@ class ArchivedCluster {
     )
     this.cluster.form()
     const { brokers } = this.cluster
-    this.cluster.until('all brokers are voters', 60_000, () => brokers.every(({ life }) => life!.broker!.member.voters.length === 3))
+    this.cluster.until('all brokers are voters', 60_000, () =>
+      brokers.every(({ life }) => life!.broker!.member.voters.length === 3),
+    )
   }
 
   #called(nodeId: number, call: ArchiveCall): void {

@@ -292,7 +292,8 @@ export class ClusterSimulation {
   until(what: string, ms: number, isThere: () => boolean, why: () => string = () => ''): void {
     const endMs = this.world.now + ms
     drainMicrotasks()
-    while (!isThere()) if (!this.#step(endMs)) throw new ClusterInvariantError(`timed out after ${ms} ms waiting until ${what} ${why()}`)
+    while (!isThere())
+      if (!this.#step(endMs)) throw new ClusterInvariantError(`timed out after ${ms} ms waiting until ${what} ${why()}`)
   }
 
   finish<T>(promise: Promise<T>): T {

@@ -99,7 +99,10 @@ export class QueueExpiryClients {
       // poll limit.
       if (missing.length < least) looks = IDLE_POLLS_MAX
       least = Math.min(least, missing.length)
-      assertGuarantee(looks > 0, `E1: ${missing.length} records were neither delivered nor dead-lettered, starting with ${missing[0]}`)
+      assertGuarantee(
+        looks > 0,
+        `E1: ${missing.length} records were neither delivered nor dead-lettered, starting with ${missing[0]}`,
+      )
     }
   }
 

@@ -32,7 +32,8 @@ test('brokers with the same seed list form exactly one cluster despite crashes a
     for (let crashes = 0; crashes < 4; crashes++) {
       // The critical steps follow the decision within a few syncs, so most crashes are aimed there.
       const victim = crashes === 0 ? brokers[0] : random.pick(brokers)
-      if (random.chance(0.8)) cluster.until('a decision', 30_000, () => victim.disk.exists('identity'))
+      if (random.chance(0.8))
+        cluster.until('the broker stores its identity', 30_000, () => victim.disk.exists('identity'))
       cluster.pass(random.exponential(3 * cluster.swarm.shape.syncMsMean))
       victim.end(random.chance(0.5) ? null : randomPowerLossPolicy(random))
       cluster.pass(random.pick([0, 300]))

@@ -88,7 +88,10 @@ class Committer implements SimBrokerClient {
     if (site.isDead || (!('places' in described) && described.kind !== 'unknown-group')) return
     const found = 'places' in described ? Number(described.places[0]?.metadata ?? 0) : 0
     const isKept = found >= least && found <= this.#asked && !this.#aborted.has(found)
-    assertGuarantee(isKept, `G3: group ${this.#group} has committed offset ${found}; acknowledged: ${least}, highest requested: ${this.#asked}`)
+    assertGuarantee(
+      isKept,
+      `G3: group ${this.#group} has committed offset ${found}; acknowledged: ${least}, highest requested: ${this.#asked}`,
+    )
   }
 }
 

@@ -106,7 +106,8 @@ class DeliveryChecker {
           `Q7: ${where}, but ${place} has the same key and is leased until ${told.leasedUntil}`,
         )
       const isBefore = partition === received.partition && offset < received.offset
-      if (isBefore) assertGuarantee(this.#isFinished(told), `Q7: ${where}, before ${place} with the same key was completed`)
+      if (isBefore)
+        assertGuarantee(this.#isFinished(told), `Q7: ${where}, before ${place} with the same key was completed`)
     }
   }
 
@@ -131,13 +132,19 @@ class DeliveryChecker {
       attempt <= count + this.unheard,
       `Q3: ${place} was delivered as attempt ${attempt} after ${told.count} deliveries`,
     )
-    assertGuarantee(told.ackedAt >= askedAt, `Q2: ${place} was acknowledged at ${told.ackedAt} and redelivered at ${now}`)
+    assertGuarantee(
+      told.ackedAt >= askedAt,
+      `Q2: ${place} was acknowledged at ${told.ackedAt} and redelivered at ${now}`,
+    )
     assertGuarantee(
       told.isForgettable || told.leasedUntil <= now,
       `Q1: ${place} was delivered at ${now}, but is leased until ${told.leasedUntil}`,
     )
     const isNext = told.isReleased || told.isForgettable ? attempt >= told.attempt : attempt > told.attempt
-    assertGuarantee(isNext && attempt <= ATTEMPTS_MAX, `Q3: ${place} was delivered as attempt ${attempt} after attempt ${told.attempt}`)
+    assertGuarantee(
+      isNext && attempt <= ATTEMPTS_MAX,
+      `Q3: ${place} was delivered as attempt ${attempt} after attempt ${told.attempt}`,
+    )
     const leasedUntil = askedAt + LEASE_MS * (1 - CLOCK_DRIFT_MAX)
     this.#told.set(place, { ...told, attempt, leasedUntil, isForgettable: false, isReleased: false, count })
   }
@@ -351,7 +358,10 @@ export class QueueClients {
       const found = [...read.values()].flatMap((records) => records.map(({ value }) => value)).toSorted()
       assertGuarantee(new Set(found).size === found.length, `Q5: dead-lettered twice: ${found.join(' ')}`)
       if (found.join(' ') === expected.join(' ')) return
-      assertGuarantee(looks > 0, `Q5: the dead-letter topic contains ${found.join(' ')}, but the dead records are ${expected.join(' ')}`)
+      assertGuarantee(
+        looks > 0,
+        `Q5: the dead-letter topic contains ${found.join(' ')}, but the dead records are ${expected.join(' ')}`,
+      )
       const deadlineMs = broker.monotonicMs() + 1_000
       await broker.queues.receive(JOB_QUEUE, {
         recordsMax: 1,

@@ -108,7 +108,8 @@ export class ReplicationInvariantChecker {
     const ends = this.#cluster.brokers.map(({ life }) => life?.parts?.replicas.localPartition(topicId, partition)?.live)
     if (ends.some((live) => live !== undefined && live.highWatermark >= endOffset))
       this.#committed.set(place, endOffset)
-    else this.#cluster.fail(`P11: ${place} was read up to offset ${endOffset}, but is committed only up to ${committed}`)
+    else
+      this.#cluster.fail(`P11: ${place} was read up to offset ${endOffset}, but is committed only up to ${committed}`)
   }
 
   #lookAtImage(nodeId: number, image: ClusterImage): void {
@@ -148,7 +149,9 @@ export class ReplicationInvariantChecker {
     if (newest === undefined || leaderEpoch >= newest.leaderEpoch) return
     const isGivenUp = this.#newest?.broker(nodeId)?.isFenced === true
     if (now - newest.sinceMs > (isGivenUp ? LEASE_LEFT_MS_MAX : LEASE_MS_MAX))
-      this.#cluster.fail(`P1: broker ${nodeId} serves ${place}@${leaderEpoch} long after epoch ${newest.leaderEpoch} began`)
+      this.#cluster.fail(
+        `P1: broker ${nodeId} serves ${place}@${leaderEpoch} long after epoch ${newest.leaderEpoch} began`,
+      )
   }
 
   #lookAt({ nodeId }: SimBroker, held: LocalPartition): void {
@@ -184,7 +187,9 @@ export class ReplicationInvariantChecker {
       const safe = [...synced].filter(([id, end]) => end >= highWatermark || hasGone(id)).length
       // A log that starts at the end of the archive has no local records yet.
       if (safe < least && live.startOffset < highWatermark)
-        this.#cluster.fail(`P4: ${place} is committed up to offset ${highWatermark}, but is durable on ${safe} replicas instead of ${least}`)
+        this.#cluster.fail(
+          `P4: ${place} is committed up to offset ${highWatermark}, but is durable on ${safe} replicas instead of ${least}`,
+        )
     }
     seen.highWatermark = highWatermark
     seen.leadsUnder = leadsUnder

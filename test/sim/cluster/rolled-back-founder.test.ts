@@ -16,7 +16,9 @@ test('a founding broker restored from a snapshot in which it was the only voter 
   cluster.form()
   expect(founder.life!.broker!.member.voters).toEqual([1])
   const snapshot = founder.disk.snapshot(founder.disk.clock)
-  cluster.until('all brokers are voters', 30_000, () => brokers.every(({ life }) => life!.broker!.member.voters.length === 3))
+  cluster.until('all brokers are voters', 30_000, () =>
+    brokers.every(({ life }) => life!.broker!.member.voters.length === 3),
+  )
   cluster.pass(1_000)
   founder.end(null)
   cluster.pass(5_000)

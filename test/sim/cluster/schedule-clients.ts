@@ -189,9 +189,15 @@ export class ScheduleClients {
       const wanted = this.#all.get(value)
       assertGuarantee(!seen.has(value), `S4: ${value} was delivered twice`)
       seen.add(value)
-      assertGuarantee(wanted !== undefined && wanted.fate !== 'never', `S3: ${value} was delivered although it was cancelled, rejected or never scheduled`)
+      assertGuarantee(
+        wanted !== undefined && wanted.fate !== 'never',
+        `S3: ${value} was delivered although it was cancelled, rejected or never scheduled`,
+      )
       const isEarly = nowMs < wanted!.dueMs - 1 - nowMs * CLOCK_DRIFT_MAX
-      assertGuarantee(!isEarly || this.#hasJumped(), `S1: ${value} was delivered at ${nowMs}, but was due at ${wanted!.dueMs}`)
+      assertGuarantee(
+        !isEarly || this.#hasJumped(),
+        `S1: ${value} was delivered at ${nowMs}, but was due at ${wanted!.dueMs}`,
+      )
     }
   }
 

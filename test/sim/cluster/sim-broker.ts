@@ -159,7 +159,7 @@ export class SimBroker {
     const life = new SimBrokerProcess(this.disk.clock, links, (error) => this.#broke(life, formatErrorWithStack(error)))
     this.life = life
     this.#lives++
-    this.#around.note(this, 'starts')
+    this.#around.note(this, 'starting')
     this.#run(life).catch((error: unknown) => this.#broke(life, `failed to start: ${formatErrorWithStack(error)}`))
   }
 
@@ -235,7 +235,7 @@ export class SimBroker {
     const { life } = this
     const { broker } = life!
     life!.isClosing = true
-    this.#around.note(this, 'closes')
+    this.#around.note(this, 'closing')
     const closing = async (): Promise<void> => {
       broker!.stopTakingWork()
       await broker!.close()

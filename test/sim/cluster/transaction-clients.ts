@@ -141,7 +141,8 @@ class Worker extends TransactionClient {
     const name = this.#isNamed ? this.#name : null
     const ask = { name, timeoutMs, waitMs: 500, partitions: [], request: null }
     const begun = await site.broker.transactions.begin(ask)
-    if (site.isDead || begun.kind !== 'begun') return site.note(`${this.#name} failed to begin a transaction: ${begun.kind}`)
+    if (site.isDead || begun.kind !== 'begun')
+      return site.note(`${this.#name} failed to begin a transaction: ${begun.kind}`)
     this.#begun = begun.handle
   }
 

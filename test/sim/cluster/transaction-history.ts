@@ -153,7 +153,10 @@ export class TransactionHistory {
         assertGuarantee(isCommitted !== true, `T6: ${name} was reported as committed, but is not committed`)
         continue
       }
-      assertGuarantee(isCommitAsked && isCommitted !== false, `T6: ${name} is committed, but was reported as aborted or had no commit request`)
+      assertGuarantee(
+        isCommitAsked && isCommitted !== false,
+        `T6: ${name} is committed, but was reported as aborted or had no commit request`,
+      )
       for (const id of kept) assertGuarantee(found.has(id), `T6: committed transaction ${name} lacks record ${id}`)
       assertGuarantee(!done.has(job), `exactly once: job ${job} was processed twice, the second time in ${name}`)
       done.add(job)

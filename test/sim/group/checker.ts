@@ -295,7 +295,8 @@ export class GroupInvariantChecker {
       const { generation } = command
       assertGroupInvariant(
         generation === null || (generation >= held.since && generation <= holder!.generation),
-        () => `G2: ${key} committed ${place} with generation ${generation}, but has owned it only since generation ${held.since}`,
+        () =>
+          `G2: ${key} committed ${place} with generation ${generation}, but has owned it only since generation ${held.since}`,
       )
     }
     if (this.deliveries.get(command.group) === 'at-most-once' || record.kind === 'pending') return

@@ -203,7 +203,10 @@ export class SimGroupConsumer implements ConsumerSelfView {
     if (this.options.isHeir || this.options.join.delivery === 'at-most-once') return
     const place = `${topicId}/${partition}`
     const end = reached.get(place) ?? from
-    assertGroupInvariant(from <= end, () => `C: ${this.member} received ${place} up to offset ${end}, and then skipped to offset ${from}`)
+    assertGroupInvariant(
+      from <= end,
+      () => `C: ${this.member} received ${place} up to offset ${end}, and then skipped to offset ${from}`,
+    )
     reached.set(place, upTo)
   }
 

@@ -48,7 +48,9 @@ export class QuorumInvariantChecker {
     if (commitIndex === 0 || term === null) return
     const known = this.#terms.get(commitIndex)
     if (known !== undefined && known !== term)
-      this.#fail(`R7: ${replica} committed index ${commitIndex} with term ${term}, but other replicas committed it with term ${known}`)
+      this.#fail(
+        `R7: ${replica} committed index ${commitIndex} with term ${term}, but other replicas committed it with term ${known}`,
+      )
     this.#terms.set(commitIndex, term)
     this.committed = Math.max(this.committed, commitIndex)
   }

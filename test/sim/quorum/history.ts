@@ -140,7 +140,8 @@ export class QuorumClientHistory {
         if (decided.reply.kind !== 'registered')
           return this.#world.fail(`a registration returned ${decided.reply.kind}`)
         const { brokerEpoch } = decided.reply
-        if (brokerEpoch <= epoch) this.#world.fail(`broker ${nodeId} was assigned epoch ${brokerEpoch} after epoch ${epoch}`)
+        if (brokerEpoch <= epoch)
+          this.#world.fail(`broker ${nodeId} was assigned epoch ${brokerEpoch} after epoch ${epoch}`)
         known.unsettled--
         known.epoch = Math.max(known.epoch, brokerEpoch)
         known.given.push(brokerEpoch)
@@ -161,7 +162,9 @@ export class QuorumClientHistory {
         if (decided?.kind !== 'decided') return
         this.unwritten++
         if (decided.reply.kind === 'heard' && brokerEpoch < epoch)
-          this.#world.fail(`a heartbeat of broker ${nodeId} was accepted with epoch ${brokerEpoch} after epoch ${epoch} was assigned`)
+          this.#world.fail(
+            `a heartbeat of broker ${nodeId} was accepted with epoch ${brokerEpoch} after epoch ${epoch} was assigned`,
+          )
         const isCurrent = brokerEpoch === known.epoch && unsettled === 0 && known.unsettled === 0
         if (decided.reply.kind === 'stale-broker' && isCurrent)
           this.#world.fail(`broker ${nodeId} is not registered with its epoch ${brokerEpoch}`)

@@ -218,7 +218,8 @@ function assertLiveness(quorum: QuorumSimulation): void {
   }
   const { image } = nodes[0].metadata!
   for (const id of history.idsGiven)
-    if (!image.isProducerId(id)) throw new QuorumInvariantError(`id ${id} was allocated but is missing from the metadata`)
+    if (!image.isProducerId(id))
+      throw new QuorumInvariantError(`id ${id} was allocated but is missing from the metadata`)
 }
 
 /** Returns true if there is a controller with the desired voters and all nodes have the same metadata image. */

@@ -103,7 +103,7 @@ export class SimQuorumNode {
   close(done: () => void): void {
     const { life, metadata } = this
     let isClosed = false
-    this.#around.note(this, 'closes')
+    this.#around.note(this, 'closing')
     metadata!.close().then(
       () => {
         isClosed = true

@@ -86,7 +86,11 @@ export class RaftInvariantChecker {
       const chain = log.chain(entry.index)!
       const known = this.#chainOf.get(key)
       if (known === undefined) this.#chainOf.set(key, chain)
-      else if (known !== chain) throwViolation('R3', `two logs contain index ${entry.index} with term ${entry.term}, but differ up to that entry`)
+      else if (known !== chain)
+        throwViolation(
+          'R3',
+          `two logs contain index ${entry.index} with term ${entry.term}, but differ up to that entry`,
+        )
       if (entry.body.kind === 'voters') {
         this.#sets.set(key, entry.body.voters)
         this.#checkSets(replica, log, lastIndexOf(entry))
@@ -138,7 +142,10 @@ export class RaftInvariantChecker {
     if (log.lastIndex < commitIndex || log.term(commitIndex) !== raft.termOf(commitIndex)) return
     const chain = log.chain(commitIndex)
     if (chain === null)
-      throwViolation('R9', `${replica.id} committed index ${commitIndex}, but has neither that entry nor a snapshot that covers it`)
+      throwViolation(
+        'R9',
+        `${replica.id} committed index ${commitIndex}, but has neither that entry nor a snapshot that covers it`,
+      )
     replica.commitSeen = commitIndex
     if (commitIndex <= this.committed) {
       if (chain !== this.#chains[commitIndex])
@@ -146,7 +153,10 @@ export class RaftInvariantChecker {
       return
     }
     if (raft.role === 'leader' && log.term(commitIndex) !== raft.term)
-      throwViolation('R4', `${replica.id} committed index ${commitIndex}, an entry of an earlier term, by counting replicas`)
+      throwViolation(
+        'R4',
+        `${replica.id} committed index ${commitIndex}, an entry of an earlier term, by counting replicas`,
+      )
     this.#checkMajority(raft.voters, commitIndex, chain)
     for (let index = this.committed + 1; index <= commitIndex; index++) {
       this.#chains.push(log.chain(index)!)
@@ -160,15 +170,15 @@ export class RaftInvariantChecker {
   onApply(replica: SimRaftReplica, index: number, chain: number): void {
     this.noteCommit(replica)
     if (index > this.committed) throwViolation('R7', `${replica.id} applied the uncommitted index ${index}`)
-    if (this.#chains[index] !== chain) throwViolation('R7', `${replica.id} applied different entries up to index ${index}`)
+    if (this.#chains[index] !== chain)
+      throwViolation('R7', `${replica.id} applied different entries up to index ${index}`)
   }
 
   onSnapshot(replica: SimRaftReplica): void {
     const { snapshot, firstIndex } = replica.disk.written
     if (snapshot === null) return
     const { index } = snapshot.head
-    if (index > this.committed)
-      throwViolation('R9', `${replica.id} has a snapshot at the uncommitted index ${index}`)
+    if (index > this.committed) throwViolation('R9', `${replica.id} has a snapshot at the uncommitted index ${index}`)
     if (firstIndex > index + 1) throwViolation('R9', `${replica.id} has a gap between its snapshot and its log`)
     if (snapshot.chain !== this.#chains[index])
       throwViolation('R9', `the snapshot of ${replica.id} at index ${index} differs from the committed state`)
@@ -216,7 +226,10 @@ export class RaftInvariantChecker {
       (voter) => holds(this.#replicaOf(voter)?.disk.durable) || this.#ghosts.get(voter)?.some(holds),
     )
     if (holders.length < majorityQuorumSize(voters.length))
-      throwViolation('R6', `index ${index} is committed, but is durable only on ${holders.join(' ')} of the voters ${voters.join(' ')}`)
+      throwViolation(
+        'R6',
+        `index ${index} is committed, but is durable only on ${holders.join(' ')} of the voters ${voters.join(' ')}`,
+      )
   }
 
   /** Checks R8 for the membership entries of one log. */
@@ -231,7 +244,8 @@ export class RaftInvariantChecker {
       before = set
       if (log.chain(index) !== this.#chains[index]) uncommitted++
     }
-    if (uncommitted > 1) throwViolation('R8', `${replica.id} has ${uncommitted} uncommitted membership changes in its log`)
+    if (uncommitted > 1)
+      throwViolation('R8', `${replica.id} has ${uncommitted} uncommitted membership changes in its log`)
   }
 }
 
