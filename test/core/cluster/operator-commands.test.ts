@@ -377,6 +377,18 @@ group('draining a broker', () => {
     expect(bench.timers.has('drain/4')).toBe(false)
   })
 
+  test('a drain starts no further moves while more than 16 manual reassignments are moving replicas off the broker', () => {
+    const bench = createCluster(40)
+    const onBroker = allPartitions(bench).filter(({ replicas }) => replicas.includes(4))
+    expect(onBroker.length).toBeGreaterThan(17)
+    for (const { partition } of onBroker.slice(0, 17)) {
+      bench.submit({ kind: 'reassign-partition', name: 't', partition, replicas: [1, 2, 3] })
+    }
+    bench.submit({ kind: 'drain-broker', nodeId: 4, drains: 'replicas' })
+    bench.fire('drain/4')
+    expect(allPartitions(bench).filter(({ removing }) => removing.length > 0)).toHaveLength(17)
+  })
+
   test('draining a broker is rejected if no other broker can take its replicas or if the broker is unknown', () => {
     const bench = createCluster(1, [null, null, null])
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'replicas' })).toMatchObject({

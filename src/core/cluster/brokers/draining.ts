@@ -76,7 +76,7 @@ export function decideDrainStep(
   let movesInProgress = 0
   for (const [, known] of partitionsOnBroker(image, nodeId)) if (known.removing.includes(nodeId)) movesInProgress++
   for (const [topic, known] of partitionsOnBroker(image, nodeId)) {
-    if (movesInProgress === CONCURRENT_MOVES_MAX) break
+    if (movesInProgress >= CONCURRENT_MOVES_MAX) break
     if (known.removing.includes(nodeId)) continue
     const target = assignmentWithoutBroker(image, known, nodeId)
     if (target === null) continue
