@@ -14,7 +14,8 @@ const ROOT = join(import.meta.dir, '../..')
 const ACCEPTED: Readonly<Record<string, readonly RegExp[]>> = {
   // This release documented each NDJSON line as a record. A line is the bare value unless `format=record` is given.
   fcada91: [/ response 200 application\/x-ndjson\.\w+: was removed$/],
-  '0bb7eb0c': [],
+  // This release documented relative times such as `-1h` for the produce parameter `at`, but rejected them.
+  '0bb7eb0c': [/^operation POST \S+\/records query at: pattern narrowed/],
 }
 
 let current: Surface

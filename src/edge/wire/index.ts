@@ -108,6 +108,7 @@ export {
   PartitionStartPositionSchema,
   StartPositionTextSchema,
   TagListTextSchema,
+  AbsoluteTimeTextSchema,
   TimeTextSchema,
   TopicNameListSchema,
   UntilPositionSchema,

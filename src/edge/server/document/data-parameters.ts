@@ -10,7 +10,7 @@ import {
   PartitionStartPositionSchema,
   StartPositionTextSchema,
   TagListTextSchema,
-  TimeTextSchema,
+  AbsoluteTimeTextSchema,
   TimestampSchema,
   UntilPositionSchema,
 } from '../../wire/index.ts'
@@ -53,7 +53,7 @@ export const delayedDeliveryParameters: readonly QueryParameter[] = [
   {
     name: 'at',
     about: 'Deliver the records at this time, such as @2026-12-24T08:00:00Z. JSON records can set `deliverAt` instead.',
-    shape: TimeTextSchema,
+    shape: AbsoluteTimeTextSchema,
   },
   {
     name: 'scheduleId',

@@ -65,13 +65,13 @@ export function sizeTextSchema(maxBytes: number): z.ZodString {
   return fullMatch(amountPattern(0, maxBytes, SIZE_UNITS))
 }
 
-const TIME = [
-  '-(0|[1-9][0-9]{0,7})(ms|s|m|h|d)',
+const ABSOLUTE_TIME = [
   // A number with fewer than 12 digits is probably in seconds, so it is excluded.
   `(0|[1-9][0-9]{11,13}|1[0-9]{14}|2[0-4][0-9]{13}|25[0-2][0-9]{12}|253[0-3][0-9]{11})`,
   '[0-9]{4}-((0[13578]|1[02])-(0[1-9]|[12][0-9]|3[01])|(0[469]|11)-(0[1-9]|[12][0-9]|30)|02-(0[1-9]|[12][0-9]))' +
     '[Tt ]([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\\.[0-9]{1,9})?([Zz]|[+ -]([01][0-9]|2[0-3]):[0-5][0-9])',
 ].join('|')
+const TIME = `-(0|[1-9][0-9]{0,7})(ms|s|m|h|d)|${ABSOLUTE_TIME}`
 
 const TOPIC_ID = '[a-z2-7]{20}'
 const POSITION = `${integerRangePattern(0, limits.PARTITIONS_PER_TOPIC_MAX - 1)}\\.${SAFE}(-${SAFE})?(\\.${SAFE})?`
@@ -89,6 +89,7 @@ export const StartPositionTextSchema = fullMatch(`(earliest|latest|-${SAFE}|@(${
 export const PartitionStartPositionSchema = fullMatch(`(earliest|latest|-?${SAFE}|@(${TIME}))`)
 /** A time, for which the `@` prefix is optional. */
 export const TimeTextSchema = fullMatch(`@?(${TIME})`)
+export const AbsoluteTimeTextSchema = fullMatch(`@?(${ABSOLUTE_TIME})`)
 export const UntilPositionSchema = fullMatch(`(latest|@(${TIME})|${CURSOR})`)
 export const TopicNameListSchema = fullMatch(`${NAME}(,${NAME}){0,${limits.FETCH_TOPICS_MAX - 1}}`)
 export const TagListTextSchema = fullMatch(
