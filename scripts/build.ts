@@ -39,8 +39,8 @@ async function build(outfile: string, commit: string, target?: Bun.Build.Compile
     format: 'esm',
     bytecode: true,
     sourcemap: 'inline',
-    // `NARU_PLANTS: 'false'` turns the bugs that tests inject into dead code, which the bundler removes.
-    define: { 'process.env.NARU_COMMIT': JSON.stringify(commit), NARU_PLANTS: 'false' },
+    // `NARU_INJECT_BUGS: 'false'` turns the injected bugs into dead code, which the bundler removes.
+    define: { 'process.env.NARU_COMMIT': JSON.stringify(commit), NARU_INJECT_BUGS: 'false' },
     compile: {
       outfile: join(ROOT, outfile),
       autoloadDotenv: false,

@@ -8,7 +8,7 @@
 //   … --schedules                  does the same for delayed records
 //   … --queues                     does the same for queue receivers
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
-//   … --bug ack-before-sync    injects a bug and stops at the first seed that detects it
+//   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
 //
 // Trace columns: virtual time in ms, replica, role, term, commit index, applied index, last index and event. Group

@@ -1,6 +1,6 @@
 // Bugs that the simulator injects on purpose. It must detect each one, which shows that its invariant checks work. Most
-// have occurred in other systems. Each injection site is guarded by `NARU_PLANTS && isBugInjected(…)`, so the build
-// removes both the check and the bug from the executable.
+// have occurred in other systems. Each injection site is guarded by `NARU_INJECT_BUGS && isBugInjected(…)`, so the
+// build removes both the check and the bug from the executable.
 
 export type InjectedBug = RaftBug | GroupBug | BrokerBug
 

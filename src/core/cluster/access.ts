@@ -190,7 +190,7 @@ function wouldLockOut(
   now: number,
 ): boolean {
   if (access.mode !== 'required' || by === ADMIN_PRINCIPAL) return false
-  if (NARU_PLANTS && isBugInjected('remove-last-admin')) return false
+  if (NARU_INJECT_BUGS && isBugInjected('remove-last-admin')) return false
   return lastAdminKeyExpiry(applyAccessRecord(access, change), now) < lastAdminKeyExpiry(access, now)
 }
 

@@ -22,7 +22,7 @@ export class CleanShutdownMarker {
   constructor(disk: Disk, bootId: string | null) {
     this.#disk = disk
     this.#bootId = bootId
-    const isCounted = NARU_PLANTS && isBugInjected('count-unclean-clean')
+    const isCounted = NARU_INJECT_BUGS && isBugInjected('count-unclean-clean')
     this.wasClean = isCounted || !disk.exists(PATH) || (bootId !== null && this.#stored() === bootId)
   }
 

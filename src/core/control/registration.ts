@@ -79,7 +79,7 @@ export class BrokerRegistration {
   /** Whether this broker may serve requests as a partition leader. */
   get hasLease(): boolean {
     const { metadata, timers } = this.#deps
-    if (NARU_PLANTS && isBugInjected('ignore-lease')) return true
+    if (NARU_INJECT_BUGS && isBugInjected('ignore-lease')) return true
     return metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || timers.nowMs() < this.#leaseEndMs
   }
 
@@ -144,7 +144,7 @@ export class BrokerRegistration {
   /** Returns the unusable local replicas that the metadata still lists as leader, in sync or eligible. */
   #corruptReplicas(): readonly PartitionName[] {
     const { metadata, nodeId } = this.#deps
-    if (metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || (NARU_PLANTS && isBugInjected('hide-damage')))
+    if (metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || (NARU_INJECT_BUGS && isBugInjected('hide-damage')))
       return []
     const named: PartitionName[] = []
     for (const name of this.#deps.damaged()) {

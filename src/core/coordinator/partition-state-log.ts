@@ -111,7 +111,7 @@ export class PartitionStateLog implements StateLog {
 
   /** Reports all uncommitted records as lost. Their outcome is unknown, because the next leader may commit them. */
   endLead(): void {
-    if (NARU_PLANTS && isBugInjected('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
+    if (NARU_INJECT_BUGS && isBugInjected('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
     this.#endOffset = this.#committedEnd
     this.#listener?.onLost(this.#committedEnd, 'unknown')
     this.close()

@@ -89,7 +89,7 @@ export class FollowerState {
   /** The end offset of the data that is durable on this replica. */
   get syncedEnd(): number {
     const { endOffset, durableEnd } = this.#context.log
-    return NARU_PLANTS && isBugInjected('count-unsynced') ? endOffset : durableEnd
+    return NARU_INJECT_BUGS && isBugInjected('count-unsynced') ? endOffset : durableEnd
   }
 
   /** The next fetch position. Null if appended data is not synced yet or the log does not accept batches. */
@@ -168,7 +168,7 @@ export class FollowerState {
     }
     for (let at = 0; nextOffset < appended.endOffset;) {
       const batchBytes = batchBytesOf(bytes, at)
-      if (!(NARU_PLANTS && isBugInjected('forget-producers'))) keeper.apply(bytes, at, batchBytes)
+      if (!(NARU_INJECT_BUGS && isBugInjected('forget-producers'))) keeper.apply(bytes, at, batchBytes)
       nextOffset = lastOffsetOf(bytes, at) + 1
       at += batchBytes
     }
@@ -180,7 +180,7 @@ export class FollowerState {
     const { log } = this.#context
     const highWatermark = this.#context.highWatermark()
     let offset = log.agreedEnd(leader)
-    if (NARU_PLANTS && isBugInjected('truncate-to-watermark')) offset = Math.max(highWatermark, log.startOffset)
+    if (NARU_INJECT_BUGS && isBugInjected('truncate-to-watermark')) offset = Math.max(highWatermark, log.startOffset)
     const { lossAcceptedEpoch } = this.#context
     if (offset >= highWatermark && offset >= log.startOffset)
       await this.#runTruncation(() => log.truncateTo(offset), offset)

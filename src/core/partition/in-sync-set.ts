@@ -204,10 +204,10 @@ export class InSyncSet {
 
   /** Returns the lowest synced end in the maximal ISR, or -1 if nothing more may be committed. */
   committedEnd(ownSyncedEnd: number): number {
-    if (this.isBelowMin && !(NARU_PLANTS && isBugInjected('commit-below-minimum'))) return -1
+    if (this.isBelowMin && !(NARU_INJECT_BUGS && isBugInjected('commit-below-minimum'))) return -1
     let end = ownSyncedEnd
-    if (NARU_PLANTS && isBugInjected('commit-alone')) return end
-    const isShrunk = NARU_PLANTS && isBugInjected('shrink-at-once') && this.#proposed !== null
+    if (NARU_INJECT_BUGS && isBugInjected('commit-alone')) return end
+    const isShrunk = NARU_INJECT_BUGS && isBugInjected('shrink-at-once') && this.#proposed !== null
     if (!isShrunk) for (const nodeId of this.#assignment.isr) end = Math.min(end, this.#endOf(nodeId, ownSyncedEnd))
     for (const nodeId of this.#proposed?.isr ?? []) end = Math.min(end, this.#endOf(nodeId, ownSyncedEnd))
     return end
@@ -272,7 +272,7 @@ export class InSyncSet {
       const { syncedEnd } = follower
       if (syncedEnd >= log.endOffset) follower.caughtUpMs = nowMs
       if (!isr.includes(nodeId)) {
-        if (NARU_PLANTS && isBugInjected('join-too-early'))
+        if (NARU_INJECT_BUGS && isBugInjected('join-too-early'))
           return syncedEnd >= 0 && mayJoin(nodeId, follower.brokerEpoch)
         // A follower with a diverged log may join the ISR only in order to become the leader. `mayJoin` checks that.
         const hasAll =

@@ -211,7 +211,7 @@ export abstract class ReadablePartition {
    * transactions.
    */
   readableEnd(isUncommitted: boolean): number {
-    if (NARU_PLANTS && isBugInjected('serve-above-watermark')) return this.log.endOffset
+    if (NARU_INJECT_BUGS && isBugInjected('serve-above-watermark')) return this.log.endOffset
     return isUncommitted ? this.highWatermark : this.lastStableOffset
   }
 
@@ -273,7 +273,7 @@ export abstract class ReadablePartition {
     const { log } = this
     const { startOffset, endOffset } = log
     if (offset < startOffset) return { kind: 'below-start' }
-    if (NARU_PLANTS && isBugInjected('skip-epoch-check') && offset <= endOffset) return GOOD
+    if (NARU_INJECT_BUGS && isBugInjected('skip-epoch-check') && offset <= endOffset) return GOOD
     // The follower's log is empty. All records below its start offset are committed, so the leader has them too and the
     // logs cannot have diverged. This holds even if the leader's log starts earlier.
     if (lastEpoch < 0 && offset <= endOffset) return GOOD

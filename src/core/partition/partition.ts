@@ -280,7 +280,7 @@ export class Partition extends ReadablePartition implements LogListener {
     if (following === null) return 'this replica is not a follower'
     following.updateLeaderOffsets(ends)
     const fault = following.append(bytes)
-    if (NARU_PLANTS && isBugInjected('count-unsynced')) this.#onChange('synced')
+    if (NARU_INJECT_BUGS && isBugInjected('count-unsynced')) this.#onChange('synced')
     this.#advanceHighWatermark()
     return fault
   }
@@ -343,7 +343,7 @@ export class Partition extends ReadablePartition implements LogListener {
    */
   get isCommitUnknown(): boolean {
     const { inSync } = this
-    if (NARU_PLANTS && isBugInjected('report-unknown-end')) return false
+    if (NARU_INJECT_BUGS && isBugInjected('report-unknown-end')) return false
     return inSync !== null && this.highWatermark < inSync.epochStart
   }
 

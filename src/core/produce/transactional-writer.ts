@@ -35,7 +35,7 @@ export class TransactionalPartitionWriter implements PartitionWriter {
 
   /** Preserves order: all batches await the same promise and resume in the order of their calls. */
   async append(batch: Uint8Array, expectOffset: number | null): Promise<PartitionAppendResult> {
-    if (NARU_PLANTS && isBugInjected('join-after-append') && this.#joining === null) {
+    if (NARU_INJECT_BUGS && isBugInjected('join-after-append') && this.#joining === null) {
       this.#joining = Promise.resolve(null)
       const offered = await this.append(batch, expectOffset)
       void this.#host.joinTransaction(this.#transaction, this.#topicId, this.partition)

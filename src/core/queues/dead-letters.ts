@@ -97,7 +97,7 @@ export class DeadLetterWriter {
     const { partition, records } = death
     const route = this.#context.fetchPath.route(topicId)
     if (route === null) return RETRY_LATER
-    const again = NARU_PLANTS && isBugInjected('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
+    const again = NARU_INJECT_BUGS && isBugInjected('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
     const nowMs = this.#context.clock.now()
     const offsets = [...records.keys()]
     const result = await this.#copier.copy({

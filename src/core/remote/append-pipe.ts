@@ -78,7 +78,7 @@ class ForwardedBatch {
   get isIdempotent(): boolean {
     const metaEnd = BATCH_HEADER_BYTES + metaBytesOf(this.bytes, 0)
     return (
-      (NARU_PLANTS && isBugInjected('repeat-blindly')) ||
+      (NARU_INJECT_BUGS && isBugInjected('repeat-blindly')) ||
       hasProducerSequence(this.bytes, 0) ||
       isTransactionMarker(this.bytes, 0) ||
       findMetaEntry(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaType.idempotency) >= 0

@@ -332,5 +332,5 @@ export class Replica extends ReadableReplica implements PartitionWriter {
 
 /** Whether the acknowledgement must wait for all in-sync replicas instead of only the local disk. */
 function waitsForAllReplicas(acks: 'all' | '1' | '0'): boolean {
-  return acks === 'all' && !(NARU_PLANTS && isBugInjected('answer-before-watermark'))
+  return acks === 'all' && !(NARU_INJECT_BUGS && isBugInjected('answer-before-watermark'))
 }

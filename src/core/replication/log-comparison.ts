@@ -38,7 +38,7 @@ export function compareLogs(
   hasWaited: boolean,
 ): LogComparisonResult {
   const { live } = held
-  if (NARU_PLANTS && isBugInjected('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
+  if (NARU_INJECT_BUGS && isBugInjected('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
   const inSync = live.inSync!
   const isSilent = (nodeId: number): boolean => inSync.brokerEpochOf(nodeId) === null
   const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))

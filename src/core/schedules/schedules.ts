@@ -228,7 +228,7 @@ export class ScheduleService implements CoordinatedService {
     const place = 'id' in name ? machine.positionOfId(topicId, name.id) : name.place
     if (place === undefined) return { kind: 'unknown-scheduled' }
     const id = 'id' in name ? name.id : null
-    const isBoundToo = NARU_PLANTS && isBugInjected('cancel-bound') && machine.isBound(place)
+    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && machine.isBound(place)
     const isWaiting = machine.isWaiting(place) || isBoundToo
     const ended = machine.outcomeAt(place)
     if (ended !== null && ended.topicId === topicId) return { kind: 'scheduled-ended', id, ended }

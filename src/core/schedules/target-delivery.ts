@@ -132,7 +132,7 @@ export class ScheduledPartitionDelivery {
     for (;;) {
       const places = await this.#next()
       const binding = host.submit({ kind: 'hand-over', ...this.#name, places, freshProducerId })
-      const isHasty = NARU_PLANTS && isBugInjected('deliver-unbound')
+      const isHasty = NARU_INJECT_BUGS && isBugInjected('deliver-unbound')
       const reply = await (isHasty ? Promise.race([binding, this.#whenApplied(binding)]) : binding)
       if (reply.kind === 'needs-producer-id') {
         const next = await host.producerIds.next()

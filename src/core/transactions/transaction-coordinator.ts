@@ -192,7 +192,7 @@ export class TransactionCoordinator {
     result,
     waitMs,
   }: EndTransactionRequest): Promise<TransactionEndResult | TransactionsRefusal> {
-    if (NARU_PLANTS && isBugInjected('mark-undecided')) this.#notifyBeforeDecision(id, isCommitted)
+    if (NARU_INJECT_BUGS && isBugInjected('mark-undecided')) this.#notifyBeforeDecision(id, isCommitted)
     const reply = await this.#submit({ kind: 'end', id, by, isCommitted, result })
     if (reply.kind !== 'ended') return reply as TransactionsRefusal
     const isVisible = reply.isComplete || (await this.#waitUntilNotified(id, waitMs))

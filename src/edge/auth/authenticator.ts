@@ -374,7 +374,7 @@ export class RequestAuthenticator {
       // is open and has no keys, no client can have enabled authentication.
       const isOpen = judged.isFree && access.keys.size === 0 && this.#adminKey === null
       const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
-      return isUpToDate || (NARU_PLANTS && isBugInjected('allow-without-lease')) ? judged : OUT_OF_CONTACT
+      return isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease')) ? judged : OUT_OF_CONTACT
     }
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image

@@ -19,7 +19,7 @@ export function decideAlterPartition(image: ClusterImage, command: AlterPartitio
   const partition = topic?.partitions.find((one) => one.partition === command.partition)
   if (topic === null || partition === undefined) return refused({ kind: 'unknown-partition' })
   const isOld = command.partitionEpoch !== partition.partitionEpoch
-  const acceptsOld = NARU_PLANTS && isBugInjected('accept-old-partition-epoch')
+  const acceptsOld = NARU_INJECT_BUGS && isBugInjected('accept-old-partition-epoch')
   if (partition.leader !== nodeId || partition.leaderEpoch !== command.leaderEpoch || (isOld && !acceptsOld)) {
     return refused({ kind: 'stale-partition' })
   }

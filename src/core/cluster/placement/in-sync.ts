@@ -111,7 +111,7 @@ export function electLeader(partition: PartitionImage, electorate: ElectionConte
   const mayLead = replicas.filter((nodeId) => isr.includes(nodeId) && isLive(nodeId))
   const fromIsr = mayLead.find((nodeId) => !electorate.isDraining(nodeId)) ?? mayLead[0]
   const fromElr = isr.length > 0 ? undefined : replicas.find((nodeId) => elr.includes(nodeId) && isLive(nodeId))
-  const anybody = NARU_PLANTS && isBugInjected('elect-out-of-sync') ? replicas.find(isLive) : undefined
+  const anybody = NARU_INJECT_BUGS && isBugInjected('elect-out-of-sync') ? replicas.find(isLive) : undefined
   const next = fromIsr ?? fromElr ?? anybody
   if (next === undefined) {
     if (leader === null) return partition
@@ -157,7 +157,8 @@ export function clearElrIfMinIsrMet(partition: PartitionImage, minInSync: number
 export function completeReassignment(partition: PartitionImage, electorate: ElectionContext): PartitionImage {
   const { replicas, removing, isr } = partition
   const kept = replicas.filter((nodeId) => !removing.includes(nodeId))
-  const areInSync = kept.every((nodeId) => isr.includes(nodeId)) || (NARU_PLANTS && isBugInjected('drop-last-copy'))
+  const areInSync =
+    kept.every((nodeId) => isr.includes(nodeId)) || (NARU_INJECT_BUGS && isBugInjected('drop-last-copy'))
   if (removing.length === 0 || !areInSync) return partition
   const { epoch } = electorate
   const left = { ...partition, replicas: kept, removing: [], isr: kept, elr: [], leaderEpoch: epoch }

@@ -47,7 +47,7 @@ export function appendReplicated(
 ): ReplicatedAppendResult {
   for (let at = 0; at < bytes.length;) {
     const fault = validateStoredBatch(bytes, at, bytes.length, codec)
-    if (fault !== null && !(NARU_PLANTS && isBugInjected('append-unchecked')))
+    if (fault !== null && !(NARU_INJECT_BUGS && isBugInjected('append-unchecked')))
       return refused(log, fault.kind === 'version' ? 'newer-format' : 'damaged', fault.detail)
     const base = baseOffsetOf(bytes, at)
     const isWithin = base < log.endOffset && log.endOffset <= lastOffsetOf(bytes, at)

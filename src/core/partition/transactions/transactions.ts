@@ -89,7 +89,7 @@ export class PartitionTransactions {
       next = this.#ending.first()
     }
     for (const { firstOffset } of this.#blockingReaders) {
-      const isLate = NARU_PLANTS && isBugInjected('serve-first-open')
+      const isLate = NARU_INJECT_BUGS && isBugInjected('serve-first-open')
       return Math.min(highWatermark, isLate ? firstOffset + 1 : firstOffset)
     }
     return highWatermark

@@ -72,7 +72,7 @@ class LeaseBuilder {
     for (const offset of again) {
       if (this.draft.isFull || this.taken.length >= recordsMax) return
       const held = this.draft.get(partition, offset)
-      const isTwice = NARU_PLANTS && isBugInjected('lease-twice') && held?.state === 'leased'
+      const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && held?.state === 'leased'
       if (held === null || (held.state !== 'ready' && !isTwice)) continue
       const { keyHash } = held
       if (this.#expired?.has(offset) === true) {
@@ -100,7 +100,7 @@ class LeaseBuilder {
         continue
       }
       const isBlocked =
-        !(NARU_PLANTS && isBugInjected('ignore-key-order')) &&
+        !(NARU_INJECT_BUGS && isBugInjected('ignore-key-order')) &&
         keyHash !== undefined &&
         (this.#keys.has(keyHash) || this.#queue.keyOrder?.isBusy(keyHash, partition) === true)
       if (isBlocked || this.taken.length >= recordsMax) this.#markReady(offset, keyHash)
@@ -125,7 +125,7 @@ class LeaseBuilder {
   #leaseRecord(offset: number, attempt: number, keyHash: number | undefined): void {
     const { partition, isDone } = this.#take
     this.taken.push({ offset, attempt })
-    const isPassed = NARU_PLANTS && isBugInjected('pass-leased') && offset % 4 === 0
+    const isPassed = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
     if (isDone || isPassed) return this.draft.set(partition, offset, null)
     const leased = (this.#leased[attempt] ??= this.#leasedFor(attempt))
     this.draft.set(partition, offset, keyHash === undefined ? leased : { ...leased, keyHash })

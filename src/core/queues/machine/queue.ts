@@ -254,7 +254,7 @@ export class QueuePartition {
     if (this.held[state] === 0) return offsets
     for (const { runs } of this.ascending()) {
       for (const run of runs) {
-        const isTwice = NARU_PLANTS && isBugInjected('lease-twice') && state === 'ready' && run.state === 'leased'
+        const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && state === 'ready' && run.state === 'leased'
         if (run.state !== state && !isTwice) continue
         for (let i = 0; i < run.count && offsets.length < limit; i++) {
           if (isWanted?.(run.offset + i, run) !== false) offsets.push(run.offset + i)

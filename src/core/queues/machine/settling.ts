@@ -29,7 +29,7 @@ export function decideSettleReceipts(
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
     const held = draft.get(partition, offset)
-    const isTaken = NARU_PLANTS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
+    const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
     if (held?.state === 'leased' && (held.lease === lease || isTaken)) {
       draft.set(partition, offset, applySettlement(held, settlement, settings, timer))
     } else if (held !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
@@ -85,7 +85,7 @@ function failDelivery(
   settings: QueueSettings,
   { delayMs, reason, timer, death }: Failure,
 ): UnacknowledgedRecord {
-  const attempts = held.attempts + (NARU_PLANTS && isBugInjected('count-failure-twice') ? 1 : 0)
+  const attempts = held.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
   if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(held, reason, death)
   const timerMs = delayMs ?? redeliveryBackoffMs(settings, attempts)

@@ -129,14 +129,14 @@ export class Leadership {
 
   read(id: number): { readonly kind: 'reading' } | Extract<LeaderRefusal, { kind: 'not-ready' }> {
     if (!this.established) return { kind: 'not-ready' }
-    this.#reads.add(id, this.#log.commit, NARU_PLANTS && isBugInjected('reuse-read-round'))
+    this.#reads.add(id, this.#log.commit, NARU_INJECT_BUGS && isBugInjected('reuse-read-round'))
     return { kind: 'reading' }
   }
 
   change(change: MembershipChange): ProposedEntry | MembershipChangeRefusal {
     if (this.#transfer !== null) return { kind: 'transferring', to: this.#transfer.to }
     const { index, voters } = this.#log.members.current
-    if (!(NARU_PLANTS && isBugInjected('two-changes'))) {
+    if (!(NARU_INJECT_BUGS && isBugInjected('two-changes'))) {
       if (!this.established) return { kind: 'not-ready' }
       if (index > this.#log.commit) return { kind: 'change-in-flight', index }
     }
@@ -298,7 +298,7 @@ export class Leadership {
   #advanceCommit(): void {
     const reached = highestValueReachedByMajority(this.#mapVoters((progress) => progress.match, this.#log.durable))
     if (reached <= this.#log.commit) return
-    const countsOldTerms = NARU_PLANTS && isBugInjected('count-old-terms')
+    const countsOldTerms = NARU_INJECT_BUGS && isBugInjected('count-old-terms')
     if (!this.#log.matches(reached, this.#context.term) && !countsOldTerms) return
     this.#log.commitTo(reached)
     let done = 0

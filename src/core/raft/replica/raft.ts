@@ -251,7 +251,7 @@ export class Raft {
 
   /** Applies the restrictions of `RollbackGuard` until this replica has caught up. A leader steps down. */
   suspectRollback(evidence: RollbackEvidence): void {
-    if (NARU_PLANTS && isBugInjected('trust-rolled-back')) return
+    if (NARU_INJECT_BUGS && isBugInjected('trust-rolled-back')) return
     if (this.#rollback !== null) {
       if (evidence !== 'copied-folder') this.#rollback.noteUnknownVoter()
       return
@@ -505,7 +505,7 @@ export class Raft {
   #onVote(message: RaftMessageOf<'vote'>): void {
     const free = this.votedFor === null && this.#leader === null
     const granted =
-      (free || this.votedFor === message.from || (NARU_PLANTS && isBugInjected('vote-twice'))) &&
+      (free || this.votedFor === message.from || (NARU_INJECT_BUGS && isBugInjected('vote-twice'))) &&
       this.#maySupport(message) &&
       this.#isCandidateUpToDate(message)
     if (granted) {
@@ -516,7 +516,7 @@ export class Raft {
   }
 
   #isCandidateUpToDate({ lastIndex, lastTerm }: RaftMessageOf<'pre-vote' | 'vote'>): boolean {
-    return this.#log.isUpToDate(lastIndex, lastTerm) || (NARU_PLANTS && isBugInjected('vote-blindly'))
+    return this.#log.isUpToDate(lastIndex, lastTerm) || (NARU_INJECT_BUGS && isBugInjected('vote-blindly'))
   }
 
   #onVoteCounted(tally: ElectionResult): void {
@@ -635,7 +635,7 @@ export class Raft {
   }
 
   #onInstall({ head }: RaftMessageOf<'install'>): void {
-    if (head.index <= this.#log.commit && !(NARU_PLANTS && isBugInjected('install-over-newer')))
+    if (head.index <= this.#log.commit && !(NARU_INJECT_BUGS && isBugInjected('install-over-newer')))
       return this.#recordMatch(this.#log.commit)
     if (this.#log.matches(head.index, head.term) && head.index > this.#log.commit) this.#log.commitTo(head.index)
     else this.#log.restore(head)
@@ -762,7 +762,7 @@ export class Raft {
   }
 
   #applyLimit(): number {
-    return NARU_PLANTS && isBugInjected('apply-before-commit') ? this.#log.lastIndex : this.#log.commit
+    return NARU_INJECT_BUGS && isBugInjected('apply-before-commit') ? this.#log.lastIndex : this.#log.commit
   }
 
   #currentSoftState(): RaftSoftState {

@@ -66,7 +66,7 @@ export class DueTimeWheel {
    * yield and call again.
    */
   take(nowMs: number, countMax: number): { readonly places: readonly number[]; readonly isMore: boolean } {
-    if (NARU_PLANTS && isBugInjected('deliver-slot-early')) nowMs += SLOT_MS[0]
+    if (NARU_INJECT_BUGS && isBugInjected('deliver-slot-early')) nowMs += SLOT_MS[0]
     this.#nowMs = nowMs
     const places: number[] = []
     if (!this.#cascade(nowMs)) return { places, isMore: true }

@@ -280,7 +280,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (place === undefined) return replyOnly({ kind: 'unknown-scheduled' })
     const ended = this.outcomeAt(place)
     if (ended?.isCancelled === true) return replyOnly({ kind: 'cancelled' })
-    const isBoundToo = NARU_PLANTS && isBugInjected('cancel-bound') && this.#waiting.has(place)
+    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && this.#waiting.has(place)
     if (!this.isWaiting(place) && !isBoundToo) return replyOnly({ kind: 'scheduled-ended', id, ended })
     const cancelled: ScheduledOutcomeRecord = {
       kind: 'ended',

@@ -327,7 +327,7 @@ export class TransactionMachine implements StateMachine<
       return { kind: 'unknown-transaction' }
     }
     const { producerEpoch: currentEpoch, past, name } = transaction
-    if (producerEpoch === currentEpoch || (NARU_PLANTS && isBugInjected('end-any-epoch'))) return transaction
+    if (producerEpoch === currentEpoch || (NARU_INJECT_BUGS && isBugInjected('end-any-epoch'))) return transaction
     const isCommitted = lookUpPastTransactionOutcome(past, currentEpoch - producerEpoch - 1)
     if (isCommitted === null) return { kind: 'transaction-expired' }
     return { kind: 'past', isCommitted, isNamed: name !== null, currentEpoch }

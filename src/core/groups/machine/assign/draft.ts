@@ -225,7 +225,7 @@ export class GroupChangeSet {
     for (const { topicId, partitions } of member.target) {
       for (const partition of partitions) {
         if (own.since(topicId, partition) !== null) continue
-        if (held.add(topicId, partition) || (NARU_PLANTS && isBugInjected('assign-before-revoked')))
+        if (held.add(topicId, partition) || (NARU_INJECT_BUGS && isBugInjected('assign-before-revoked')))
           gained.push({ topicId, partition })
       }
     }

@@ -62,7 +62,7 @@ export function validateOffsetCommit(
   let metadataBytes = 0
   for (const { topicId, partition, nextOffset, leaderEpoch = null, metadata = null, from = null } of offsets) {
     const refusal = member === null ? null : validateOwnership(group, member, topicId, partition, generation, context)
-    if (refusal !== null && !(NARU_PLANTS && isBugInjected('commit-without-fencing'))) return refusal
+    if (refusal !== null && !(NARU_INJECT_BUGS && isBugInjected('commit-without-fencing'))) return refusal
     // Reject offsets and epochs that are not non-negative integers. If one were stored, the coordinator could not
     // decode the record at its next load.
     if (!isOffset(nextOffset) || (leaderEpoch !== null && !isOffset(leaderEpoch))) {
@@ -148,9 +148,9 @@ export function decideCommit(
   const { generation } = command
   const fence = validateGeneration(member, generation)
   const timers = renewSessionTimers(member.record, 0, true)
-  if (NARU_PLANTS && isBugInjected('session-reset-by-stale-commit') && fence !== null)
+  if (NARU_INJECT_BUGS && isBugInjected('session-reset-by-stale-commit') && fence !== null)
     return { ...rejectGroupCommand(fence), timers }
-  if (fence !== null && !(NARU_PLANTS && isBugInjected('commit-without-fencing'))) return rejectGroupCommand(fence)
+  if (fence !== null && !(NARU_INJECT_BUGS && isBugInjected('commit-without-fencing'))) return rejectGroupCommand(fence)
   const decision = decideOffsets(group, member, command, now, context)
   return 'kind' in decision ? rejectGroupCommand(decision) : { ...decision, timers }
 }

@@ -96,7 +96,7 @@ export function decideResolvePendingOffsets(
   now: number,
 ): GroupDecision {
   const { producerId, producerEpoch } = command
-  const isCommitted = command.isCommitted || (NARU_PLANTS && isBugInjected('offsets-applied-on-abort'))
+  const isCommitted = command.isCommitted || (NARU_INJECT_BUGS && isBugInjected('offsets-applied-on-abort'))
   const isLate = (group.settled.get(producerId)?.producerEpoch ?? -1) >= producerEpoch
   const records: GroupRecord[] = isLate
     ? []

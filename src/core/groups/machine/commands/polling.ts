@@ -78,7 +78,7 @@ function resolvePositions(
     for (const partition of partitions) {
       const pending = group.pending.get(topicId, partition)
       const isUndecided = pending !== null && !isPendingInTransaction(pending, transaction)
-      if (isUndecided && !(NARU_PLANTS && isBugInjected('older-position-while-pending'))) {
+      if (isUndecided && !(NARU_INJECT_BUGS && isBugInjected('older-position-while-pending'))) {
         undecided.push(describePartitionWithPendingOffset(pending, member))
         continue
       }

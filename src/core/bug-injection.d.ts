@@ -3,4 +3,4 @@
  * inject bugs that its invariants must detect. It is false in the executable (scripts/build.ts), which omits the code
  * of those bugs.
  */
-declare const NARU_PLANTS: boolean
+declare const NARU_INJECT_BUGS: boolean
