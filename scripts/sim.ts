@@ -62,7 +62,8 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
   run: quorum.runQuorumSim,
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  committed ${sum((it) => it.committed)}  ` +
-    `acknowledged ${sum((it) => it.acknowledged)}, ${sum((it) => it.unwritten)} of them without a log write, unknown ${sum((it) => it.unknown)}`,
+    `acknowledged ${sum((it) => it.acknowledged)}, ${sum((it) => it.unwritten)} of them without a log write, ` +
+    `unknown ${sum((it) => it.unknown)}`,
 }
 
 const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
