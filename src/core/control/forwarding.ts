@@ -4,6 +4,7 @@
 //
 // Request ids are local to the sending process. forward-codec.ts encodes the messages.
 
+import { PendingRequests } from '../base/index.ts'
 import type {
   ControllerResponse,
   ControllerCommand,
@@ -93,19 +94,17 @@ interface PendingRequest {
 
 export class CommandForwarder implements PeerListener {
   readonly #deps: CommandForwarderDeps
-  readonly #pending = new Map<number, PendingRequest>()
+  readonly #pending: PendingRequests<PendingRequest>
   /** The brokers with an open link to this one. */
   readonly #connected = new Set<number>()
   readonly #sleeping = new Set<() => void>()
-  /** Starts at a random value, so that a late response to the previous process does not match a new request. */
-  #nextId: number
   #isClosed = false
 
   constructor(world: CommandForwarderDeps) {
     this.#deps = world
-    this.#nextId = world.random.u32()
+    this.#pending = new PendingRequests(world.random.u32())
     world.peers.listen('forward', this)
-    world.metadata.onController((nodeId) => this.#abandonRequests(({ to }) => to !== nodeId))
+    world.metadata.onController((nodeId) => this.#abandonRequests((to) => to !== nodeId))
   }
 
   submit(command: TopicCommand): Promise<TopicReply | MetadataRefusal>
@@ -148,7 +147,7 @@ export class CommandForwarder implements PeerListener {
     if (decoded.kind === 'unknown') return
     const { message } = decoded
     if ('command' in message) return this.#handleRequest(from, message.id, validateSender(from, message.command))
-    if (this.#pending.get(message.id)?.to === from.nodeId) this.#pending.get(message.id)?.settle(message.answer)
+    this.#pending.matchResponse(from.nodeId, message.id)?.settle(message.answer)
   }
 
   onUp({ nodeId }: Peer): void {
@@ -157,16 +156,16 @@ export class CommandForwarder implements PeerListener {
 
   onDown({ nodeId }: Peer): void {
     this.#connected.delete(nodeId)
-    this.#abandonRequests(({ to }) => to === nodeId)
+    this.#abandonRequests((to) => to === nodeId)
     this.#deps.failures.checkBroker(nodeId)
   }
 
   /**
-   * Fails the pending requests that match the predicate with `unknown-outcome`. The controller may have executed them,
-   * but its response can no longer arrive.
+   * Fails the pending requests to the brokers that match `isLost` with `unknown-outcome`. The controller may have
+   * executed them, but its response can no longer arrive.
    */
-  #abandonRequests(of: (request: PendingRequest) => boolean): void {
-    for (const request of [...this.#pending.values()]) if (of(request)) request.settle({ kind: 'unknown-outcome' })
+  #abandonRequests(isLost: (nodeId: number) => boolean): void {
+    for (const request of this.#pending.removeLost(isLost)) request.settle({ kind: 'unknown-outcome' })
   }
 
   /**
@@ -201,11 +200,11 @@ export class CommandForwarder implements PeerListener {
   }
 
   async #sendToController(to: number, command: ControllerCommand): Promise<ControllerResponse> {
-    const id = this.#nextId++
-    const answered = new Promise<ControllerResponse>((resolve) => this.#pending.set(id, { to, settle: resolve }))
+    const id = this.#pending.allocateId()
+    const answered = new Promise<ControllerResponse>((resolve) => this.#pending.add(id, { to, settle: resolve }))
     const isSent = this.#deps.peers.send(to, 'control', 'forward', [forwardMessageCodec.encode({ id, command })])
     const answer = isSent ? await this.#withTimeout(RESPONSE_TIMEOUT_MS, answered) : NOT_CONTROLLER
-    this.#pending.delete(id)
+    this.#pending.remove(id)
     return answer ?? { kind: 'unknown-outcome' }
   }
 

@@ -9,7 +9,7 @@
 // dropped. A broker is also its own peer, so a partition whose leadership moves to this broker needs no special
 // handling.
 
-import { assert, Deque, type Schema, type SchemasByKind } from '../base/index.ts'
+import { assert, Deque, type Schema, type SchemasByKind, PendingRequests } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import {
   type Clock,
@@ -87,18 +87,14 @@ export class PeerDataTransport implements PeerListener {
   readonly #context: PeerDataTransportContext
   /** The send queues of the connected brokers. */
   readonly #outboxes = new Map<number, Outbox>()
-  readonly #pendingRequests = new Map<number, PendingRequest>()
+  readonly #pendingRequests: PendingRequests<PendingRequest>
   readonly #replies: Record<string, Schema> = {}
-  /**
-   * The next request id. It starts at a random value, so that a late response to an earlier process does not match a
-   * new request. The start is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
-   */
-  #nextId: number
   #server: PeerRequestServer | null = null
 
   constructor(context: PeerDataTransportContext) {
     this.#context = context
-    this.#nextId = context.random.u32() >>> 2
+    // The first id is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
+    this.#pendingRequests = new PendingRequests(context.random.u32() >>> 2)
     this.#outboxes.set(context.nodeId, new Outbox(context.nodeId))
     context.peers.listen('place', this)
   }
@@ -129,13 +125,13 @@ export class PeerDataTransport implements PeerListener {
    * `forget`.
    */
   registerRequest(to: number, asker: PeerResponseListener): number {
-    const id = this.#nextId++
-    this.#pendingRequests.set(id, { to, asker })
+    const id = this.#pendingRequests.allocateId()
+    this.#pendingRequests.add(id, { to, asker })
     return id
   }
 
   forget(id: number): void {
-    this.#pendingRequests.delete(id)
+    this.#pendingRequests.remove(id)
   }
 
   /** Sends a request that has a single response. Resolves to null on timeout or if the connection fails. */
@@ -159,7 +155,7 @@ export class PeerDataTransport implements PeerListener {
   }
 
   newId(): number {
-    return this.#nextId++
+    return this.#pendingRequests.allocateId()
   }
 
   /**
@@ -196,9 +192,7 @@ export class PeerDataTransport implements PeerListener {
   onDown({ nodeId }: Peer): void {
     this.#outboxes.delete(nodeId)
     this.#server?.onPeerLost(nodeId)
-    const lost = [...this.#pendingRequests].filter(([, { to }]) => to === nodeId)
-    for (const [id] of lost) this.#pendingRequests.delete(id)
-    for (const [, { asker }] of lost) asker.onLost()
+    for (const { asker } of this.#pendingRequests.removeLost((to) => to === nodeId)) asker.onLost()
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
@@ -209,8 +203,7 @@ export class PeerDataTransport implements PeerListener {
 
   #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
     if (isRequestItem(item)) return this.#server?.handleRequest(from, item, bytes)
-    const waiting = this.#pendingRequests.get(item.id)
-    if (waiting?.to === from) waiting.asker.onResponse(item, bytes)
+    this.#pendingRequests.matchResponse(from, item.id)?.asker.onResponse(item, bytes)
   }
 
   #flushSoon(outbox: Outbox): void {

@@ -1,5 +1,6 @@
 // Sends repair requests to other brokers, pairs the responses with them, and passes incoming requests to a handler.
 
+import { PendingRequests } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { type Peer, type PeerListener, InvalidPeerMessageError, type Peers } from '../ports/index.ts'
 import { decodeRepairMessage, encodeRepairMessage, type RepairRequest, type RepairResponse } from './repair-codec.ts'
@@ -16,15 +17,14 @@ export class RepairTransport implements PeerListener {
   readonly #peers: Peers
   readonly #timers: Timers
   readonly #handle: (request: RepairRequest) => Promise<RepairReply>
-  readonly #pending = new Map<number, { readonly nodeId: number; readonly resolve: (reply: RepairReply) => void }>()
-  #nextId: number
+  readonly #pending: PendingRequests<{ readonly to: number; readonly resolve: (reply: RepairReply) => void }>
   #isClosed = false
 
   /** `firstId` differs between restarts, so that a late response to the previous process matches no new request. */
   constructor(peers: Peers, timers: Timers, firstId: number, handle: (request: RepairRequest) => Promise<RepairReply>) {
     this.#peers = peers
     this.#timers = timers
-    this.#nextId = firstId
+    this.#pending = new PendingRequests(firstId)
     this.#handle = handle
   }
 
@@ -34,17 +34,17 @@ export class RepairTransport implements PeerListener {
 
   close(): void {
     this.#isClosed = true
-    for (const { resolve } of this.#pending.values()) resolve(UNAVAILABLE_REPLY)
+    for (const { resolve } of this.#pending.removeLost(() => true)) resolve(UNAVAILABLE_REPLY)
   }
 
   /** Sends a repair request. Resolves to `unavailable` if the broker is down or does not respond in time. */
   async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
-    const id = this.#nextId++
+    const id = this.#pending.allocateId()
     const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })
     if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return UNAVAILABLE_REPLY
-    const response = new Promise<RepairReply>((resolve) => this.#pending.set(id, { nodeId, resolve }))
+    const response = new Promise<RepairReply>((resolve) => this.#pending.add(id, { to: nodeId, resolve }))
     const reply = await this.#timers.within(timeoutMs, response)
-    this.#pending.delete(id)
+    this.#pending.remove(id)
     return reply ?? UNAVAILABLE_REPLY
   }
 
@@ -57,11 +57,10 @@ export class RepairTransport implements PeerListener {
       if (!this.#isClosed) this.#peers.send(nodeId, 'bulk', 'repair', encodeRepairMessage({ id, ...reply }))
       return
     }
-    const pending = this.#pending.get(id)
-    if (pending?.nodeId === nodeId) pending.resolve({ body: body as RepairResponse, payload })
+    this.#pending.matchResponse(nodeId, id)?.resolve({ body: body as RepairResponse, payload })
   }
 
   onDown({ nodeId }: Peer): void {
-    for (const pending of this.#pending.values()) if (pending.nodeId === nodeId) pending.resolve(UNAVAILABLE_REPLY)
+    for (const { resolve } of this.#pending.removeLost((to) => to === nodeId)) resolve(UNAVAILABLE_REPLY)
   }
 }

@@ -1,5 +1,6 @@
 // Forwards client requests to another broker over the peer link and receives the responses.
 
+import { PendingRequests } from '../../../core/base/index.ts'
 import type { Peer } from '../../../core/ports/index.ts'
 import { type ForwardedBody, BODY_CHUNK_BYTES_MAX, IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
 import type {
@@ -27,8 +28,7 @@ interface PendingRequest {
 
 export class ForwardedRequestClient {
   readonly #channel: ForwardingMessageSender
-  readonly #pending = new Map<number, PendingRequest>()
-  #nextId = 0
+  readonly #pending = new PendingRequests<PendingRequest>(0)
 
   constructor(lane: ForwardingMessageSender) {
     this.#channel = lane
@@ -37,13 +37,13 @@ export class ForwardedRequestClient {
   /** Sends a request to broker `to`, like `fetch`. Rejects if the connection is lost before the response arrives. */
   fetch(to: number, target: string, { method = 'GET', headers, body, signal }: RequestInit): Promise<Response> {
     if (!this.#channel.isUp(to)) return Promise.reject(new PeerUnreachableError(`there is no connection to node ${to}`))
-    const id = this.#nextId++
+    const id = this.#pending.allocateId()
     return new Promise<Response>((resolve, reject) => {
       const pieces = new IncomingBodyChunks(
         () => this.#channel.sendHeader(to, { kind: 'next', id }),
         () => this.#cancel(id),
       )
-      this.#pending.set(id, {
+      this.#pending.add(id, {
         to,
         pieces,
         onResponse: ({ status, headers: given, more }, bytes) => {
@@ -67,8 +67,8 @@ export class ForwardedRequestClient {
   }
 
   onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {
-    const pending = this.#pending.get(head.id)
-    if (pending?.to !== nodeId) return
+    const pending = this.#pending.matchResponse(nodeId, head.id)
+    if (pending === undefined) return
     switch (head.kind) {
       case 'took':
         return pending.onChunkConsumed()
@@ -86,7 +86,7 @@ export class ForwardedRequestClient {
 
   onDown(nodeId: number): void {
     const error = new Error(`the connection to node ${nodeId} was lost`)
-    for (const [id, { to }] of [...this.#pending]) if (to === nodeId) this.#finish(id, error)
+    for (const pending of this.#pending.removeLost((to) => to === nodeId)) endRequest(pending, error)
   }
 
   async #send(to: number, requestHeader: ForwardingHeaderOfKind<'ask'>, body: ForwardedBody | null): Promise<void> {
@@ -117,8 +117,13 @@ export class ForwardedRequestClient {
   /** Removes a pending request. `error` is null if the response was received completely. */
   #finish(id: number, error: Error | null): void {
     const pending = this.#pending.get(id)
-    this.#pending.delete(id)
-    pending?.onChunkConsumed()
-    if (error !== null) pending?.fail(error)
+    this.#pending.remove(id)
+    if (pending !== undefined) endRequest(pending, error)
   }
+}
+
+/** Wakes the sender of the request body so that it stops, and fails the request unless `error` is null. */
+function endRequest(pending: PendingRequest, error: Error | null): void {
+  pending.onChunkConsumed()
+  if (error !== null) pending.fail(error)
 }
