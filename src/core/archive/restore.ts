@@ -454,7 +454,7 @@ export class ArchiveRestore {
       if (kind === wanted || (wanted === 'created' && kind === 'exists')) return
       if (tries === COMMAND_ATTEMPTS_MAX)
         throw new RestoreError('busy', `the cluster kept rejecting the restored state (${kind}). Retry the restore`)
-      await new Promise<void>((resolve) => timers.at(timers.nowMs() + COMMAND_RETRY_INTERVAL_MS, { expire: resolve }))
+      await timers.sleep(COMMAND_RETRY_INTERVAL_MS)
     }
   }
 }
