@@ -24,9 +24,9 @@ export const DEFAULT_SERVER_URL =
 const READINESS_PROBE_TIMEOUT_MS = 5_000
 
 /** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
-function exitCodeOf(status: number): number {
+export function exitCodeForStatus(status: number | undefined): number {
   if (status === 401 || status === 403) return EXIT_CODES.notAllowed
-  return [429, 503, 504].includes(status) ? EXIT_CODES.tryAgain : EXIT_CODES.failed
+  return status === 429 || status === 503 || status === 504 ? EXIT_CODES.tryAgain : EXIT_CODES.failed
 }
 
 /** An error response from the broker, with the broker's message. */
@@ -41,7 +41,7 @@ export class BrokerResponseError extends CommandError {
     /** The ID that identifies the request in the broker's log. */
     readonly requestId: string | null = null,
   ) {
-    super(message, exitCodeOf(status))
+    super(message, exitCodeForStatus(status))
   }
 }
 

@@ -7,7 +7,7 @@
 
 import { type ConsumedRecord, Consumer, NaruError, type RecordBatch } from '../../../client/index.ts'
 import { CommandError, UsageError, onStdoutClosed, printRecords, warn } from '../output.ts'
-import type { ApiClient } from '../api-client.ts'
+import { type ApiClient, exitCodeForStatus } from '../api-client.ts'
 
 export interface FollowOptions {
   readonly from: string
@@ -60,7 +60,9 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
       if (left <= 0) return
     }
   } catch (error) {
-    throw error instanceof NaruError ? new CommandError(error.problem?.detail ?? error.message) : error
+    throw error instanceof NaruError
+      ? new CommandError(error.problem?.detail ?? error.message, exitCodeForStatus(error.problem?.status))
+      : error
   } finally {
     unwatch()
   }

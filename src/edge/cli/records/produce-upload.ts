@@ -12,7 +12,7 @@ import {
   printSummary,
   formatRecordCount,
 } from '../output.ts'
-import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions, exitCodeForStatus } from '../api-client.ts'
 
 const STANDARD_INPUT = 0
 
@@ -31,7 +31,7 @@ export interface UploadOptions extends ApiClientOptions {
 interface ResponseLine {
   count?: number
   done?: boolean
-  problem?: { detail?: string; title?: string; outcome?: string }
+  problem?: { detail?: string; title?: string; outcome?: string; status?: number }
 }
 
 /** Builds the produce URL path with the query parameters for `options`, plus those in `more`. */
@@ -118,6 +118,7 @@ export async function uploadWithIdempotencyKey(topic: string, key: string, optio
   if (end.problem !== undefined) {
     throw new CommandError(
       `${end.problem.detail ?? end.problem.title ?? 'request rejected'} (${formatRecordCount(stored)} stored)`,
+      exitCodeForStatus(end.problem.status),
     )
   }
   if (options.json !== true) printSummary(`${formatRecordCount(end.count ?? stored)} stored in ${topic}`)

@@ -16,7 +16,7 @@ import {
   printSummary,
   formatRecordCount,
 } from '../output.ts'
-import { ApiClient } from '../api-client.ts'
+import { ApiClient, exitCodeForStatus } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { LineRecordParser } from './line-records.ts'
 import { type DelayedProduceOptions, produceDelayed } from './produce-delayed.ts'
@@ -140,6 +140,8 @@ class ProduceRun {
   readonly #startedAtMs = performance.now()
   #readBytes = 0
   #failure: string | null = null
+  /** The HTTP status of the first failure, if that was an error response from the broker. */
+  #failureStatus: number | undefined
   /** True if a batch failed with an unknown outcome. */
   #isUncertain = false
   /** Resolves when the producer has buffer space for the most recent record that had to wait. */
@@ -222,6 +224,7 @@ class ProduceRun {
 
   #recordSendError(error: unknown): void {
     if (!(error instanceof NaruError)) throw error
+    if (this.#failure === null) this.#failureStatus = error.problem?.status
     this.#failure ??= error.problem?.detail ?? error.message
     if (error.outcome !== 'none') this.#isUncertain = true
   }
@@ -249,7 +252,10 @@ class ProduceRun {
     if (error !== null) {
       const outcome = this.#isUncertain ? 'with unknown outcome' : 'not stored'
       const failed = recordsFailed === 0 ? '' : `, ${recordsFailed} ${outcome}`
-      throw new CommandError(`${error} (${formatRecordCount(count)} stored${failed})`)
+      throw new CommandError(
+        `${error} (${formatRecordCount(count)} stored${failed})`,
+        exitCodeForStatus(this.#failureStatus),
+      )
     }
     if (this.#options.json === true) return
     printSummary(`${formatRecordCount(count)} ${this.#options.acks === '0' ? 'sent to' : 'stored in'} ${this.#topic}`)

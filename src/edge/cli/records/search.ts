@@ -2,7 +2,7 @@
 // part of the topic, and the next resumes from its cursor.
 
 import { CommandError, UsageError, printRecords, ProgressDisplay } from '../output.ts'
-import type { ApiClient } from '../api-client.ts'
+import { type ApiClient, exitCodeForStatus } from '../api-client.ts'
 
 interface SearchOptions {
   /** Search terms as given on the command line: `key=…`, `contains=…` or `/pointer=…`. */
@@ -23,7 +23,7 @@ interface SearchProgress {
 interface StatusLine {
   readonly progress?: SearchProgress
   readonly done?: SearchProgress & { readonly isComplete: boolean }
-  readonly problem?: { readonly detail: string }
+  readonly problem?: { readonly detail: string; readonly status: number }
 }
 
 const STATUS_LINE_PATTERN = /^\{"(?:progress|done|problem)":/
@@ -51,7 +51,11 @@ export async function searchTopic(
       if (at !== undefined) progress.show(() => `${at.leftRecords} records left to search`)
     }
     const { done, problem } = last
-    if (done === undefined) throw new CommandError(problem?.detail ?? 'the search response was interrupted')
+    if (done === undefined)
+      throw new CommandError(
+        problem?.detail ?? 'the search response was interrupted',
+        exitCodeForStatus(problem?.status),
+      )
     if (done.isComplete) return
     if (done.scannedRecords === 0)
       throw new CommandError(
