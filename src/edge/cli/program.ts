@@ -6,7 +6,6 @@
 
 import { Command, CommanderError } from 'commander'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
-import { StartupError } from '../node/index.ts'
 import { addAccessCommand } from './access.ts'
 import { useCustomCa } from './custom-ca.ts'
 import { addBenchCommand } from './bench/bench.ts'
@@ -121,7 +120,7 @@ export async function runProgram(args: readonly string[], version: string): Prom
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
     printError(error)
-    return error instanceof CommandError || error instanceof StartupError ? error.exitCode : EXIT_CODES.failed
+    return error instanceof CommandError ? error.exitCode : EXIT_CODES.failed
   }
 }
 
@@ -146,7 +145,7 @@ function applyOutputOption(args: readonly string[]): string[] {
 /** Prints an error without a stack trace. Only messages written by a command may span several lines. */
 function printError(error: unknown): void {
   const message = error instanceof Error ? error.message : String(error)
-  const isOwn = error instanceof CommandError || error instanceof StartupError
+  const isOwn = error instanceof CommandError
   if (error instanceof BrokerResponseError)
     warn(escapeControlChars(message + hintFor(error) + formatErrorSuffix(error)))
   else warn(isOwn ? escapeControlCharsPerLine(message) : escapeControlChars(message))

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
-import { serve } from '../node/index.ts'
+import { withBrokerCode } from './broker-code.ts'
 import { formatBytes, CommandError, EXIT_CODES } from './output.ts'
 
 export function addServeCommand(program: Command): void {
@@ -33,7 +33,8 @@ Examples:
   }
   command.action(async (flags: Record<string, unknown>) => {
     if (flags['color'] === false) process.env['NO_COLOR'] = '1'
-    await serve(await loadBrokerConfig(flags))
+    const config = await loadBrokerConfig(flags)
+    await withBrokerCode(({ serve }) => serve(config))
   })
 }
 

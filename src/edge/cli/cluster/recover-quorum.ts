@@ -2,7 +2,8 @@
 // majority of the voters is lost.
 
 import type { Command } from 'commander'
-import { type QuorumRecoveryReport, recoverQuorumOffline } from '../../node/index.ts'
+import type { QuorumRecoveryReport } from '../../node/index.ts'
+import { withBrokerCode } from '../broker-code.ts'
 import { print, printJson, printTable } from '../output.ts'
 
 interface RecoverQuorumOptions {
@@ -32,7 +33,9 @@ Examples:
   naru cluster recover-quorum --data ./naru-data --accept-data-loss`,
     )
     .action(async ({ data, acceptDataLoss, json }: RecoverQuorumOptions) => {
-      const report = await recoverQuorumOffline(data, acceptDataLoss !== true)
+      const report = await withBrokerCode(({ recoverQuorumOffline }) =>
+        recoverQuorumOffline(data, acceptDataLoss !== true),
+      )
       await (json === true ? printJson(report) : printReport(report))
     })
 }
