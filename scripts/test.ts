@@ -7,6 +7,7 @@
 // With `--update-timings`, it also rewrites test/timings.json, which lets the runner start the slowest files first.
 
 import { Glob } from 'bun'
+import { readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../test/support/host.ts'
@@ -14,6 +15,7 @@ import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../test/support/host.ts
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
 const CLIENT = join(ROOT, 'dist/client')
+const TIMINGS = join(ROOT, 'test/timings.json')
 const PAGE_FOLDER = 'src/edge/console/page'
 
 const SHOWN_CHARS_MAX = 20_000
@@ -26,6 +28,8 @@ interface Step {
   env?: Record<string, string>
   /** The step is skipped if the host lacks one of these programs or capabilities. */
   requires?: string[]
+  /** Runs the step under `nice`, so that it does not delay the heartbeats of the clusters that run beside it. */
+  isLowPriority?: boolean
 }
 
 interface Outcome {
@@ -68,8 +72,9 @@ const STATIC: readonly Step[] = [
 
 const IS_QUICK = process.argv.includes('--quick')
 /** The default test timeout. Tests that need longer set their own. */
-const TEST = ['bun', 'test', '--only-failures', '--timeout=60000', '--timings=test/timings.json']
-if (process.argv.includes('--update-timings')) TEST.push('--update-timings')
+const TEST = ['bun', 'test', '--only-failures', '--timeout=60000', `--timings=${TIMINGS}`]
+/** The duration of each test file that has run, in milliseconds. */
+const fileDurations = new Map<string, number>()
 
 const UNIT: Step = {
   name: IS_QUICK ? 'unit tests' : 'unit tests and simulations',
@@ -91,25 +96,39 @@ const PROPERTIES: Step = {
   name: 'Schemathesis against the served OpenAPI document',
   command: [join(ROOT, 'scripts/properties')],
   requires: ['python venv'],
+  isLowPriority: true,
 }
-/** `scripts/nightly` runs six more generators. The first run installs the generator, so it has a low priority. */
+/** `scripts/nightly` runs six more generators. */
 const GENERATED: Step = {
   name: 'generated Python client',
-  command: ['nice', join(ROOT, 'scripts/generated/run'), 'openapi-python-client'],
+  command: [join(ROOT, 'scripts/generated/run'), 'openapi-python-client'],
   requires: ['python venv', 'curl'],
+  isLowPriority: true,
 }
-const BUILT: Step = {
-  name: 'client, compatibility, conformance and end-to-end tests',
-  // These tests mostly wait, so more of them run at once than there are cores.
-  command: [...TEST, '--parallel=3', ...testFiles('{client,compat,conformance,e2e}')],
-  env: { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT },
+const EXECUTABLE_TEST_FILES = [...new Glob('./test/{client,compat,conformance,e2e}/**/*.test.ts').scanSync(ROOT)].sort()
+const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT }
+/** These tests mostly wait for elections and timeouts, so they run beside the others. */
+const CLUSTER_TESTS: Step = {
+  name: 'end-to-end tests with several brokers',
+  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter(startsCluster)],
+  env: EXECUTABLE_ENV,
+}
+const SINGLE_BROKER_TESTS: Step = {
+  name: 'client, conformance and end-to-end tests with one broker',
+  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter((file) => !startsCluster(file))],
+  env: EXECUTABLE_ENV,
+  isLowPriority: true,
 }
 
-function testFiles(folders: string): string[] {
-  return [...new Glob(`./test/${folders}/**/*.test.ts`).scanSync(ROOT)].sort()
+/** Returns true if a test file is in a folder of cluster tests, or imports a module that starts a cluster. */
+function startsCluster(file: string): boolean {
+  if (/\/(cluster|replicas)\//.test(file)) return true
+  return /\/(support\/cluster|golden\/brokers|soak\/(queue|schedule)-run)\.ts'/.test(
+    readFileSync(join(ROOT, file), 'utf8'),
+  )
 }
 
-async function run({ name, command, env = {}, requires = [] }: Step): Promise<Outcome> {
+async function run({ name, command, env = {}, requires = [], isLowPriority = false }: Step): Promise<Outcome> {
   const missing = requires.filter((requirement) => !isAvailable(requirement))
   if (missing.length > 0) {
     console.log(`skip  ${name}: requires ${missing.join(', ')}`)
@@ -117,9 +136,9 @@ async function run({ name, command, env = {}, requires = [] }: Step): Promise<Ou
   }
   const started = performance.now()
   const isTests = command[1] === 'test'
-  const times = join(tmpdir(), `naru-tests-${process.pid}.xml`)
+  const times = join(tmpdir(), `naru-tests-${crypto.randomUUID()}.xml`)
   const timed = isTests ? [...command, '--reporter=junit', `--reporter-outfile=${times}`] : command
-  const child = Bun.spawn(timed, {
+  const child = Bun.spawn(isLowPriority ? ['nice', '-n', '5', ...timed] : timed, {
     cwd: ROOT,
     env: { ...process.env, ...env },
     stdin: 'ignore',
@@ -132,7 +151,12 @@ async function run({ name, command, env = {}, requires = [] }: Step): Promise<Ou
   const figures = counted === null ? '' : `  ${counted.passed} passed, ${counted.failed} failed`
   console.log(`${ok ? 'ok  ' : 'FAIL'}  ${name}  ${((performance.now() - started) / 1000).toFixed(1)} s${figures}`)
   const report = isTests ? await readAndDelete(times) : ''
-  if (report !== '') console.log(`      slowest: ${listSlowestFiles(report)}`)
+  const durations = parseFileDurations(report)
+  for (const [file, ms] of durations) fileDurations.set(file, ms)
+  const slowest = durations
+    .slice(0, SLOWEST_SHOWN)
+    .map(([file, ms]) => `${file.slice('test/'.length, -'.test.ts'.length)} ${(ms / 1000).toFixed(0)} s`)
+  if (slowest.length > 0) console.log(`      slowest: ${slowest.join(', ')}`)
   const skipped = listSkippedTests(report, out + err)
   for (const line of skipped) console.log(`skip  ${line}`)
   if (!ok) console.log(tailOf(`${out}${err}`))
@@ -163,14 +187,11 @@ function listSkippedTests(report: string, output: string): string[] {
   )
 }
 
-/** Lists the slowest test files in the runner's JUnit report. */
-function listSlowestFiles(report: string): string {
-  const files = [...report.matchAll(/^  <testsuite name="test\/([^"]+)\.test\.ts".* time="([\d.]+)"/gm)]
-  const slowest = files.map(([, name, time]) => ({ name, s: Number(time) })).toSorted((a, b) => b.s - a.s)
-  return slowest
-    .slice(0, SLOWEST_SHOWN)
-    .map(({ name, s }) => `${name} ${s.toFixed(0)} s`)
-    .join(', ')
+/** Returns the duration of each test file in the runner's JUnit report, slowest first. */
+function parseFileDurations(report: string): [file: string, ms: number][] {
+  return [...report.matchAll(/^  <testsuite name="(test\/[^"]+)".* time="([\d.]+)"/gm)]
+    .map(([, file, seconds]): [string, number] => [file, Math.round(Number(seconds) * 1000)])
+    .toSorted((a, b) => b[1] - a[1])
 }
 
 function tailOf(output: string): string {
@@ -185,14 +206,14 @@ function countOf(output: string): Outcome | null {
   return passed === null || failed === null ? null : { passed: Number(passed[1]), failed: Number(failed[1]) }
 }
 
-/** Runs two steps at a time, because each uses at least one core. */
-async function runAll(steps: readonly Step[]): Promise<Outcome[]> {
+/** Runs `lanes` steps at a time. The default is two, because most steps use at least one core. */
+async function runAll(steps: readonly Step[], lanes = 2): Promise<Outcome[]> {
   const outcomes: Outcome[] = []
   const left = [...steps]
   const lane = async () => {
     for (let step = left.shift(); step !== undefined; step = left.shift()) outcomes.push(await run(step))
   }
-  await Promise.all([lane(), lane()])
+  await Promise.all(Array.from({ length: lanes }, lane))
   return outcomes
 }
 
@@ -201,7 +222,11 @@ outcomes.push(await run(UNIT))
 if (!IS_QUICK) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
-  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll([PROPERTIES, BUILT, GENERATED])))
+  if (built.every(({ failed }) => failed === 0))
+    outcomes.push(...(await runAll([PROPERTIES, CLUSTER_TESTS, SINGLE_BROKER_TESTS, GENERATED], 3)))
+}
+if (process.argv.includes('--update-timings')) {
+  await Bun.write(TIMINGS, `${JSON.stringify({ version: 1, files: Object.fromEntries(fileDurations) }, null, 2)}\n`)
 }
 const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0)
 const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0)

@@ -7,6 +7,8 @@ import { join } from 'node:path'
 
 const REPOSITORY = join(import.meta.dir, '../..')
 const READY_TIMEOUT_MS = 20_000
+const POLL_INTERVAL_MS_MIN = 10
+const POLL_INTERVAL_MS_MAX = 100
 const CAPTURED_OUTPUT_CHARS_MAX = 20_000
 
 export interface BrokerProcessOptions {
@@ -189,12 +191,15 @@ export function createScratchFolder(name: string): { folder: string; remove: () 
 
 /**
  * Polls `probe` until it returns true, and throws once `deadline` has passed. An error from `probe` counts as false.
+ * Without `everyMs`, the interval grows with the time waited, so that a long wait uses little CPU.
  */
-export async function pollUntilTrue(deadline: number, probe: () => Promise<boolean>, everyMs = 10): Promise<void> {
+export async function pollUntilTrue(deadline: number, probe: () => Promise<boolean>, everyMs?: number): Promise<void> {
+  const startMs = performance.now()
   for (;;) {
     if (await probe().catch(() => false)) return
     if (Date.now() > deadline) throw new Error(`not so before the deadline: ${probe.toString()}`)
-    await Bun.sleep(everyMs)
+    const tenthOfWaitMs = (performance.now() - startMs) / 10
+    await Bun.sleep(everyMs ?? Math.min(Math.max(tenthOfWaitMs, POLL_INTERVAL_MS_MIN), POLL_INTERVAL_MS_MAX))
   }
 }
 

@@ -14,6 +14,7 @@ import {
   buildSampleBatch,
 } from './batch-draft.ts'
 import { createPlainRecord } from './plain-record.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const admit = (batch: Uint8Array): BatchValidationError | null => validateClientBatch(batch, 0, batch.length, hostCodec)
 const header = (edit: (bytes: Uint8Array) => void): Uint8Array => editBatchCopy(buildSampleBatch(), edit)
@@ -444,7 +445,7 @@ describe('admission of compressed batches', () => {
         expect(admit(draft(bytes, { codec, recordsBytes }))?.kind).toBe('structure')
       }
     }
-    expect(performance.now() - start).toBeLessThan(1_000)
+    expectWithinTimeLimit(performance.now() - start, 1_000)
     expect(process.memoryUsage().rss - before).toBeLessThan(100 * 1024 * 1024)
   })
 })

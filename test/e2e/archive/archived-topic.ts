@@ -18,6 +18,16 @@ export async function fillArchivedTopic(
 ): Promise<number> {
   const config = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 }
   await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config })
+  return produceNumberedRecords(broker, topic, from, count)
+}
+
+/** Produces `count` records numbered from `from`. Resolves to the next unused number. */
+export async function produceNumberedRecords(
+  broker: BrokerProcess,
+  topic: string,
+  from: number,
+  count: number,
+): Promise<number> {
   for (let first = from; first < from + count; first += RECORDS_PER_REQUEST) {
     const records = Array.from({ length: RECORDS_PER_REQUEST }, (_, i) => ({
       value: { n: first + i, padding: PADDING },

@@ -6,6 +6,7 @@ import { createWriteStream, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import packageJson from '../../../package.json'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const { folder, remove } = createScratchFolder('cli')
 let broker: BrokerProcess
@@ -41,10 +42,10 @@ function findSegmentPath(topicId: string): string {
 }
 
 describe('CLI without a broker', () => {
-  test('--version prints the version within one second', async () => {
+  test('--version prints the version promptly', async () => {
     const started = performance.now()
     expect((await naru(['--version'])).out).toStartWith(packageJson.version)
-    expect(performance.now() - started).toBeLessThan(1000)
+    expectWithinTimeLimit(performance.now() - started, 1000)
   })
 
   test('--help includes example commands', async () => {

@@ -4,6 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const TEST_TIMEOUT_MS = 90_000
 const WAIT_TIMEOUT_MS = 30_000
@@ -286,16 +287,16 @@ test(
       ])
       for (const { status, body, ms } of [all, waited]) {
         expect(status).toBe(200)
-        expect(ms).toBeLessThan(4_000 + SLACK_MS)
+        expectWithinTimeLimit(ms, 4_000 + SLACK_MS)
         expect(body.records.length).toBeGreaterThan(0)
         const troubled = body.partitions.filter(({ problem }) => problem !== undefined)
         expect(troubled.map(({ partition }) => partition)).toEqual(own)
         expect(body.caughtUp).toBe(false)
       }
       expect([alone.status, alone.body.outcome]).toEqual([503, 'none'])
-      expect(alone.ms).toBeLessThan(4_000 + SLACK_MS)
+      expectWithinTimeLimit(alone.ms, 4_000 + SLACK_MS)
       expect([written.status, written.body.code, written.body.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
-      expect(written.ms).toBeLessThan(2_500 + SLACK_MS)
+      expectWithinTimeLimit(written.ms, 2_500 + SLACK_MS)
       expect(here.status).toBe(200)
     } finally {
       process.kill(cluster.broker(2).pid, 'SIGCONT')

@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 /** Extra time allowed beyond a timeout, for slow test hosts. */
@@ -53,9 +54,9 @@ test("requests forwarded to a paused leader fail at their timeout and do not del
           timeResponse(fetch(`${records}?timeout=2s`, { method: 'POST', body: 'x' })),
         ])
         expect([read.status, read.told.outcome]).toEqual([503, 'none'])
-        expect(read.ms).toBeLessThan(6_000 + SLACK_MS)
+        expectWithinTimeLimit(read.ms, 6_000 + SLACK_MS)
         expect([write.status, write.told.code, write.told.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
-        expect(write.ms).toBeLessThan(2_000 + SLACK_MS)
+        expectWithinTimeLimit(write.ms, 2_000 + SLACK_MS)
 
         const waiting = timeResponse(fetch(`${records}?from=latest&wait=50s`))
         const writing = timeResponse(fetch(records, { method: 'POST', body: 'x' }))

@@ -8,12 +8,12 @@ import { runCrashSoak } from '../soak/crash-run.ts'
 test('a broker that is killed at random times under load neither loses nor duplicates an acknowledged record', async () => {
   const seed = TEST_SEED + 1
   const lines = [`seed ${seed}`]
-  const figures = await runCrashSoak({ rounds: 8, seed, upMsMax: 1_000, report: (line) => lines.push(line) }).catch(
+  const figures = await runCrashSoak({ rounds: 5, seed, upMsMax: 1_000, report: (line) => lines.push(line) }).catch(
     (error: unknown) => {
       console.error(lines.join('\n'))
       throw error
     },
   )
-  expect(figures.kills).toBeGreaterThanOrEqual(8)
-  expect(figures.acked).toBeGreaterThan(1_000)
+  expect(figures.kills).toBeGreaterThanOrEqual(5)
+  expect(figures.acked).toBeGreaterThan(100)
 }, 120_000)

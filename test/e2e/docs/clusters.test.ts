@@ -107,6 +107,11 @@ test(
       // The quorum survives the loss of a voter only if it has three.
       await waitForThreeVoters(isRetirement ? ['one', 'two', 'three'] : ['one', 'three', 'four'])
       await (isRetirement ? stop('two', 'stop') : stop('three', 'kill'))
+      // If the stopped broker was the controller, the next command needs its successor.
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+        const { controller } = await brokers.get('one')!.call<{ controller: number | null }>('GET', '/v1/cluster')
+        return controller !== null && controller !== (isRetirement ? 2 : 3)
+      })
     })
     await expectAllRecordsOn('four')
     const status = await brokers.get('one')!.call<{ brokers: { id: number }[] }>('GET', '/v1/cluster')

@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { runGroupChurn } from '../soak/group-run.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const SETTLE_MS_MAX = 2_000
 
@@ -19,5 +20,5 @@ test('at-most-once delivery processes no record twice while members join, leave 
   expect(figures.died).toBeGreaterThan(2)
   // Only records that were in flight to a crashed member may be lost.
   expect(figures.missed).toBeLessThan(figures.records / 4)
-  expect(figures.settleMs).toBeLessThan(SETTLE_MS_MAX)
+  expectWithinTimeLimit(figures.settleMs, SETTLE_MS_MAX)
 }, 60_000)

@@ -5,6 +5,7 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const TEST_TIMEOUT_MS = 120_000
 const WAIT_TIMEOUT_MS = 30_000
@@ -240,7 +241,7 @@ test(
         // abandoned.
         const startMs = performance.now()
         await requestWithRetry(cluster, controller, 'DELETE', member)
-        expect(performance.now() - startMs).toBeLessThan(FAILOVER_MS_MAX)
+        expectWithinTimeLimit(performance.now() - startMs, FAILOVER_MS_MAX)
         // These requests wait in the paused broker's socket buffers until it resumes.
         for (let i = 0; i < 8; i++) answers.push(sendRequest(cluster.urlOf(paused), 'POST', `${member}/heartbeat`))
         for (let i = 0; i < 8; i++) answers.push(sendRequest(cluster.urlOf(paused), 'POST', `${member}/poll`))

@@ -1,4 +1,5 @@
 // Tests that expensive reads do not delay small requests, by measuring the latency of `/healthz` while the reads run.
+// If time limits are not enforced, it uses little data and checks only that all requests complete.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
@@ -7,17 +8,18 @@ import { hostCodec } from '../../../src/edge/host/index.ts'
 import { encodeHttpRequest } from '../../bench/load.ts'
 import { PendingLongPolls } from '../../bench/parked-polls.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { ARE_TIME_LIMITS_ENFORCED, expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const BATCHES = 40
+const BATCHES = ARE_TIME_LIMITS_ENFORCED ? 40 : 3
 const RECORDS = 9_000
 /**
  * Allowed extra latency: several 10 ms event-loop steps, plus a similar margin for other processes on a shared host.
  */
 const EXTRA_LATENCY_MS_MAX = 200
 const IDLE_PROBE_COUNT = 100
-const READS = 3
+const READS = ARE_TIME_LIMITS_ENFORCED ? 3 : 1
 const PARTITIONS = 400
-const POLLS = 500
+const POLLS = ARE_TIME_LIMITS_ENFORCED ? 500 : 50
 const POLL_WAKE_TIMEOUT_MS = 20_000
 
 const { folder, remove } = createScratchFolder('steps')
@@ -91,7 +93,7 @@ test('/healthz stays responsive while a tag filter scans large compressed batche
   let lateMs = Infinity
   for (let i = 0; i < READS; i++) lateMs = Math.min(lateMs, await maxHealthLatencyDuring(read()))
   expect(found).toBe(BATCHES)
-  expect(lateMs).toBeLessThan(idleMs + EXTRA_LATENCY_MS_MAX)
+  expectWithinTimeLimit(lateMs, idleMs + EXTRA_LATENCY_MS_MAX)
 }, 60_000)
 
 test('/healthz stays responsive while one record wakes many long polls on a topic with many partitions', async () => {
@@ -106,7 +108,7 @@ test('/healthz stays responsive while one record wakes many long polls on a topi
     lateMs = Math.min(lateMs, await maxHealthLatencyDuring(answered))
     polls.close()
   }
-  expect(lateMs).toBeLessThan(idleMs + EXTRA_LATENCY_MS_MAX)
+  expectWithinTimeLimit(lateMs, idleMs + EXTRA_LATENCY_MS_MAX)
 }, 60_000)
 
 async function waitingReads(): Promise<number> {

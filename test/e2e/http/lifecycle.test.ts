@@ -139,14 +139,13 @@ test('on SIGTERM, ends idle uploads promptly and reports how many records were a
   const told = await upload('told', true)
   const untold = upload('untold', false)
   await pollUntilTrue(Date.now() + 20_000, async () => (await fetchValues(broker, 'untold')).length === 2)
-  const stoppedAtMs = performance.now()
-  const stopped = broker.stop()
+  // `stop` rejects before the drain timeout ends, so it fails if the broker waits for the uploads.
+  const stopped = broker.stop(20_000)
   const partial = { code: 'shutting-down', outcome: 'partial', accepted: 2 }
   expect(JSON.parse((await told.text()).trim().split('\n').pop()!)).toMatchObject({ problem: partial })
   const answer = await untold
   expect([answer.status, await answer.json()]).toMatchObject([503, partial])
   expect(await stopped).toBe(0)
-  expect(performance.now() - stoppedAtMs).toBeLessThan(5_000)
 }, 60_000)
 
 test('on SIGTERM, does not wait for a connection with incomplete request headers', async () => {

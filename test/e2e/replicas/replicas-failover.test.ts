@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const TEST_TIMEOUT_MS = 60_000
 const WAIT_TIMEOUT_MS = 20_000
@@ -83,7 +84,7 @@ test(
       try {
         const tookMs = await measureFailoverMs(cluster, held, controller)
         expect(tookMs).toBeGreaterThan(1_000)
-        expect(tookMs).toBeLessThan(SESSION_MS + SLACK_MS)
+        expectWithinTimeLimit(tookMs, SESSION_MS + SLACK_MS)
       } finally {
         process.kill(pid, 'SIGCONT')
       }
@@ -101,7 +102,7 @@ test(
     withReplicatedTopic(async (cluster, controller) => {
       const other = [1, 2, 3].find((id) => id !== controller)!
       await cluster.kill(controller)
-      expect(await measureFailoverMs(cluster, controller, other)).toBeLessThan(SESSION_MS + SLACK_MS)
+      expectWithinTimeLimit(await measureFailoverMs(cluster, controller, other), SESSION_MS + SLACK_MS)
     }),
   TEST_TIMEOUT_MS,
 )

@@ -3,6 +3,7 @@
 import { describe, expect, test } from 'bun:test'
 import { PEER_MESSAGE_BYTES_MAX } from '../../../src/core/ports/index.ts'
 import { PeerNode, waitForCondition, withPeerNodes } from './peer-rig.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const waitUntilConnected = (a: PeerNode, b: PeerNode) =>
   waitForCondition(() => a.transport.upCount === 1 && b.transport.upCount === 1)
@@ -100,7 +101,7 @@ describe('peer messages', () => {
         slowestMs = Math.max(slowestMs, performance.now() - sentAt)
       }
       expect(refused).toBe(rounds)
-      expect(slowestMs).toBeLessThan(1_000)
+      expectWithinTimeLimit(slowestMs, 1_000)
       expect([seed.news, other.news]).toEqual([['up 2'], ['up 1']])
     }))
 })
