@@ -6,11 +6,11 @@
 
 import { join } from 'node:path'
 import {
-  type FindingCode,
-  FINDING_CATALOGUE,
-  type FindingKind,
-  type TrendCode,
-  TREND_CATALOGUE,
+  type HealthFindingCode,
+  HEALTH_FINDING_CATALOGUE,
+  type HealthFindingDefinition,
+  type MetricAlertCode,
+  METRIC_ALERT_CATALOGUE,
 } from '../src/core/health/index.ts'
 
 export interface AlertRule {
@@ -22,7 +22,7 @@ export interface AlertRule {
 const p99 = (metric: string, labels = ''): string =>
   `histogram_quantile(0.99, sum by (instance, le) (rate(${metric}_bucket{job="naru"${labels}}[5m])))`
 
-export const ALERT_RULES: Readonly<Record<FindingCode | TrendCode, AlertRule>> = {
+export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, AlertRule>> = {
   'broker-down': { for: '1m', expr: 'up{job="naru"} == 0' },
   'no-controller': { for: '30s', expr: 'max(naru_raft_has_controller) == 0' },
   'two-controllers': { for: '1m', expr: 'sum(naru_raft_is_controller) > 1' },
@@ -107,7 +107,10 @@ function formatAlertAction(doNext: string, expr: string): string {
 }
 
 export function renderAlertRules(): string {
-  const kinds: Readonly<Record<string, FindingKind>> = { ...FINDING_CATALOGUE, ...TREND_CATALOGUE }
+  const kinds: Readonly<Record<string, HealthFindingDefinition>> = {
+    ...HEALTH_FINDING_CATALOGUE,
+    ...METRIC_ALERT_CATALOGUE,
+  }
   const rules = Object.entries(ALERT_RULES).map(([code, { for: during, expr }]) => {
     const { severity, means, doNext } = kinds[code]
     return [

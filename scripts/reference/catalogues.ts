@@ -1,6 +1,6 @@
 // The reference pages for error codes, metrics and log events.
 
-import { EVENTS } from '../../src/core/ports/index.ts'
+import { LOG_EVENT_CATALOGUE } from '../../src/core/ports/index.ts'
 import { METRIC_CATALOGUE } from '../../src/edge/metrics/catalogue.ts'
 import { problemCodes } from '../../src/edge/wire/problems/problem-code.ts'
 import { joinMarkdownBlocks, inlineCode, toMarkdownSentence, markdownTable } from './markdown.ts'
@@ -41,7 +41,7 @@ export function renderLogEventsPage(): string {
     '# Log events',
     'A broker logs to standard error. With `--log-format json`, each line is a JSON object with `time`, `level`, `event` and ' +
       'the fields listed here. `GET /v1/events` returns the last 1,000 events.',
-    ...Object.entries(EVENTS).map(([name, { level, means, fields }]) => {
+    ...Object.entries(LOG_EVENT_CATALOGUE).map(([name, { level, means, fields }]) => {
       const named = fields === '' ? '' : ` · ${fields.split(' ').map(inlineCode).join(' ')}`
       return joinMarkdownBlocks(`## ${name}`, `**${level}**${named}`, toMarkdownSentence(means))
     }),

@@ -131,9 +131,9 @@ export class BrokerSelector {
   ): Promise<BrokerResponse<Exclude<Data, undefined>>> {
     const { url } = this
     const run = (signal: AbortSignal) => toBrokerResponse(send(this.client(url), signal))
-    const answer = await withRequestTimeout(ms, stopping, run, this.urlToMonitor(url))
-    if (answer.kind === 'lost' && !stopping.aborted) this.markFailed(url)
-    return answer
+    const response = await withRequestTimeout(ms, stopping, run, this.urlToMonitor(url))
+    if (response.kind === 'lost' && !stopping.aborted) this.markFailed(url)
+    return response
   }
 
   /**

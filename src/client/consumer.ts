@@ -12,11 +12,11 @@
 
 import { Backoff, sleep } from './backoff.ts'
 import { BrokerSelector, type ApiKeySource } from './brokers.ts'
-import { runEventStreamFeed } from './feeds/feed-events.ts'
-import { runHttpMemberFeed, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
-import { runLongPollFeed, pollOnce } from './feeds/feed-poll.ts'
-import { runWebSocketFeed, hasWebSocket } from './feeds/feed-websocket.ts'
-import { type RecordFeed, type FeedContext, FrameTooSmallError } from './feeds/feed.ts'
+import { runEventStreamTransport } from './feeds/feed-events.ts'
+import { runHttpGroupTransport, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
+import { runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
+import { runWebSocketTransport, hasWebSocket } from './feeds/feed-websocket.ts'
+import { type ConsumerTransportLoop, type ConsumerTransportContext, FrameTooSmallError } from './feeds/feed.ts'
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
@@ -70,10 +70,11 @@ export interface ConsumerOptions extends GroupOptions {
   onInterrupted?: (error: unknown) => void | Promise<void>
 }
 
-const FEEDS: Readonly<Record<Transport, RecordFeed>> = {
-  websocket: runWebSocketFeed,
-  events: runEventStreamFeed,
-  poll: (context, signal) => (context.membership === null ? runLongPollFeed : runHttpMemberFeed)(context, signal),
+const FEEDS: Readonly<Record<Transport, ConsumerTransportLoop>> = {
+  websocket: runWebSocketTransport,
+  events: runEventStreamTransport,
+  poll: (context, signal) =>
+    (context.membership === null ? runLongPollTransport : runHttpGroupTransport)(context, signal),
 }
 /** Error codes that mean a transaction was aborted or its input partitions were reassigned to another member. */
 const TRANSACTION_INVALIDATED_CODES: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
@@ -97,7 +98,7 @@ const ATTEMPTS_PER_TRANSPORT = 2
  */
 export class Consumer implements AsyncIterable<ConsumedRecord> {
   readonly #options: ConsumerOptions
-  readonly #context: FeedContext
+  readonly #context: ConsumerTransportContext
   readonly #inbox: PrefetchBuffer
   #transports: readonly Transport[]
   readonly #closing = new AbortController()
@@ -148,8 +149,8 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
       membership: this.#membership,
       consumerStopped: new Promise((resolve) => (this.#resolveStopped = resolve)),
       requestTimeoutMs: REQUEST_TIMEOUT_MS,
-      onConnected: (place) => this.#opened(place),
-      onCursorAdvanced: (place) => this.#setResumeCursor(place),
+      onConnected: (position) => this.#opened(position),
+      onCursorAdvanced: (position) => this.#setResumeCursor(position),
     }
     // Most callers iterate and never use this promise, so its rejection must not count as unhandled.
     this.opened.catch(() => {})
@@ -332,7 +333,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 
   async #run(): Promise<void> {
-    await this.#keepConnected()
+    await this.#maintainConnection()
     // If the connection was lost while in the group, leave explicitly, so that other members need not wait for
     // `sessionMs`.
     if (this.#membership?.isJoined === true) await leaveGroup(this.#context, this.#membership)
@@ -346,7 +347,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 
   /** Connects and reconnects until the consumer is closed or fails with a non-retryable error. */
-  async #keepConnected(): Promise<void> {
+  async #maintainConnection(): Promise<void> {
     const { signal } = this.#closing
     const { brokers } = this.#context
     const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)

@@ -7,12 +7,12 @@ import { BrokerHangDetector } from './hang-detector.ts'
  * Calls `run` with a signal that aborts after `ms`. If `watchedUrl` is not null, the signal also aborts as soon as that
  * broker is found to be hung.
  */
-export async function withRequestTimeout<Answer>(
+export async function withRequestTimeout<Result>(
   ms: number,
   stopping: StopSignal,
-  run: (signal: AbortSignal) => Promise<Answer>,
+  run: (signal: AbortSignal) => Promise<Result>,
   watchedUrl: string | null = null,
-): Promise<Answer> {
+): Promise<Result> {
   const controller = new AbortController()
   const stop = (): void => controller.abort(stopping.reason)
   const timer = setTimeout(() => controller.abort(new Error(`request timed out after ${ms} ms`)), ms)

@@ -2,11 +2,11 @@
 // must be parsed or rejected without an unexpected exception, must not gain access, and must not leak memory.
 
 import { expect, test } from 'bun:test'
-import { peerSubjects, InvalidPeerMessageError } from '../../src/core/ports/index.ts'
+import { PEER_MESSAGE_SUBJECTS, InvalidPeerMessageError } from '../../src/core/ports/index.ts'
 import { forwardMessageCodec } from '../../src/core/control/forward-codec.ts'
-import { OPEN_ACCESS } from '../../src/core/cluster/index.ts'
+import { OPEN_ACCESS_IMAGE } from '../../src/core/cluster/index.ts'
 import {
-  Caller,
+  AuthenticatedCaller,
   RequestAuthenticator,
   parseApiKey,
   ForwardingSigner,
@@ -32,13 +32,13 @@ const HEAP_GROWTH_BYTES_MAX = 64 * 1024 * 1024
 const adminText = generateApiKey((bytes) => bytes.fill(7))
 const marks = new ForwardingSigner(() => [SECRET])
 const source = {
-  image: { access: { ...OPEN_ACCESS, mode: 'required' as const }, featureLevel: 3 },
+  image: { access: { ...OPEN_ACCESS_IMAGE, mode: 'required' as const }, featureLevel: 3 },
   member: { hasLease: true, catchUp: async () => {} },
   onAccess: () => {},
   nowMs: () => 0,
 }
 const gate = new RequestAuthenticator(source, new SimClock(), parseApiKey(adminText), marks)
-const admin = gate.authenticate(`Bearer ${adminText}`) as Caller
+const admin = gate.authenticate(`Bearer ${adminText}`) as AuthenticatedCaller
 const request = { method: 'GET', target: '/v1/topics' }
 const command = { id: 1, command: { kind: 'alter-topic', name: 'orders', config: { retentionMs: 1 } } } as const
 const peerRequestHead: ForwardingHeader = {
@@ -57,7 +57,10 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
     'an API key',
     adminText,
     (bytes) => {
-      if (decodeLatin1(bytes) !== adminText && gate.authenticate(`Bearer ${decodeLatin1(bytes)}`) instanceof Caller)
+      if (
+        decodeLatin1(bytes) !== adminText &&
+        gate.authenticate(`Bearer ${decodeLatin1(bytes)}`) instanceof AuthenticatedCaller
+      )
         throw new Error('let in')
     },
   ],
@@ -66,7 +69,8 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
     gate.issueTicket(admin, ['orders'], 1_000),
     (bytes) => {
       const admitted = gate.authenticateTicket(decodeLatin1(bytes))
-      if (admitted instanceof Caller && admitted.mayOnTopic('write', 'orders')) throw new Error('it may write')
+      if (admitted instanceof AuthenticatedCaller && admitted.mayOnTopic('write', 'orders'))
+        throw new Error('it may write')
     },
   ],
   [
@@ -94,7 +98,7 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
     KEEPALIVE_FRAME,
     (bytes) => {
       const taken = new PeerMessageAssembler().addFrame(bytes)
-      if (taken.kind === 'message' && !peerSubjects.includes(taken.subject))
+      if (taken.kind === 'message' && !PEER_MESSAGE_SUBJECTS.includes(taken.subject))
         throw new Error(`taken for ${taken.subject}`)
     },
   ],
@@ -149,7 +153,7 @@ const OPS_PER_SOCKET = 1_000
 test('mutated WebSocket ops never crash the broker or let a read-only key produce', async () => {
   const rig = new PushRig()
   rig.createTopic('orders')
-  const reader = Caller.fixed('key:abcdefghijkl', [{ actions: ['read'], topics: ['orders'] }], false)
+  const reader = AuthenticatedCaller.fixed('key:abcdefghijkl', [{ actions: ['read'], topics: ['orders'] }], false)
   let socket: FakeSocket | null = null
   let said = 0
   await fuzzWithMutations(OPS, (bytes) => {

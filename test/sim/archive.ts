@@ -2,7 +2,7 @@
 // and passed to `onCall` before it takes effect. The hook may crash the process, or throw an error to make the call
 // fail.
 
-import { type Archive, ArchiveError, type ListedObject } from '../../src/core/ports/index.ts'
+import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../src/core/ports/index.ts'
 import type { SimClock } from './clock.ts'
 
 export interface ArchiveCall {
@@ -13,7 +13,7 @@ export interface ArchiveCall {
 const PUT_LATENCY_MS = 20
 const CALL_LATENCY_MS = 5
 
-export class SimArchive implements Archive {
+export class SimArchive implements ArchiveStorage {
   readonly address = 'sim:archive'
   readonly objects: Map<string, Uint8Array>
   calls = 0

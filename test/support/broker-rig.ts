@@ -5,10 +5,10 @@ import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
 import type { FetchRequest, ProduceRefusal } from '../../src/core/contracts/index.ts'
 import { FetchSession } from '../../src/core/fetch/index.ts'
 import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../src/core/produce/index.ts'
-import { TopicRoute } from '../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../src/core/replicas/index.ts'
 import type { TopicCommand, TopicConfigPatch } from '../../src/core/cluster/index.ts'
 import { isSegmentPath } from '../../src/core/log/index.ts'
-import { type Disk, type Events, type Meter, NO_PEERS } from '../../src/core/ports/index.ts'
+import { type Disk, type EventLogger, type Meter, NO_PEER_NETWORK } from '../../src/core/ports/index.ts'
 import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { JournaledDisk } from '../../src/core/volume/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
@@ -43,7 +43,13 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** The cluster options for the first broker of a cluster. */
-const FIRST_BROKER_CLUSTER_OPTIONS = { peers: NO_PEERS, joins: false, address: 'http://1', rack: null, bootId: '1' }
+const FIRST_BROKER_CLUSTER_OPTIONS = {
+  peers: NO_PEER_NETWORK,
+  joins: false,
+  address: 'http://1',
+  rack: null,
+  bootId: '1',
+}
 
 const meter: Meter = {
   counter: () => ({ add: () => {} }),
@@ -88,7 +94,7 @@ export class BrokerRig {
 
   async starting(): Promise<void> {
     const complain = (event: string): void => void this.complaints.push(event)
-    const events: Events = { info: () => {}, warn: complain, error: complain }
+    const events: EventLogger = { info: () => {}, warn: complain, error: complain }
     const disk = await this.#diskFor(events)
     const { settings, metadataSnapshotBytes, scheduleSnapshotBytes, isFirst = false } = this.#options
     this.broker = await Broker.start({
@@ -114,7 +120,7 @@ export class BrokerRig {
     })
   }
 
-  async #diskFor(events: Events): Promise<Disk> {
+  async #diskFor(events: EventLogger): Promise<Disk> {
     const { disk } = this
     this.#journaled = null
     if (this.#options.isJournaled !== true) return disk
@@ -216,7 +222,7 @@ export class BrokerRig {
 
   partitionsOf(topic: string): number {
     const route = this.broker.routeOf(topic)
-    return route instanceof TopicRoute ? route.replicas.length : 0
+    return route instanceof TopicRoutingTable ? route.replicas.length : 0
   }
 }
 

@@ -188,8 +188,8 @@ export class Membership {
   revoked(partitions: readonly GroupPartition[]): Promise<void> {
     this.#stamp++
     for (const { topic, partition } of partitions) {
-      const hold = this.#findAssignment(topic, partition)
-      if (hold !== null) hold.isRevoked = true
+      const assignment = this.#findAssignment(topic, partition)
+      if (assignment !== null) assignment.isRevoked = true
     }
     return new Promise((resolve) => {
       const release = async (): Promise<void> => {
@@ -248,8 +248,8 @@ export class Membership {
    */
   shouldDeliver({ topic, partition }: GroupPartition, stamp: number): boolean {
     if (this.isAtMostOnce) return true
-    const hold = this.#findAssignment(topic, partition)
-    if (hold !== null && !hold.isRevoked && hold.since <= stamp) return true
+    const assignment = this.#findAssignment(topic, partition)
+    if (assignment !== null && !assignment.isRevoked && assignment.since <= stamp) return true
     if (stamp === this.#stamp) this.#stamp++
     return false
   }
@@ -277,7 +277,7 @@ export class Membership {
   /** Discards all received records. The next poll starts at the group's committed offsets. */
   discardReceived(): void {
     const since = ++this.#stamp
-    for (const hold of this.#assignments.values()) hold.since = since
+    for (const assignment of this.#assignments.values()) assignment.since = since
   }
 
   /**
@@ -306,14 +306,14 @@ export class Membership {
   }
 
   #recordOffset({ topic, partition, offset }: GroupPartition & { readonly offset: number }, stamp: number): void {
-    const hold = this.#findAssignment(topic, partition)
-    if (hold === null || hold.since > stamp) return
-    if (hold.processedOffset < 0) this.#uncommittedAssignments.push(hold)
-    hold.processedOffset = offset + 1
+    const assignment = this.#findAssignment(topic, partition)
+    if (assignment === null || assignment.since > stamp) return
+    if (assignment.processedOffset < 0) this.#uncommittedAssignments.push(assignment)
+    assignment.processedOffset = offset + 1
   }
 
   #clearProcessedOffsets(): void {
-    for (const hold of this.#uncommittedAssignments) hold.processedOffset = -1
+    for (const assignment of this.#uncommittedAssignments) assignment.processedOffset = -1
     this.#uncommittedAssignments = []
   }
 

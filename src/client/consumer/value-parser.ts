@@ -3,7 +3,7 @@
 // exactly as stored.
 
 import {
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
@@ -62,7 +62,7 @@ class ValueExtractor {
   constructor(text: string) {
     this.#text = text
     this.#bytes = encoder.encode(text)
-    this.#words = createJsonWordView(this.#bytes)
+    this.#words = createInt32ViewForJsonScan(this.#bytes)
     this.#isAscii = this.#bytes.length === text.length
     this.#skipWhitespace()
     if (this.#isAt(OPEN_OBJECT)) {

@@ -8,14 +8,14 @@ import type { Event } from '../../../openapi/client/index.ts'
 import { toBrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { readEventData } from './event-lines.ts'
-import { bufferBatch, type FeedContext, resumePosition } from './feed.ts'
+import { bufferBatch, type ConsumerTransportContext, resumePosition } from './feed.ts'
 
 /** Idle timeout of the stream. The broker sends an event at least every 15 s. */
 const IDLE_TIMEOUT_MS = 40_000
 /** Timeout for the first event. A proxy that buffers entire responses would never deliver it. */
 const FIRST_EVENT_TIMEOUT_MS = 10_000
 
-export async function runEventStreamFeed(context: FeedContext, signal: AbortSignal): Promise<void> {
+export async function runEventStreamTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   const leaving = new AbortController()
   const leave = (): void => leaving.abort()
   signal.addEventListener('abort', leave)
@@ -38,11 +38,11 @@ export async function runEventStreamFeed(context: FeedContext, signal: AbortSign
   }
 }
 
-async function openStream(context: FeedContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
+async function openStream(context: ConsumerTransportContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
   const { brokers, topics, partition, tags, isolation } = context
-  const place = { ...resumePosition(context), ...(tags === null ? null : { tag: tags }), ...isolation }
+  const position = { ...resumePosition(context), ...(tags === null ? null : { tag: tags }), ...isolation }
   const isOne = topics.length === 1
-  const answer = await toBrokerResponse(
+  const response = await toBrokerResponse(
     brokers.client().get<{ 200: ReadableStream<Uint8Array> }>({
       url:
         partition !== null
@@ -51,20 +51,20 @@ async function openStream(context: FeedContext, signal: AbortSignal): Promise<Re
             ? '/v1/topics/{topic}/records/stream'
             : '/v1/records/stream',
       path: { topic: topics[0], partition },
-      query: isOne ? place : { ...place, topics: topics.join(',') },
+      query: isOne ? position : { ...position, topics: topics.join(',') },
       headers: { accept: 'text/event-stream' },
       parseAs: 'stream',
       signal,
     }),
   )
-  if (answer.kind === 'refused') throw NaruError.of(answer.problem)
-  if (answer.kind === 'lost') throw brokers.unreachableError(answer.error)
+  if (response.kind === 'refused') throw NaruError.of(response.problem)
+  if (response.kind === 'lost') throw brokers.unreachableError(response.error)
   // The open stream continues. The next connection goes to the leader.
-  brokers.switchToLeader(answer.leaderUrl)
-  return answer.data
+  brokers.switchToLeader(response.leaderUrl)
+  return response.data
 }
 
-function handleEvent(context: FeedContext, event: Event, bytes: number): void {
+function handleEvent(context: ConsumerTransportContext, event: Event, bytes: number): void {
   switch (event.type) {
     case 'position':
       return context.onConnected(event.cursor)

@@ -6,7 +6,7 @@ import { Backoff, sleep } from '../backoff.ts'
 import type { BrokerResponse } from '../brokers.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
 import { NaruError } from '../naru-error.ts'
-import { bufferBatch, type FeedContext, bufferOffsetResets } from './feed.ts'
+import { bufferBatch, type ConsumerTransportContext, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
 /** Maximum number of attempts per request. After that, the consumer reconnects. */
@@ -41,7 +41,7 @@ interface Request {
   timeoutMs?: number
 }
 
-export async function runHttpMemberFeed(context: FeedContext, signal: AbortSignal): Promise<void> {
+export async function runHttpGroupTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   const { membership } = context
   if (membership === null) throw new TypeError('a group member requires the group option')
   const polling = new HttpMemberSession(context, membership, signal)
@@ -72,7 +72,7 @@ export function isMemberRemoved(error: unknown): boolean {
  * Leaves the group without committing, for a consumer that closes while disconnected. If the request fails, the
  * coordinator removes the member after `sessionMs`.
  */
-export async function leaveGroup({ brokers }: FeedContext, membership: Membership): Promise<void> {
+export async function leaveGroup({ brokers }: ConsumerTransportContext, membership: Membership): Promise<void> {
   const { latestGeneration: generation, hasExplicitName } = membership
   const query = hasExplicitName && generation !== null ? { query: { generation } } : null
   await brokers.request(DISCONNECTED_LEAVE_TIMEOUT_MS, new AbortController().signal, (client, signal) =>
@@ -85,16 +85,16 @@ export async function leaveGroup({ brokers }: FeedContext, membership: Membershi
  * process.
  */
 export async function throwIfMemberReplaced(
-  { brokers, membership, requestTimeoutMs }: FeedContext,
+  { brokers, membership, requestTimeoutMs }: ConsumerTransportContext,
   stopping: AbortSignal,
 ): Promise<void> {
   if (membership === null || !membership.hasExplicitName || membership.latestGeneration === null) return
-  const asked = { body: { generation: membership.latestGeneration }, url: `${urlOf(membership)}/heartbeat` }
-  const answer = await brokers.request(requestTimeoutMs, stopping, (client, signal) =>
-    client.post({ ...asked, headers: { 'content-type': 'application/json' }, signal }),
+  const request = { body: { generation: membership.latestGeneration }, url: `${urlOf(membership)}/heartbeat` }
+  const response = await brokers.request(requestTimeoutMs, stopping, (client, signal) =>
+    client.post({ ...request, headers: { 'content-type': 'application/json' }, signal }),
   )
-  if (answer.kind === 'lost') throw brokers.unreachableError(answer.error)
-  if (answer.kind === 'refused' && answer.problem['replaced'] === true) throw NaruError.of(answer.problem)
+  if (response.kind === 'lost') throw brokers.unreachableError(response.error)
+  if (response.kind === 'refused' && response.problem['replaced'] === true) throw NaruError.of(response.problem)
 }
 
 function urlOf({ group, member }: Membership): string {
@@ -103,7 +103,7 @@ function urlOf({ group, member }: Membership): string {
 
 /** One session of a group member over HTTP, from joining the group until the consumer closes or has to reconnect. */
 class HttpMemberSession {
-  readonly #context: FeedContext
+  readonly #context: ConsumerTransportContext
   readonly #membership: Membership
   readonly #signal: AbortSignal
   readonly #path: string
@@ -112,7 +112,7 @@ class HttpMemberSession {
   /** The positions that the in-flight poll commits. */
   #inFlightCommit: PendingCommit | null = null
 
-  constructor(context: FeedContext, membership: Membership, signal: AbortSignal) {
+  constructor(context: ConsumerTransportContext, membership: Membership, signal: AbortSignal) {
     this.#context = context
     this.#membership = membership
     this.#signal = signal
@@ -207,9 +207,9 @@ class HttpMemberSession {
     if (done.offsets.length > 0) await this.#putOffsets({ offsets: done.offsets }, signal)
   }
 
-  #putOffsets(places: object, signal: AbortSignal): Promise<unknown> {
+  #putOffsets(offsets: object, signal: AbortSignal): Promise<unknown> {
     const { member } = this.#membership
-    const body = { member, generation: this.#generation, ...places }
+    const body = { member, generation: this.#generation, ...offsets }
     return this.#request({ method: 'put', path: '/offsets', body }, signal)
   }
 
@@ -220,7 +220,7 @@ class HttpMemberSession {
   async #applyAssignment(status: MemberStatus): Promise<void> {
     this.#addAssigned(status)
     const assigned = new Set(flattenPartitions(status.assignment).map(keyOf))
-    const dropped = this.#membership.assignedPartitions.filter((place) => !assigned.has(keyOf(place)))
+    const dropped = this.#membership.assignedPartitions.filter((groupPartition) => !assigned.has(keyOf(groupPartition)))
     if (dropped.length > 0) await Promise.race([this.#membership.revoked(dropped), this.#context.consumerStopped])
     this.#generation = status.generation
     this.#membership.generation = status.generation
@@ -233,8 +233,10 @@ class HttpMemberSession {
    * the assignment. Such partitions are added too, because their records may already have arrived.
    */
   #addAssigned({ assignment, revoke = [] }: MemberStatus): void {
-    const held = new Set(this.#membership.assignedPartitions.map(keyOf))
-    this.#membership.assigned(flattenPartitions([...assignment, ...revoke]).filter((place) => !held.has(keyOf(place))))
+    const owned = new Set(this.#membership.assignedPartitions.map(keyOf))
+    this.#membership.assigned(
+      flattenPartitions([...assignment, ...revoke]).filter((groupPartition) => !owned.has(keyOf(groupPartition))),
+    )
   }
 
   /** Adds the records of a poll response to the prefetch buffer, one batch per topic. */
@@ -263,15 +265,15 @@ class HttpMemberSession {
   async #request<Data>(request: Request, signal = this.#signal): Promise<Data> {
     const backoff = new Backoff(100, 2_000)
     for (let attempt = 1; ; attempt++) {
-      const answer = await this.#requestOnce<Data>(request, signal)
-      if (answer.kind === 'done') return answer.data
-      const isFinal = answer.kind === 'refused' && !answer.problem.retryable
+      const response = await this.#requestOnce<Data>(request, signal)
+      if (response.kind === 'done') return response.data
+      const isFinal = response.kind === 'refused' && !response.problem.retryable
       if (isFinal || attempt === ATTEMPTS_MAX || signal.aborted) {
-        throw answer.kind === 'lost'
-          ? this.#context.brokers.unreachableError(answer.error)
-          : NaruError.of(answer.problem)
+        throw response.kind === 'lost'
+          ? this.#context.brokers.unreachableError(response.error)
+          : NaruError.of(response.problem)
       }
-      await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), signal)
+      await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), signal)
     }
   }
 
@@ -280,7 +282,7 @@ class HttpMemberSession {
     signal: AbortSignal,
   ): Promise<BrokerResponse<Data>> {
     const { brokers, requestTimeoutMs } = this.#context
-    const answer = await brokers.request(timeoutMs ?? requestTimeoutMs, signal, (client, limited) =>
+    const response = await brokers.request(timeoutMs ?? requestTimeoutMs, signal, (client, limited) =>
       client[method]<{ 200: string }>({
         url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,
         ...(body === undefined ? null : { body, headers: { 'content-type': 'application/json' } }),
@@ -289,7 +291,7 @@ class HttpMemberSession {
         signal: limited,
       }),
     )
-    return answer.kind === 'done' ? { ...answer, data: this.#context.read(answer.data) as Data } : answer
+    return response.kind === 'done' ? { ...response, data: this.#context.read(response.data) as Data } : response
   }
 }
 

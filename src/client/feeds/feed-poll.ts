@@ -3,11 +3,11 @@
 import type { Fetched } from '../../../openapi/client/index.ts'
 import type { BrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { bufferBatch, type FeedContext, resumePosition, bufferOffsetResets } from './feed.ts'
+import { bufferBatch, type ConsumerTransportContext, resumePosition, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
 
-export async function runLongPollFeed(context: FeedContext, signal: AbortSignal): Promise<void> {
+export async function runLongPollTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await context.inbox.waitForCapacity(signal)
     if (!signal.aborted) await pollOnce(context, signal)
@@ -15,19 +15,19 @@ export async function runLongPollFeed(context: FeedContext, signal: AbortSignal)
 }
 
 /** Sends a single fetch request, for example to read a record that is too large for a WebSocket frame. */
-export async function pollOnce(context: FeedContext, signal: AbortSignal): Promise<void> {
-  const answer = await fetchRecords(context, signal)
-  if (answer.kind === 'lost') throw context.brokers.unreachableError(answer.error)
-  if (answer.kind === 'refused') throw NaruError.of(answer.problem)
-  context.brokers.switchToLeader(answer.leaderUrl)
-  bufferResponse(context, answer.data)
+export async function pollOnce(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
+  const response = await fetchRecords(context, signal)
+  if (response.kind === 'lost') throw context.brokers.unreachableError(response.error)
+  if (response.kind === 'refused') throw NaruError.of(response.problem)
+  context.brokers.switchToLeader(response.leaderUrl)
+  bufferResponse(context, response.data)
 }
 
 /**
  * Sends one fetch request. Its `clamp` parameter makes the broker skip deleted offsets instead of returning an error,
  * as it does for WebSockets and event streams.
  */
-async function fetchRecords(context: FeedContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
+async function fetchRecords(context: ConsumerTransportContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
   const { brokers, topics, partition, tags, isolation, inbox, requestTimeoutMs } = context
   const query = {
     ...resumePosition(context),
@@ -40,7 +40,7 @@ async function fetchRecords(context: FeedContext, signal: AbortSignal): Promise<
   }
   const isOne = topics.length === 1
   // Read the body as text, because the user may have supplied a custom JSON parser.
-  const answer = await brokers.request(requestTimeoutMs + POLL_WAIT_S * 1000, signal, (client, limited) =>
+  const response = await brokers.request(requestTimeoutMs + POLL_WAIT_S * 1000, signal, (client, limited) =>
     client.get<{ 200: string }>({
       url:
         partition !== null
@@ -55,11 +55,14 @@ async function fetchRecords(context: FeedContext, signal: AbortSignal): Promise<
       signal: limited,
     }),
   )
-  return answer.kind === 'done' ? { ...answer, data: context.read(answer.data) as Fetched } : answer
+  return response.kind === 'done' ? { ...response, data: context.read(response.data) as Fetched } : response
 }
 
 /** Adds a fetch response to the prefetch buffer: its resets, its records by topic, and the next cursor. */
-function bufferResponse(context: FeedContext, { records, cursor, caughtUp, partitions, resets }: Fetched): void {
+function bufferResponse(
+  context: ConsumerTransportContext,
+  { records, cursor, caughtUp, partitions, resets }: Fetched,
+): void {
   const before = context.inbox.cursor ?? ''
   context.onConnected(context.inbox.cursor)
   bufferOffsetResets(context, resets, before)

@@ -6,7 +6,13 @@ import { isProblem } from '../brokers.ts'
 import type { Reset } from '../consumer/prefetch-buffer.ts'
 import { NaruError } from '../naru-error.ts'
 import type { BrokerHangDetector } from '../hang-detector.ts'
-import { bufferBatch, type FeedContext, FrameTooSmallError, resumePosition, type ReceivedRecords } from './feed.ts'
+import {
+  bufferBatch,
+  type ConsumerTransportContext,
+  FrameTooSmallError,
+  resumePosition,
+  type ReceivedRecords,
+} from './feed.ts'
 import { throwIfMemberReplaced } from './feed-member.ts'
 import { type MemberMessage, WebSocketGroupMember } from './socket-member.ts'
 
@@ -34,7 +40,7 @@ export function hasWebSocket(): boolean {
   return typeof WebSocket === 'function'
 }
 
-export async function runWebSocketFeed(context: FeedContext, signal: AbortSignal): Promise<void> {
+export async function runWebSocketTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   await throwIfMemberReplaced(context, signal)
   return new Promise((resolve, reject) => {
     const following = new WebSocketSession(context, (error) => {
@@ -50,7 +56,7 @@ export async function runWebSocketFeed(context: FeedContext, signal: AbortSignal
 
 /** One WebSocket connection of a consumer, from connect to close. */
 class WebSocketSession {
-  readonly #context: FeedContext
+  readonly #context: ConsumerTransportContext
   readonly #onEnd: (error: Error | null) => void
   readonly #socket: WebSocket
   /** The group protocol handler. Null if the consumer is not in a group. */
@@ -65,7 +71,7 @@ class WebSocketSession {
   #owedBytes = 0
   #hasEnded = false
 
-  constructor(context: FeedContext, onEnd: (error: Error | null) => void) {
+  constructor(context: ConsumerTransportContext, onEnd: (error: Error | null) => void) {
     this.#context = context
     this.#onEnd = onEnd
     this.#watch = context.brokers.watch(() => this.end(new Error('the broker stopped responding to health checks')))
@@ -171,13 +177,13 @@ class WebSocketSession {
   #subscribe(): void {
     const { topics, partition, tags, isolation, inbox } = this.#context
     const filter = { ...(partition === null ? null : { partition }), ...(tags === null ? null : { tags }) }
-    const place =
+    const position =
       this.#member === null ? resumePosition(this.#context) : { ...this.#member.join(), from: this.#context.from }
     this.#send({
       op: 'subscribe',
       id: SUBSCRIPTION_ID,
       topics,
-      ...place,
+      ...position,
       ...filter,
       ...isolation,
       credit: inbox.freeCapacity,

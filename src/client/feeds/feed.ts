@@ -12,7 +12,7 @@ import { UnreadableValue } from '../consumer/value-parser.ts'
  * The consumer's state and callbacks that a transport (WebSocket, server-sent events or long polling) needs in order to
  * receive records.
  */
-export interface FeedContext {
+export interface ConsumerTransportContext {
   readonly brokers: BrokerSelector
   readonly inbox: PrefetchBuffer
   readonly topics: readonly string[]
@@ -40,7 +40,7 @@ export interface FeedContext {
 }
 
 /** Runs one connection, and resolves or throws when it ends. A non-retryable `NaruError` stops the consumer. */
-export type RecordFeed = (context: FeedContext, signal: AbortSignal) => Promise<void>
+export type ConsumerTransportLoop = (context: ConsumerTransportContext, signal: AbortSignal) => Promise<void>
 
 /** Thrown if a record is too large for a WebSocket frame and must be fetched over HTTP. */
 export class FrameTooSmallError extends Error {}
@@ -57,7 +57,11 @@ export interface ReceivedRecords {
  * Adds a batch to the prefetch buffer. If the user's parser threw on a record, only the preceding records are added,
  * and the consumer loop then throws that error.
  */
-export function bufferBatch({ inbox, membership }: FeedContext, received: ReceivedRecords, bytes: number): void {
+export function bufferBatch(
+  { inbox, membership }: ConsumerTransportContext,
+  received: ReceivedRecords,
+  bytes: number,
+): void {
   const { topic, cursor, caughtUp } = received
   const stamp = membership?.stamp ?? 0
   const badAt = received.records.findIndex(({ value }) => value instanceof UnreadableValue)
@@ -79,11 +83,15 @@ export function bufferBatch({ inbox, membership }: FeedContext, received: Receiv
  * Adds a response's offset resets (ranges that the broker skipped) to the prefetch buffer. The consumer handles them
  * before the response's records, so they carry the cursor from before the response.
  */
-export function bufferOffsetResets({ inbox }: FeedContext, resets: Fetched['resets'] = [], cursor: string): void {
+export function bufferOffsetResets(
+  { inbox }: ConsumerTransportContext,
+  resets: Fetched['resets'] = [],
+  cursor: string,
+): void {
   for (const reset of resets) inbox.push({ kind: 'reset', reset: { ...reset, cursor } })
 }
 
 /** Returns the resume position as the `cursor` or `from` parameter of a fetch or subscription. */
-export function resumePosition({ inbox, from }: FeedContext): { cursor: string } | { from: string } {
+export function resumePosition({ inbox, from }: ConsumerTransportContext): { cursor: string } | { from: string } {
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor }
 }

@@ -55,8 +55,8 @@ export async function scheduleDelayedRecord(
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
   } catch (error) {
     // An earlier attempt succeeded although its response was lost, and the record has since been delivered.
-    const isKept = error instanceof NaruError && error.code === 'already-delivered' && error.outcome === 'unknown'
-    if (isKept) return { topic, id, deliverAt: null }
+    const wasDelivered = error instanceof NaruError && error.code === 'already-delivered' && error.outcome === 'unknown'
+    if (wasDelivered) return { topic, id, deliverAt: null }
     throw error
   }
 }

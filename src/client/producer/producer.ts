@@ -211,7 +211,7 @@ export class Producer {
     const batch = this.#topic(topic).take(record)
     if (batch === null) {
       return this.#wait(topic, record).then(
-        (place) => void (place.batch.hasUnawaitedRecords = true),
+        (queued) => void (queued.batch.hasUnawaitedRecords = true),
         (error: unknown) => {
           if (error instanceof NaruError && error.code !== 'invalid-record') this.#failure ??= error
           throw error
@@ -418,14 +418,14 @@ export class Producer {
     const deadlineMs = Date.now() + settings.deliveryTimeoutMs
     const backoff = new Backoff(50, 2_000)
     for (;;) {
-      const answer = await brokers.request(settings.requestTimeoutMs, stopping, (client, signal) =>
+      const response = await brokers.request(settings.requestTimeoutMs, stopping, (client, signal) =>
         createProducer({ client, signal }),
       )
-      if (answer.kind === 'done') return answer.data
-      const waitMs = backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0)
-      const isFinal = answer.kind === 'refused' && !answer.problem.retryable
+      if (response.kind === 'done') return response.data
+      const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
+      const isFinal = response.kind === 'refused' && !response.problem.retryable
       if (isFinal || stopping.aborted || Date.now() + waitMs > deadlineMs) {
-        throw answer.kind === 'lost' ? brokers.unreachableError(answer.error) : NaruError.of(answer.problem)
+        throw response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
       }
       await sleep(waitMs, stopping)
     }

@@ -89,13 +89,13 @@ export class RecordEncoder {
     if (headers !== undefined) this.#headers(headers)
     if (tags !== undefined) spans.tags = checkedTags(tags)
     if (timestamp !== undefined) {
-      const fault = validateRecordTimestamp(timestamp)
-      if (fault !== null) throw invalidRecordError(fault)
+      const error = validateRecordTimestamp(timestamp)
+      if (error !== null) throw invalidRecordError(error)
       spans.timestamp = timestamp
     }
     if (ttlMs !== undefined) {
-      const fault = validateRecordTtl(ttlMs)
-      if (fault !== null) throw invalidRecordError(fault)
+      const error = validateRecordTtl(ttlMs)
+      if (error !== null) throw invalidRecordError(error)
       spans.ttlMs = ttlMs
     }
     if (spans.payloadBytes > limits.RECORD_BYTES_MAX) {
@@ -246,8 +246,8 @@ function checkedTags(tags: readonly string[]): readonly string[] {
   if (tags.length > limits.BATCH_TAGS_MAX)
     throw invalidRecordError(`a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
   for (const tag of tags) {
-    const fault = typeof tag === 'string' ? validateRecordTag(tag) : 'each tag must be a string'
-    if (fault !== null) throw invalidRecordError(fault)
+    const error = typeof tag === 'string' ? validateRecordTag(tag) : 'each tag must be a string'
+    if (error !== null) throw invalidRecordError(error)
   }
   return tags
 }
@@ -265,8 +265,8 @@ function bytesOf(value: unknown): Uint8Array | null {
 function checkText(text: string): void {
   if (text.length > limits.RECORD_BYTES_MAX)
     throw invalidRecordError(`a string in the record is longer than ${limits.RECORD_BYTES_MAX} bytes`)
-  const fault = validateSurrogatePairs(text)
-  if (fault !== null) throw invalidRecordError(fault)
+  const error = validateSurrogatePairs(text)
+  if (error !== null) throw invalidRecordError(error)
 }
 
 /**

@@ -34,36 +34,36 @@ export async function sendWithRetries<Data>(
     const { url } = brokers
     // A retry gets the full timeout, because the network may just be slow.
     const watched = isUncertain ? null : brokers.urlToMonitor(url)
-    const answer = await withRequestTimeout(
+    const response = await withRequestTimeout(
       settings.requestTimeoutMs,
       stopping,
       (signal) => toBrokerResponse(send(signal)),
       watched,
     )
-    if (answer.kind === 'done') return answer.data
-    if (answer.kind === 'lost') {
+    if (response.kind === 'done') return response.data
+    if (response.kind === 'lost') {
       isUncertain = true
       brokers.markFailed(url)
     } else {
-      if (answer.problem.outcome !== 'none') isUncertain = true
+      if (response.problem.outcome !== 'none') isUncertain = true
       // The broker may reject a retry before it checks for a duplicate request id. A rejection therefore does not prove
       // that an earlier attempt was not applied.
-      if (!answer.problem.retryable) throw NaruError.of(answer.problem, isUncertain ? 'unknown' : 'none')
+      if (!response.problem.retryable) throw NaruError.of(response.problem, isUncertain ? 'unknown' : 'none')
     }
-    const waitMs = backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0)
+    const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
     const isInTime = Date.now() + waitMs < deadlineMs
     if (isInTime) await sleep(waitMs, stopping)
-    if (!isInTime || stopping.aborted) throw deliveryTimeoutError(answer, isUncertain, context, operation)
+    if (!isInTime || stopping.aborted) throw deliveryTimeoutError(response, isUncertain, context, operation)
   }
 }
 
 function deliveryTimeoutError(
-  answer: Exclude<BrokerResponse<unknown>, { kind: 'done' }>,
+  response: Exclude<BrokerResponse<unknown>, { kind: 'done' }>,
   isUncertain: boolean,
   { settings, stopping, brokers }: RetriedRequestContext,
   operation: string,
 ): NaruError {
-  const reason = answer.kind === 'refused' ? NaruError.of(answer.problem) : brokers.unreachableError(answer.error)
+  const reason = response.kind === 'refused' ? NaruError.of(response.problem) : brokers.unreachableError(response.error)
   const why = stopping.aborted
     ? `The producer was closed before the ${operation} completed`
     : `The ${operation} timed out after ${settings.deliveryTimeoutMs} ms`

@@ -168,16 +168,16 @@ export class PartitionSendQueue {
       batch.isCompressed = true
     }
     const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
-    let verdict: AttemptResult = 'again'
-    for (let attempts = 0; verdict === 'again'; attempts++) {
-      if (this.#needsNewIdentity && !batch.isUncertain) verdict = 'aside'
+    let result: AttemptResult = 'again'
+    for (let attempts = 0; result === 'again'; attempts++) {
+      if (this.#needsNewIdentity && !batch.isUncertain) result = 'aside'
       else {
         this.#context.sent(batch, attempts > 0)
-        verdict = await this.#handleResponse(batch, await this.#attempt(batch), backoff)
+        result = await this.#handleResponse(batch, await this.#attempt(batch), backoff)
       }
     }
     this.#inFlight.splice(this.#inFlight.indexOf(batch), 1)
-    if (verdict === 'aside') this.#toRenumber.push(batch)
+    if (result === 'aside') this.#toRenumber.push(batch)
     if (this.#needsNewIdentity && this.#inFlight.length === 0) await this.#resetIdentity()
     this.#pump()
   }

@@ -96,7 +96,7 @@ export class TopicSendQueues {
 
   /** All batches whose outcome is not yet known. */
   get batches(): readonly PendingBatch[] {
-    return [...this.#queues.values(), ...this.#retiredQueues].flatMap((lane) => lane.batches)
+    return [...this.#queues.values(), ...this.#retiredQueues].flatMap((queue) => queue.batches)
   }
 
   get waitingCount(): number {
@@ -140,7 +140,7 @@ export class TopicSendQueues {
 
   /** Closes the open batches of all partitions, for a flush. */
   finish(): void {
-    for (const lane of this.#queues.values()) lane.finish()
+    for (const queue of this.#queues.values()) queue.finish()
   }
 
   /** Invalidates the partition metadata, so that it is reloaded before the next record is sent. */
@@ -153,7 +153,7 @@ export class TopicSendQueues {
     this.finish()
     this.#route = null
     this.#wasDeleted = true
-    this.#retiredQueues = [...this.#queues.values(), ...this.#retiredQueues].filter((lane) => lane.batches.length > 0)
+    this.#retiredQueues = [...this.#queues.values(), ...this.#retiredQueues].filter((queue) => queue.batches.length > 0)
     this.#queues.clear()
     this.#sticky = null
   }
@@ -169,17 +169,17 @@ export class TopicSendQueues {
     const spans = this.#encoder.encode(record)
     const nowMs = Date.now()
     const { partition } = record
-    let lane: PartitionSendQueue
+    let queue: PartitionSendQueue
     if (partition !== undefined) {
       if (!route.partitions.includes(partition)) throw unknownPartitionError(this.name, partition, route)
-      lane = this.#queueFor(partition, route)
+      queue = this.#queueFor(partition, route)
     } else if (spans.keyStart >= 0) {
-      lane = this.#queueFor(route.slots.partitionOf(hashSlotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
+      queue = this.#queueFor(route.slots.partitionOf(hashSlotOfKey(spans.key, spans.keyStart, spans.keyEnd)), route)
     } else {
-      lane = this.#stickyQueue(route)
+      queue = this.#stickyQueue(route)
     }
     const costBytes = spans.payloadBytes + RECORD_OVERHEAD_BYTES
-    const batch = lane.add(spans, nowMs)
+    const batch = queue.add(spans, nowMs)
     batch.costBytes += costBytes
     this.#budget.usedBytes += costBytes
     if (nowMs - route.loadedAtMs > this.#context.metadataMs && !this.#isLoading) void this.#load()
@@ -187,12 +187,12 @@ export class TopicSendQueues {
   }
 
   #queueFor(partition: number, { identity, leaderUrls }: TopicMetadata): PartitionSendQueue {
-    let lane = this.#queues.get(partition)
-    if (lane === undefined) {
-      lane = new PartitionSendQueue(this.#context, this.name, partition, identity, leaderUrls.get(partition) ?? null)
-      this.#queues.set(partition, lane)
+    let queue = this.#queues.get(partition)
+    if (queue === undefined) {
+      queue = new PartitionSendQueue(this.#context, this.name, partition, identity, leaderUrls.get(partition) ?? null)
+      this.#queues.set(partition, queue)
     }
-    return lane
+    return queue
   }
 
   /**
@@ -224,7 +224,7 @@ export class TopicSendQueues {
       const leaderUrls = new Map(
         topic.partitions.map(({ partition, leaderUrl }) => [partition, brokers.usableLeaderUrl(leaderUrl)] as const),
       )
-      for (const lane of this.#queues.values()) lane.setLeaderUrl(leaderUrls.get(lane.partition) ?? null)
+      for (const queue of this.#queues.values()) queue.setLeaderUrl(leaderUrls.get(queue.partition) ?? null)
       this.#route = {
         partitions,
         leaderUrls,
@@ -249,27 +249,27 @@ export class TopicSendQueues {
     const backoff = new Backoff(50, 2_000)
     for (;;) {
       const url = brokers.url
-      const ask = (signal: AbortSignal) => this.#requestMetadata(url, signal)
-      const answer = await withRequestTimeout(settings.requestTimeoutMs, stopping, ask, brokers.urlToMonitor(url))
-      if (answer.kind === 'done') return answer.data
-      if (answer.kind === 'lost') brokers.markFailed(url)
-      if (answer.kind === 'refused' && !answer.problem.retryable) throw NaruError.of(answer.problem)
-      await sleep(backoff.next(answer.kind === 'refused' ? answer.retryAfterMs : 0), stopping)
+      const send = (signal: AbortSignal) => this.#requestMetadata(url, signal)
+      const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, brokers.urlToMonitor(url))
+      if (response.kind === 'done') return response.data
+      if (response.kind === 'lost') brokers.markFailed(url)
+      if (response.kind === 'refused' && !response.problem.retryable) throw NaruError.of(response.problem)
+      await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
       // Stop retrying once the deadlines of all waiting records have passed.
       if (stopping.aborted || (this.#waiting.count === 0 && this.#route === null)) {
-        throw answer.kind === 'lost' ? brokers.unreachableError(answer.error) : NaruError.of(answer.problem)
+        throw response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
       }
     }
   }
 
   async #requestMetadata(url: string, signal: AbortSignal): Promise<BrokerResponse<Topic>> {
-    const asked = { client: this.#context.brokers.client(url), path: { topic: this.name }, signal }
-    const answer = await toBrokerResponse<Topic>(getTopic(asked))
-    const isMissing = answer.kind === 'refused' && answer.problem.code === 'unknown-topic'
-    if (!isMissing || !this.#context.createsTopics) return answer
+    const request = { client: this.#context.brokers.client(url), path: { topic: this.name }, signal }
+    const response = await toBrokerResponse<Topic>(getTopic(request))
+    const isMissing = response.kind === 'refused' && response.problem.code === 'unknown-topic'
+    if (!isMissing || !this.#context.createsTopics) return response
     // The broker decides whether producing creates a topic, and with which settings.
-    const created = await toBrokerResponse(produce({ ...asked, body: { records: [] } }))
-    return created.kind === 'done' ? toBrokerResponse<Topic>(getTopic(asked)) : created
+    const created = await toBrokerResponse(produce({ ...request, body: { records: [] } }))
+    return created.kind === 'done' ? toBrokerResponse<Topic>(getTopic(request)) : created
   }
 
   #expire(): void {

@@ -82,15 +82,15 @@ export interface GrantValidationError {
  * because the grant names no resource for them.
  */
 export function validateGrants(grants: readonly Grant[]): GrantValidationError[] {
-  const faults: GrantValidationError[] = []
-  if (grants.length > GRANTS_MAX) faults.push({ pointer: '', message: `at most ${GRANTS_MAX} grants are allowed` })
+  const errors: GrantValidationError[] = []
+  if (grants.length > GRANTS_MAX) errors.push({ pointer: '', message: `at most ${GRANTS_MAX} grants are allowed` })
   for (const [at, { actions, topics, groups, cluster }] of grants.entries()) {
     for (const [kind, patterns = []] of [['topics', topics] as const, ['groups', groups] as const]) {
       if (patterns.length > GRANT_PATTERNS_MAX)
-        faults.push({ pointer: `/${at}/${kind}`, message: `at most ${GRANT_PATTERNS_MAX} patterns are allowed` })
+        errors.push({ pointer: `/${at}/${kind}`, message: `at most ${GRANT_PATTERNS_MAX} patterns are allowed` })
       for (const [i, pattern] of patterns.entries()) {
         const message = validatePattern(pattern, kind)
-        if (message !== null) faults.push({ pointer: `/${at}/${kind}/${i}`, message })
+        if (message !== null) errors.push({ pointer: `/${at}/${kind}/${i}`, message })
       }
     }
     for (const [i, action] of actions.entries()) {
@@ -101,10 +101,10 @@ export function validateGrants(grants: readonly Grant[]): GrantValidationError[]
       ]
       if (needs.some(({ isThere }) => isThere)) continue
       const message = `a grant with the action ${action} must also have ${needs.map(({ name }) => name).join(' or ')}`
-      faults.push({ pointer: `/${at}/actions/${i}`, message })
+      errors.push({ pointer: `/${at}/actions/${i}`, message })
     }
   }
-  return faults
+  return errors
 }
 
 function validatePattern(pattern: string, kind: 'topics' | 'groups'): string | null {

@@ -6,7 +6,7 @@ import { ArchiveMachine, type ArchivedStartOffset, type ArchiveTopicLookup } fro
 import { type ArchiveRecord, archiveRecordCodec } from './machine/records.ts'
 import { ARCHIVE_TOPIC } from '../cluster/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
-import { ArchiveError, type Clock, type Events } from '../ports/index.ts'
+import { ArchiveError, type Clock, type EventLogger } from '../ports/index.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
@@ -21,7 +21,7 @@ const SWEEP_INTERVAL_MS = 10_000
 
 export interface ArchiveCoordinatorContext {
   readonly clock: Clock
-  readonly events: Events
+  readonly events: EventLogger
   readonly timers: Timers
   readonly pen: StateBatchEncoder
   /**
@@ -122,7 +122,7 @@ export class ArchiveCoordinator {
     while (!this.#coordinator.hasEnded) {
       const reply = await this.submit({ kind: 'read-dead' })
       if (reply.kind !== 'dead-read') return
-      const gone: string[] = []
+      const removed: string[] = []
       const due = reply.objects.filter(({ object, until }) => until <= clock.now() || !this.#removed.has(object))
       // Another cluster may have taken over the storage, including these objects.
       if (due.length === 0 || !(await this.#context.isStillOurs())) return
@@ -131,14 +131,14 @@ export class ArchiveCoordinator {
         const isLast = until <= clock.now()
         await store.remove(object)
         this.#removed.add(object)
-        if (isLast) gone.push(object)
+        if (isLast) removed.push(object)
       }
       // Check again that this cluster owns the storage. If the archive disk was unmounted, the deletions ran against
       // the empty mount point and reported success, although the objects still exist.
-      if (gone.length === 0 || !(await this.#context.isStillOurs())) return
-      const forgotten = await this.submit({ kind: 'forget-dead', objects: gone })
+      if (removed.length === 0 || !(await this.#context.isStillOurs())) return
+      const forgotten = await this.submit({ kind: 'forget-dead', objects: removed })
       if (forgotten.kind !== 'dead-forgotten') return
-      for (const object of gone) this.#removed.delete(object)
+      for (const object of removed) this.#removed.delete(object)
     }
   }
 }

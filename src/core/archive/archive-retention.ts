@@ -10,7 +10,7 @@ import { archivedLogOf } from './archived-log.ts'
 const TICK_MS = 5_000
 
 /** A locally led partition that has archiving enabled, or had it enabled earlier. */
-export interface ArchivedReplica {
+export interface ArchiveEnabledReplica {
   readonly replica: Replica
   readonly config: Readonly<TopicConfig>
 }
@@ -18,7 +18,7 @@ export interface ArchivedReplica {
 export interface ArchiveRetentionContext {
   readonly clock: Clock
   readonly timers: Timers
-  archived(): Iterable<ArchivedReplica>
+  archived(): Iterable<ArchiveEnabledReplica>
   /** Checks whether this cluster owns the storage. The result may be cached. */
   isOurs(): Promise<boolean>
   /** Returns whether this cluster owned the archive storage at the last completed check. */

@@ -1,14 +1,14 @@
 // Wraps the archive storage with a concurrency limit, timeouts and retries. It records the current storage error, so
 // that operators can see it and uploads can back off.
 
-import { Budget } from '../base/index.ts'
+import { WeightedSemaphore } from '../base/index.ts'
 import { RECORD_OBJECT_PREFIX } from './machine/names.ts'
 import type { Timers } from '../timers/index.ts'
 import {
-  type Archive,
+  type ArchiveStorage,
   ArchiveError,
   type Counter,
-  type Events,
+  type EventLogger,
   type Histogram,
   type ListedObject,
   type Meter,
@@ -47,9 +47,9 @@ export interface ArchiveStorageFailure {
 }
 
 export interface ArchiveStoreContext {
-  readonly archive: Archive
+  readonly archive: ArchiveStorage
   readonly timers: Timers
-  readonly events: Events
+  readonly events: EventLogger
   readonly meter: Meter
   nowMs(): number
 }
@@ -62,7 +62,7 @@ export class ArchiveStore {
     OperationCategory,
     { readonly problem: ArchiveStorageFailure; readonly lapsesMs: number }
   >()
-  readonly #reads = new Budget('reads of the archive', CONCURRENT_READS_MAX)
+  readonly #reads = new WeightedSemaphore('reads of the archive', CONCURRENT_READS_MAX)
   /** Callbacks that each abort a pending call or a retry delay. */
   readonly #calls = new Set<(error: ArchiveError) => void>()
   #isClosed = false
@@ -91,9 +91,9 @@ export class ArchiveStore {
     return [...this.#problems.values()].at(-1)?.problem ?? null
   }
 
-  /** Records the result of reading back an uploaded object. `fault` is null if the object is intact. */
-  recordReadBackResult(fault: string | null): void {
-    this.#recordResult('check', fault === null ? null : new ArchiveError('unavailable', fault))
+  /** Records the result of reading back an uploaded object. `problem` is null if the object is intact. */
+  recordReadBackResult(problem: string | null): void {
+    this.#recordResult('check', problem === null ? null : new ArchiveError('unavailable', problem))
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
@@ -148,7 +148,11 @@ export class ArchiveStore {
     for (const end of this.#calls) end(storeClosedError())
   }
 
-  async #call<T>(op: Operation, run: (archive: Archive) => Promise<T>, work: OperationCategory = op): Promise<T> {
+  async #call<T>(
+    op: Operation,
+    run: (archive: ArchiveStorage) => Promise<T>,
+    work: OperationCategory = op,
+  ): Promise<T> {
     if (this.#isClosed) throw storeClosedError()
     const { timers, archive } = this.#context
     const startedMs = timers.nowMs()

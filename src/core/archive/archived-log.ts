@@ -9,15 +9,15 @@
 import type { Borrowed, BorrowedBytesCallback } from '../base/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchivedPartitionId } from './machine/names.ts'
-import type { ArchivedPart } from './machine/records.ts'
+import type { ArchivedObjectMetadata } from './machine/records.ts'
 import type { TopicConfig } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { PartitionReadResult, CoordinatorRefusal } from '../contracts/index.ts'
-import type { ArchivedPartReader } from './part-reader.ts'
+import type { ArchivedObjectReader } from './part-reader.ts'
 import type { ArchiveTier, Replica } from '../replicas/index.ts'
 
 /** The properties of the local log that its archive depends on. */
-export interface LocalLog {
+export interface LocalLogState {
   readonly localStartOffset: number
   readonly leaderEpoch: number
 }
@@ -28,13 +28,13 @@ export type ArchiveRetention = Pick<TopicConfig, 'archiveRetentionMs' | 'archive
 export interface ArchivedLogContext {
   readonly timers: Timers
   /** Null if this broker has no archive storage and therefore cannot read archived records. */
-  readonly parts: ArchivedPartReader | null
-  readonly ask: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | CoordinatorRefusal>
+  readonly parts: ArchivedObjectReader | null
+  readonly callCoordinator: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | CoordinatorRefusal>
   /**
    * Waits until the limit on concurrent metadata loads allows another load. Resolves to a function that the caller must
    * call when its load ends.
    */
-  turn(): Promise<() => void>
+  waitForReadSlot(): Promise<() => void>
 }
 
 const LOAD_RETRY_INTERVAL_MS = 500
@@ -50,15 +50,15 @@ export function archivedLogOf({ archive }: Replica): ArchivedLog | null {
 export class ArchivedLog implements ArchiveTier {
   readonly name: ArchivedPartitionId
   readonly #context: ArchivedLogContext
-  readonly #local: LocalLog
+  readonly #local: LocalLogState
   #isLoaded = false
   #isEnded = false
   #startOffset = 0
   /** The archived parts, contiguous and in offset order. */
-  #parts: ArchivedPart[] = []
+  #parts: ArchivedObjectMetadata[] = []
   #loading: Promise<void>
 
-  constructor(name: ArchivedPartitionId, local: LocalLog, context: ArchivedLogContext) {
+  constructor(name: ArchivedPartitionId, local: LocalLogState, context: ArchivedLogContext) {
     this.name = name
     this.#local = local
     this.#context = context
@@ -70,7 +70,7 @@ export class ArchivedLog implements ArchiveTier {
     return this.#isLoaded
   }
 
-  get parts(): readonly ArchivedPart[] {
+  get parts(): readonly ArchivedObjectMetadata[] {
     return this.#parts
   }
 
@@ -115,7 +115,7 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /** Appends a part that this leader uploaded, after its `add-part` command was committed. */
-  added(part: ArchivedPart): void {
+  added(part: ArchivedObjectMetadata): void {
     if (this.#parts.length === 0) this.#startOffset = Math.max(this.#startOffset, part.baseOffset)
     this.#parts.push(part)
   }
@@ -144,7 +144,12 @@ export class ArchivedLog implements ArchiveTier {
   async #commitStartOffset(startOffset: number): Promise<boolean> {
     for (;;) {
       const { leaderEpoch } = this.#local
-      const reply = await this.#context.ask({ kind: 'raise-archive', ...this.name, leaderEpoch, startOffset })
+      const reply = await this.#context.callCoordinator({
+        kind: 'raise-archive',
+        ...this.name,
+        leaderEpoch,
+        startOffset,
+      })
       // The `__archive` topic does not exist yet.
       if (reply.kind === 'archive-read') break
       if (reply.kind !== 'archive-raised') return false
@@ -179,7 +184,11 @@ export class ArchivedLog implements ArchiveTier {
    * Reads archived batches, starting with the batch that contains offset `from`, and passes them to `use`. The bytes
    * are valid only during that call. `from` must be below the start offset of the local log.
    */
-  async lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult> {
+  async readBorrowed(
+    from: number,
+    bytesMax: number,
+    use: BorrowedBytesCallback<Uint8Array>,
+  ): Promise<PartitionReadResult> {
     if (!(await this.known()) || this.#context.parts === null) return UNAVAILABLE
     const part = this.#partAt(from)
     if (part === null || from < this.startOffset) return { kind: 'below-start', startOffset: this.startOffset }
@@ -217,9 +226,10 @@ export class ArchivedLog implements ArchiveTier {
     for (const { baseOffset, nextOffset, records } of this.#parts.toReversed()) {
       if (baseOffset >= local || records === 0) continue
       const end = Math.min(nextOffset, local)
-      const held = Math.ceil((records * (end - baseOffset)) / (nextOffset - baseOffset))
-      if (held >= left) return Math.max(this.startOffset, end - Math.ceil((left * (end - baseOffset)) / held))
-      left -= held
+      const archivedCount = Math.ceil((records * (end - baseOffset)) / (nextOffset - baseOffset))
+      if (archivedCount >= left)
+        return Math.max(this.startOffset, end - Math.ceil((left * (end - baseOffset)) / archivedCount))
+      left -= archivedCount
     }
     return this.startOffset
   }
@@ -240,7 +250,7 @@ export class ArchivedLog implements ArchiveTier {
     this.#isEnded = true
   }
 
-  #partAt(offset: number): ArchivedPart | null {
+  #partAt(offset: number): ArchivedObjectMetadata | null {
     const part = this.#parts[this.#indexOf(offset)]
     return part !== undefined && part.baseOffset <= offset ? part : null
   }
@@ -265,11 +275,11 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   async #tryLoad(): Promise<boolean> {
-    const done = await this.#context.turn()
+    const done = await this.#context.waitForReadSlot()
     try {
-      const parts: ArchivedPart[] = []
+      const parts: ArchivedObjectMetadata[] = []
       for (let from = 0; ; from = parts.at(-1)!.nextOffset) {
-        const reply = await this.#context.ask({ kind: 'read-archive', ...this.name, from })
+        const reply = await this.#context.callCoordinator({ kind: 'read-archive', ...this.name, from })
         if (reply.kind !== 'archive-read') return false
         parts.push(...reply.parts)
         if (reply.isMore) continue

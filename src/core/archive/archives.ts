@@ -7,7 +7,7 @@
 // A broker without archive storage can still be a leader or a coordinator. It never deletes unarchived records, and it
 // rejects reads that need the storage.
 
-import { Budget, forEachTimeSliced, isInternalName, type TopicId } from '../base/index.ts'
+import { WeightedSemaphore, forEachTimeSliced, isInternalName, type TopicId } from '../base/index.ts'
 import { archivedPartitionKey, type ArchivedPartitionId } from './machine/names.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import type { ArchiveTopicLookup } from './machine/archive-machine.ts'
@@ -16,12 +16,12 @@ import {
   ARCHIVE_TOPIC,
   type ClusterImage,
   isArchived,
-  mayBeArchived,
+  mayTopicBeArchived,
   type TopicCommand,
   type TopicReply,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Archive, Clock, Codec, Events, Meter, Random } from '../ports/index.ts'
+import type { ArchiveStorage, Clock, Codec, EventLogger, Meter, Random } from '../ports/index.ts'
 import {
   type CoordinatedService,
   CoordinatorRegistry,
@@ -30,24 +30,24 @@ import {
 } from '../coordinator/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal, ReaderScheduler } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
-import { TopicRoute } from '../replicas/index.ts'
+import { TopicRoutingTable } from '../replicas/index.ts'
 import { ArchiveCoordinator } from './archive-coordinator.ts'
 import { type ArchiveStorageFailure, ArchiveStore } from './archive-store.ts'
 import { ArchivedLog, type ArchivedLogContext } from './archived-log.ts'
 import { MetadataBackup } from './backup.ts'
 import { BlockCache } from './block-cache.ts'
-import { ArchiveOwnership } from './ownership.ts'
-import { ArchivedPartReader } from './part-reader.ts'
-import { ArchiveRestore, type ArchiveRestoreRequest, type RestoreProgress } from './restore.ts'
+import { ArchiveOwnershipChecker } from './ownership.ts'
+import { ArchivedObjectReader } from './part-reader.ts'
+import { ArchiveRestoreJob, type ArchiveRestoreRequest, type RestoreProgress } from './restore.ts'
 import { measureUnarchivedBacklog, type UnarchivedBacklog } from './unarchived.ts'
 import { type PendingUploads, ArchiveUploader } from './uploads.ts'
-import { type ArchivedReplica, ArchiveRetentionTask } from './archive-retention.ts'
+import { type ArchiveEnabledReplica, ArchiveRetentionTask } from './archive-retention.ts'
 import { type ArchiveVerifyResult, verifyArchivedObjects } from './verify.ts'
 import type { ArchiveCommandSender } from './peer-commands.ts'
 
 /** The archive storage of this broker and the size of its block cache. */
 export interface ArchiveStorageOptions {
-  readonly archive: Archive
+  readonly archive: ArchiveStorage
   readonly cacheBytes: number
 }
 
@@ -66,7 +66,7 @@ export interface ArchiveStatus {
   readonly address: string
   readonly state: ArchiveState
   readonly problem: ArchiveStorageFailure | null
-  readonly ownership: ArchiveOwnership['fault']
+  readonly ownership: ArchiveOwnershipChecker['problem']
   readonly pending: PendingUploads
 }
 
@@ -77,13 +77,13 @@ export interface ArchiveServiceOptions extends CoordinatorRegistryContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly random: Random
-  readonly events: Events
+  readonly events: EventLogger
   readonly meter: Meter
   readonly timers: Timers
   /** Schedules archive reads across event-loop ticks. */
-  readonly turns: ReaderScheduler
+  readonly readerScheduler: ReaderScheduler
   readonly topics: ArchiveTopicLookup
-  readonly askOther: ArchiveCommandSender
+  readonly callRemoteCoordinator: ArchiveCommandSender
   readonly hasLease: () => boolean
   readonly groups: GroupService
   readonly isController: () => boolean
@@ -109,12 +109,12 @@ export class ArchiveService implements CoordinatedService {
   readonly #options: ArchiveServiceOptions
   readonly #coordinators: CoordinatorRegistry<ArchiveCoordinator>
   readonly #logs: ArchivedLogContext
-  readonly #loads = new Budget('loads of what is archived', CONCURRENT_LOADS_MAX)
+  readonly #loads = new WeightedSemaphore('loads of what is archived', CONCURRENT_LOADS_MAX)
   readonly #uploads: ArchiveUploader | null
   readonly #upkeep: ArchiveRetentionTask
-  readonly #ownership: ArchiveOwnership | null
+  readonly #ownership: ArchiveOwnershipChecker | null
   readonly #backup: MetadataBackup | null
-  #restore: ArchiveRestore | null = null
+  #restore: ArchiveRestoreJob | null = null
   /** Whether this broker has led a partition that may be archived since it started. */
   #hasArchived = false
 
@@ -123,19 +123,20 @@ export class ArchiveService implements CoordinatedService {
     this.#options = options
     const nowMs = (): number => clock.now()
     this.store = storage && new ArchiveStore({ archive: storage.archive, timers, events, meter, nowMs })
-    const cache = this.store && new BlockCache(this.store, options.turns, timers, storage!.cacheBytes, meter)
+    const cache = this.store && new BlockCache(this.store, options.readerScheduler, timers, storage!.cacheBytes, meter)
     if (cache !== null) {
       meter.gauge('naru_budget_used_bytes', () => cache.usedBytes, { pool: 'archive' })
       meter.gauge('naru_budget_limit_bytes', () => cache.limitBytes, { pool: 'archive' })
     }
-    const ask = (command: ArchivedLogCommand): ReturnType<ArchivedLogContext['ask']> => this.#callCoordinator(command)
+    const request = (command: ArchivedLogCommand): ReturnType<ArchivedLogContext['callCoordinator']> =>
+      this.#callCoordinator(command)
     const isStillOurs = (): Promise<boolean> => this.#ownership!.isStillOurs()
-    const parts = cache && new ArchivedPartReader(cache, codec, events, isStillOurs)
-    this.#logs = { timers, ask, parts, turn: () => this.#acquireLoadSlot() }
+    const parts = cache && new ArchivedObjectReader(cache, codec, events, isStillOurs)
+    this.#logs = { timers, callCoordinator: request, parts, waitForReadSlot: () => this.#acquireLoadSlot() }
     const image = (): ClusterImage => options.routes.image
     const { store } = this
     const { clusterId, groups, isController } = options
-    this.#ownership = store && new ArchiveOwnership({ store, clusterId, timers, events, image })
+    this.#ownership = store && new ArchiveOwnershipChecker({ store, clusterId, timers, events, image })
     const isOurs = (): Promise<boolean> => this.#ownership!.isOurs()
     this.#backup =
       store &&
@@ -173,7 +174,7 @@ export class ArchiveService implements CoordinatedService {
         codec,
         random,
         timers,
-        ask,
+        callCoordinator: request,
         isOurs,
         isStillOurs,
         archived: () => this.#archivedReplicas(),
@@ -187,7 +188,7 @@ export class ArchiveService implements CoordinatedService {
         meter.gauge('naru_archive_state', () => (this.#state === state ? 1 : 0), { state })
       }
     }
-    const wasOurs = (): boolean => this.#ownership!.fault === null
+    const wasOurs = (): boolean => this.#ownership!.problem === null
     this.#upkeep = new ArchiveRetentionTask({
       clock,
       timers,
@@ -208,7 +209,13 @@ export class ArchiveService implements CoordinatedService {
   get status(): ArchiveStatus | null {
     if (this.store === null) return null
     const { address, problem } = this.store
-    return { address, state: this.#state, problem, ownership: this.#ownership!.fault, pending: this.#uploads!.pending }
+    return {
+      address,
+      state: this.#state,
+      problem,
+      ownership: this.#ownership!.problem,
+      pending: this.#uploads!.pending,
+    }
   }
 
   /** Measures the unarchived records of the partitions that this broker leads. */
@@ -225,7 +232,7 @@ export class ArchiveService implements CoordinatedService {
   /** The state of the storage. Must be read only if this broker has storage. */
   get #state(): ArchiveState {
     const problem = this.store!.problem?.code ?? null
-    if (problem === null) return this.#ownership!.fault ?? 'ok'
+    if (problem === null) return this.#ownership!.problem ?? 'ok'
     return problem === 'refused' ? 'refused' : 'unavailable'
   }
 
@@ -247,7 +254,7 @@ export class ArchiveService implements CoordinatedService {
   async verify(name: ArchivedPartitionId, from: number): Promise<ArchiveVerifyResult | 'no-storage' | 'loading'> {
     const { clock, codec, timers } = this.#options
     if (this.store === null) return 'no-storage'
-    const context = { store: this.store, clock, codec, timers, ask: this.#logs.ask }
+    const context = { store: this.store, clock, codec, timers, callCoordinator: this.#logs.callCoordinator }
     return (await verifyArchivedObjects(context, name, from)) ?? 'loading'
   }
 
@@ -255,11 +262,11 @@ export class ArchiveService implements CoordinatedService {
    * Starts restoring from the archive of a lost cluster, or returns the progress of an existing restore. Returns null
    * if this broker has no storage.
    */
-  async restore(ask: ArchiveRestoreRequest): Promise<Readonly<RestoreProgress> | null> {
+  async restore(request: ArchiveRestoreRequest): Promise<Readonly<RestoreProgress> | null> {
     const { clock, codec, timers, clusterId, groups, routes, submit } = this.#options
     if (this.store === null) return null
     if (this.#restore === null || this.#restore.progress.state === 'refused') {
-      this.#restore = new ArchiveRestore(
+      this.#restore = new ArchiveRestoreJob(
         {
           store: this.store,
           clock,
@@ -270,9 +277,9 @@ export class ArchiveService implements CoordinatedService {
           submit,
           ownership: this.#ownership!,
           image: () => routes.image,
-          ask: (command) => this.#callCoordinator(command),
+          callCoordinator: (command) => this.#callCoordinator(command),
         },
-        ask,
+        request,
       )
     }
     const pause = timers.sleep(RESTORE_RESPONSE_WAIT_MS)
@@ -285,7 +292,7 @@ export class ArchiveService implements CoordinatedService {
     if (name === ARCHIVE_TOPIC) this.#coordinators.syncWithMetadata()
     if (isInternalName(name)) return
     const route = this.#options.routes.routeOf(name)
-    if (!(route instanceof TopicRoute) || !mayBeArchived(route.topic.config, route.config)) return
+    if (!(route instanceof TopicRoutingTable) || !mayTopicBeArchived(route.topic.config, route.config)) return
     for (const replica of route.replicas) {
       this.#hasArchived = true
       replica.archive ??= new ArchivedLog(
@@ -324,8 +331,10 @@ export class ArchiveService implements CoordinatedService {
 
   async #callCoordinator(command: ArchivedLogCommand): Promise<ArchivedLogReply | CoordinatorRefusal> {
     if (this.#options.routes.image.featureLevel < ARCHIVE_FEATURE_LEVEL) return EMPTY_ARCHIVE_REPLY
-    const here = await this.handleLocally(command)
-    return here.kind === 'not-coordinator' ? this.#options.askOther(here, command) : here
+    const localResult = await this.handleLocally(command)
+    return localResult.kind === 'not-coordinator'
+      ? this.#options.callRemoteCoordinator(localResult, command)
+      : localResult
   }
 
   async #acquireLoadSlot(): Promise<() => void> {
@@ -333,13 +342,13 @@ export class ArchiveService implements CoordinatedService {
     return () => this.#loads.release(1)
   }
 
-  *#archivedReplicas(): Iterable<ArchivedReplica> {
+  *#archivedReplicas(): Iterable<ArchiveEnabledReplica> {
     const { image } = this.#options.routes
     if (image.featureLevel < ARCHIVE_FEATURE_LEVEL) return
     for (const { id } of image.topics()) yield* this.#archivedReplicasOf(id)
   }
 
-  *#archivedReplicasOf(topicId: TopicId): Iterable<ArchivedReplica> {
+  *#archivedReplicasOf(topicId: TopicId): Iterable<ArchiveEnabledReplica> {
     const route = this.#options.routes.route(topicId)
     if (route === null) return
     const { config } = route

@@ -16,7 +16,7 @@ import type { ArchiveStore } from './archive-store.ts'
 import { encodeLineDelimitedObject } from './line-objects.ts'
 
 export const CLUSTER_METADATA_OBJECT_NAME = 'cluster'
-export const LAST_SEEN_OBJECT_NAME = 'seen'
+export const CLUSTER_LAST_SEEN_OBJECT_NAME = 'seen'
 export const GROUP_OFFSETS_OBJECT_PREFIX = 'groups/'
 export const START_OFFSETS_OBJECT_PREFIX = 'starts/'
 /**
@@ -96,7 +96,7 @@ export class MetadataBackup {
     if (isDue) await this.#writePositions()
     if (this.#task.isClosed || !isController()) return
     if (image !== this.#image) await this.#put(CLUSTER_METADATA_OBJECT_NAME, await encodeClusterMetadata(image, clock))
-    await store.put(LAST_SEEN_OBJECT_NAME, encoder.encode(`${clock.now()}\n`))
+    await store.put(CLUSTER_LAST_SEEN_OBJECT_NAME, encoder.encode(`${clock.now()}\n`))
     this.#image = image
   }
 

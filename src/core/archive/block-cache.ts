@@ -2,7 +2,7 @@
 // share one storage request. In-flight blocks count toward the memory limit. If the budget is exhausted, readers queue
 // and read-ahead is skipped.
 
-import { Budget } from '../base/index.ts'
+import { WeightedSemaphore } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import { ArchiveError, type Counter, type Meter } from '../ports/index.ts'
 import type { ReaderScheduler } from '../contracts/index.ts'
@@ -25,7 +25,7 @@ interface Block {
 export class BlockCache {
   readonly limitBytes: number
   readonly #store: ArchiveStore
-  readonly #turns: ReaderScheduler
+  readonly #readerScheduler: ReaderScheduler
   readonly #timers: Timers
   /** Cached blocks by object name and start position, least recently used first. */
   readonly #blocks = new Map<string, Block>()
@@ -33,17 +33,17 @@ export class BlockCache {
    * Limits the bytes of blocks that are still loading to half of the cache size. The other half holds loaded blocks, so
    * that they are not evicted before they are read.
    */
-  readonly #loading: Budget
+  readonly #loading: WeightedSemaphore
   #loadedBytes = 0
   readonly #hits: Counter
   readonly #misses: Counter
 
-  constructor(store: ArchiveStore, turns: ReaderScheduler, timers: Timers, limitBytes: number, meter: Meter) {
+  constructor(store: ArchiveStore, readerScheduler: ReaderScheduler, timers: Timers, limitBytes: number, meter: Meter) {
     this.#store = store
-    this.#turns = turns
+    this.#readerScheduler = readerScheduler
     this.#timers = timers
     this.limitBytes = limitBytes
-    this.#loading = new Budget('blocks of the archive on their way', limitBytes / 2)
+    this.#loading = new WeightedSemaphore('blocks of the archive on their way', limitBytes / 2)
     this.#hits = meter.counter('naru_archive_cache_hits_total')
     this.#misses = meter.counter('naru_archive_cache_misses_total')
   }
@@ -63,7 +63,7 @@ export class BlockCache {
     const ahead = Math.min(number + READ_AHEAD_BLOCKS, blocks.length - 2)
     for (let next = number + 1; isSequential && next <= ahead; next++) this.#readAhead(object, blocks, next)
     const bytes = await loading
-    await this.#turns.next()
+    await this.#readerScheduler.next()
     return bytes
   }
 

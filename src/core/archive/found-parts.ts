@@ -3,25 +3,25 @@
 // uploaded.
 
 import { type ArchivedPartitionId, parseArchivedObjectName } from './machine/names.ts'
-import type { ArchivedPart } from './machine/records.ts'
+import type { ArchivedObjectMetadata } from './machine/records.ts'
 
-export interface ListedArchivePart {
+export interface ListedArchiveObject {
   readonly of: ArchivedPartitionId
   readonly object: string
   /** Null if the object is corrupt or cannot be read. */
-  readonly part: ArchivedPart | null
+  readonly part: ArchivedObjectMetadata | null
   /** The storage's error, if the object cannot be read. */
   readonly readError?: string
 }
 
 interface Link {
-  readonly part: ArchivedPart
+  readonly part: ArchivedObjectMetadata
   readonly before: Link | null
   readonly startOffset: number
 }
 
 /** Returns the longest contiguous sequence of parts that ends at the highest offset. */
-export function findContiguousArchiveParts(found: readonly ListedArchivePart[]): ArchivedPart[] {
+export function findContiguousArchivedObjects(found: readonly ListedArchiveObject[]): ArchivedObjectMetadata[] {
   const parts = found.flatMap(({ part }) => (part === null ? [] : [part]))
   parts.sort((a, b) => a.baseOffset - b.baseOffset)
   /** Maps each end offset to the longest sequence of contiguous parts that ends at that offset. */
@@ -34,7 +34,7 @@ export function findContiguousArchiveParts(found: readonly ListedArchivePart[]):
     if (known === undefined || link.startOffset < known.startOffset) ends.set(part.nextOffset, link)
   }
   for (const link of ends.values()) if (last === null || link.part.nextOffset > last.part.nextOffset) last = link
-  const chain: ArchivedPart[] = []
+  const chain: ArchivedObjectMetadata[] = []
   for (let link: Link | null = last; link !== null; link = link.before) chain.push(link.part)
   return chain.reverse()
 }
@@ -46,8 +46,8 @@ export function findContiguousArchiveParts(found: readonly ListedArchivePart[]):
  *   may hold the only remaining copy of their records.
  */
 export function classifyNonContiguousObjects(
-  found: readonly ListedArchivePart[],
-  chain: readonly ArchivedPart[],
+  found: readonly ListedArchiveObject[],
+  chain: readonly ArchivedObjectMetadata[],
 ): { readonly spare: readonly string[]; readonly cutOff: readonly string[] } {
   const attempts = new Set(chain.map(({ attempt }) => attempt))
   const start = chain[0]?.baseOffset ?? 0

@@ -2,11 +2,11 @@
 // archived. If it names another cluster, or is missing although archiving has started, the broker does not write or
 // delete objects and does not delete local segments that it has archived.
 
-import { OWNER_OBJECT_NAME } from './machine/names.ts'
+import { ARCHIVE_OWNER_OBJECT_NAME } from './machine/names.ts'
 import { isClusterIdRecoveredFrom } from '../base/index.ts'
 import { ARCHIVE_TOPIC, type ClusterImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import { ArchiveError, type Events } from '../ports/index.ts'
+import { ArchiveError, type EventLogger } from '../ports/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 /** How long a successful ownership check is cached. */
@@ -16,13 +16,13 @@ export interface ArchiveOwnershipContext {
   readonly store: ArchiveStore
   readonly clusterId: string
   readonly timers: Timers
-  readonly events: Events
+  readonly events: EventLogger
   readonly image: () => ClusterImage
 }
 
-export class ArchiveOwnership {
+export class ArchiveOwnershipChecker {
   /** The reason why this cluster does not own the storage, or null if the latest check found that it does. */
-  fault: 'foreign' | 'emptied' | null = null
+  problem: 'foreign' | 'emptied' | null = null
   readonly #context: ArchiveOwnershipContext
   #knownUntilMs = 0
 
@@ -41,13 +41,13 @@ export class ArchiveOwnership {
       await this.#write()
       owner = await this.owner()
     }
-    const before = this.fault
-    this.fault = owner === clusterId ? null : owner === null ? 'emptied' : 'foreign'
-    if (this.fault === null) this.#knownUntilMs = timers.nowMs() + OWNERSHIP_CACHE_MS
-    else if (before !== this.fault) {
-      events.error('archive-not-ours', { archive: store.address, why: this.fault, owner })
+    const before = this.problem
+    this.problem = owner === clusterId ? null : owner === null ? 'emptied' : 'foreign'
+    if (this.problem === null) this.#knownUntilMs = timers.nowMs() + OWNERSHIP_CACHE_MS
+    else if (before !== this.problem) {
+      events.error('archive-not-ours', { archive: store.address, why: this.problem, owner })
     }
-    return this.fault === null
+    return this.problem === null
   }
 
   /** Like `isOurs`, but bypasses the cache, because the archive disk may have been unmounted since the last check. */
@@ -59,14 +59,15 @@ export class ArchiveOwnership {
   /** Makes this cluster the owner, regardless of the current owner. */
   async take(): Promise<void> {
     await this.#write()
-    this.fault = null
+    this.problem = null
   }
 
   /** Returns the id of the cluster that owns the storage, or null if there is no owner. */
   async owner(): Promise<string | null> {
     try {
-      const text = new TextDecoder().decode(await this.#context.store.read(OWNER_OBJECT_NAME, 0, 100))
-      if (!text.endsWith('\n')) throw new ArchiveError('unavailable', `the object "${OWNER_OBJECT_NAME}" is incomplete`)
+      const text = new TextDecoder().decode(await this.#context.store.read(ARCHIVE_OWNER_OBJECT_NAME, 0, 100))
+      if (!text.endsWith('\n'))
+        throw new ArchiveError('unavailable', `the object "${ARCHIVE_OWNER_OBJECT_NAME}" is incomplete`)
       return text.trim()
     } catch (error) {
       if (error instanceof ArchiveError && error.code === 'not-found') return null
@@ -76,6 +77,6 @@ export class ArchiveOwnership {
 
   #write(): Promise<void> {
     const { store, clusterId } = this.#context
-    return store.put(OWNER_OBJECT_NAME, new TextEncoder().encode(`${clusterId}\n`))
+    return store.put(ARCHIVE_OWNER_OBJECT_NAME, new TextEncoder().encode(`${clusterId}\n`))
   }
 }

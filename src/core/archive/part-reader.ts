@@ -3,10 +3,10 @@
 // offset.
 
 import { type ArchivedPartitionId, formatArchivedObjectName } from './machine/names.ts'
-import type { ArchivedPart } from './machine/records.ts'
+import type { ArchivedObjectMetadata } from './machine/records.ts'
 import { ArchivedObjectIndex } from './machine/archived-object.ts'
-import type { ReadFailure } from '../log/index.ts'
-import { ArchiveError, type Codec, type Events } from '../ports/index.ts'
+import type { LogReadFailure } from '../log/index.ts'
+import { ArchiveError, type Codec, type EventLogger } from '../ports/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
@@ -23,9 +23,9 @@ const ROW_GAP_BYTES = 64 * 1024
 /** Maximum number of cached indexes. Each takes about 10 KiB. */
 const INDEXES_MAX = 256
 
-export type ArchivedPartReadResult =
+export type ArchivedObjectReadResult =
   | { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number }
-  | Extract<ReadFailure, { kind: 'damaged' }>
+  | Extract<LogReadFailure, { kind: 'damaged' }>
   | { readonly kind: 'archive-unavailable' }
 
 /**
@@ -34,16 +34,16 @@ export type ArchivedPartReadResult =
  */
 type BatchSelection = { readonly start: number; readonly end: number; readonly nextOffset: number } | 'below' | 'bad'
 
-export class ArchivedPartReader {
+export class ArchivedObjectReader {
   readonly #cache: BlockCache
   readonly #codec: Codec
-  readonly #events: Events
+  readonly #events: EventLogger
   readonly #isStillOurs: () => Promise<boolean>
   /** Cached indexes by object name, least recently used first. */
   readonly #indexes = new Map<string, ArchivedObjectIndex>()
 
-  /** `isStillOurs` checks that this cluster still owns the storage (see `ArchiveOwnership`). */
-  constructor(cache: BlockCache, codec: Codec, events: Events, isStillOurs: () => Promise<boolean>) {
+  /** `isStillOurs` checks that this cluster still owns the storage (see `ArchiveOwnershipChecker`). */
+  constructor(cache: BlockCache, codec: Codec, events: EventLogger, isStillOurs: () => Promise<boolean>) {
     this.#cache = cache
     this.#codec = codec
     this.#events = events
@@ -56,20 +56,20 @@ export class ArchivedPartReader {
    */
   async read(
     name: ArchivedPartitionId,
-    part: ArchivedPart,
+    part: ArchivedObjectMetadata,
     from: number,
     bytesMax: number,
-  ): Promise<ArchivedPartReadResult> {
+  ): Promise<ArchivedObjectReadResult> {
     return this.#readWithRetry(name, part, from, async (index, object) => {
       const { position } = index.findByOffset(from)
       const { blocks } = index
       for (let number = blocks.findLastIndex((begin) => begin <= position); number < blocks.length - 1; number++) {
         const block = await this.#cache.read(object, blocks, number)
         const bytes = block.subarray(Math.max(0, position - blocks[number]))
-        const cut = this.#selectBatches(bytes, from, bytesMax)
-        if (cut === 'bad') return null
-        if (cut === 'below') continue
-        return { kind: 'batches', bytes: bytes.subarray(cut.start, cut.end), nextOffset: cut.nextOffset }
+        const selected = this.#selectBatches(bytes, from, bytesMax)
+        if (selected === 'bad') return null
+        if (selected === 'below') continue
+        return { kind: 'batches', bytes: bytes.subarray(selected.start, selected.end), nextOffset: selected.nextOffset }
       }
       return null
     })
@@ -79,7 +79,7 @@ export class ArchivedPartReader {
    * Returns the base offset of the part's first batch appended at or after `ms`, or the offset of any corruption before
    * it. Returns null if the storage is unavailable.
    */
-  async offsetAtTime(name: ArchivedPartitionId, part: ArchivedPart, ms: number): Promise<number | null> {
+  async offsetAtTime(name: ArchivedPartitionId, part: ArchivedObjectMetadata, ms: number): Promise<number | null> {
     let found = part.baseOffset
     const { kind } = await this.#readWithRetry(name, part, part.baseOffset, async (index) => {
       for (let { offset } = index.findBeforeTime(ms); offset < part.nextOffset;) {
@@ -103,10 +103,10 @@ export class ArchivedPartReader {
    */
   async #readWithRetry(
     name: ArchivedPartitionId,
-    part: ArchivedPart,
+    part: ArchivedObjectMetadata,
     from: number,
-    run: (index: ArchivedObjectIndex, object: string) => Promise<ArchivedPartReadResult | null>,
-  ): Promise<ArchivedPartReadResult> {
+    run: (index: ArchivedObjectIndex, object: string) => Promise<ArchivedObjectReadResult | null>,
+  ): Promise<ArchivedObjectReadResult> {
     const object = formatArchivedObjectName(name, part.baseOffset, part.attempt)
     let index: ArchivedObjectIndex | null = null
     let why = 'its bytes fail their checksum'
@@ -143,7 +143,7 @@ export class ArchivedPartReader {
   }
 
   /** Returns the cached index of an object, loading it if necessary. Returns null if it is corrupt. */
-  async #indexOf(object: string, part: ArchivedPart): Promise<ArchivedObjectIndex | null> {
+  async #indexOf(object: string, part: ArchivedObjectMetadata): Promise<ArchivedObjectIndex | null> {
     const known = this.#indexes.get(object)
     this.#indexes.delete(object)
     const { batchesBytes: start, bytes: end } = part

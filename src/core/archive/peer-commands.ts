@@ -5,7 +5,7 @@ import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.t
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
 import { isUploadAttemptId, isArchivedObjectName } from './machine/names.ts'
-import { isArchivedPart } from './machine/records.ts'
+import { isArchivedObjectMetadata } from './machine/records.ts'
 import { ARCHIVE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isCount, isTopicIdField, listOf } = schema
@@ -20,9 +20,9 @@ export const ARCHIVE_PROTOCOL: PeerProtocol<ArchivedLogCommand> = {
   commands: {
     'read-archive': { ...ofPartition, from: isCount },
     'begin-upload': { ...ofPartition, leaderEpoch: isCount, baseOffset: isCount, attempt: isUploadAttemptId },
-    'add-part': { ...ofPartition, leaderEpoch: isCount, part: isArchivedPart },
+    'add-part': { ...ofPartition, leaderEpoch: isCount, part: isArchivedObjectMetadata },
     'raise-archive': { ...ofPartition, leaderEpoch: isCount, startOffset: isCount },
-    'adopt-parts': { ...ofPartition, parts: listOf(isArchivedPart), dead: listOf(isArchivedObjectName) },
+    'adopt-parts': { ...ofPartition, parts: listOf(isArchivedObjectMetadata), dead: listOf(isArchivedObjectName) },
   },
   replies: ARCHIVE_REPLY_SCHEMAS,
 }

@@ -4,12 +4,12 @@
 import { schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import type { ArchivedLogReply } from './machine/commands.ts'
-import { isArchivedPart } from './machine/records.ts'
+import { isArchivedObjectMetadata } from './machine/records.ts'
 
 const { isBoolean, isCount, listOf } = schema
 
 export const ARCHIVE_REPLY_SCHEMAS: ReplySchemasByKind<ArchivedLogReply> = {
-  'archive-read': { startOffset: isCount, parts: listOf(isArchivedPart, 1_000), isMore: isBoolean },
+  'archive-read': { startOffset: isCount, parts: listOf(isArchivedObjectMetadata, 1_000), isMore: isBoolean },
   'upload-begun': {},
   'part-added': {},
   'archive-raised': { isMore: isBoolean },

@@ -14,14 +14,14 @@ import { isInternalName, limits, schema, type TopicId } from '../base/index.ts'
 import {
   archivedPartitionKey,
   type ArchivedPartitionId,
-  OWNER_OBJECT_NAME,
+  ARCHIVE_OWNER_OBJECT_NAME,
   parseArchivedObjectName,
   RECORD_OBJECT_PREFIX,
 } from './machine/names.ts'
 import type { ArchivedLogCommand, ArchivedLogReply } from './machine/commands.ts'
-import type { ArchivedPart } from './machine/records.ts'
+import type { ArchivedObjectMetadata } from './machine/records.ts'
 import type { ArchivedStartOffset } from './machine/archive-machine.ts'
-import { parseObjectTail, OBJECT_TAIL_BYTES } from './machine/archived-object.ts'
+import { parseArchivedObjectFooter, ARCHIVED_OBJECT_FOOTER_BYTES } from './machine/archived-object.ts'
 import {
   ARCHIVE_FEATURE_LEVEL,
   type ClusterImage,
@@ -40,12 +40,12 @@ import {
   type BackedUpGroupOffset,
   CLUSTER_METADATA_OBJECT_NAME,
   GROUP_OFFSETS_OBJECT_PREFIX,
-  LAST_SEEN_OBJECT_NAME,
+  CLUSTER_LAST_SEEN_OBJECT_NAME,
   START_OFFSETS_OBJECT_PREFIX,
 } from './backup.ts'
-import { classifyNonContiguousObjects, findContiguousArchiveParts, type ListedArchivePart } from './found-parts.ts'
+import { classifyNonContiguousObjects, findContiguousArchivedObjects, type ListedArchiveObject } from './found-parts.ts'
 import { readLineDelimitedObject } from './line-objects.ts'
-import type { ArchiveOwnership } from './ownership.ts'
+import type { ArchiveOwnershipChecker } from './ownership.ts'
 import { RestoreStorage } from './restore-storage.ts'
 
 const { isCount, isString } = schema
@@ -119,17 +119,17 @@ export interface RestoreProgress {
   lastRecordAt: number | null
 }
 
-export interface RestoreContext {
+export interface ArchiveRestoreContext {
   readonly store: ArchiveStore
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
   readonly clusterId: string
-  readonly groups: Pick<GroupService, 'hold' | 'settle'>
+  readonly groups: Pick<GroupService, 'commitPendingOffsets' | 'settle'>
   readonly image: () => ClusterImage
-  readonly ask: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | { readonly kind: string }>
+  readonly callCoordinator: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | { readonly kind: string }>
   readonly submit: (command: TopicCommand) => Promise<TopicReply | { readonly kind: string }>
-  readonly ownership: Pick<ArchiveOwnership, 'owner' | 'take'>
+  readonly ownership: Pick<ArchiveOwnershipChecker, 'owner' | 'take'>
 }
 
 class RestoreError extends Error {
@@ -141,7 +141,7 @@ class RestoreError extends Error {
   }
 }
 
-export class ArchiveRestore {
+export class ArchiveRestoreJob {
   readonly progress: RestoreProgress = {
     state: 'running',
     why: null,
@@ -158,7 +158,7 @@ export class ArchiveRestore {
   }
   /** Resolves when the restore has succeeded or failed. */
   readonly ended: Promise<void>
-  readonly #context: RestoreContext
+  readonly #context: ArchiveRestoreContext
   readonly #request: ArchiveRestoreRequest
   readonly #storage: RestoreStorage
   /** The archive end offset of each partition. */
@@ -171,9 +171,9 @@ export class ArchiveRestore {
   #epoch = 1
   #commits: number
 
-  constructor(context: RestoreContext, ask: ArchiveRestoreRequest) {
+  constructor(context: ArchiveRestoreContext, request: ArchiveRestoreRequest) {
     this.#context = context
-    this.#request = ask
+    this.#request = request
     this.#storage = new RestoreStorage(context.store, context.timers)
     this.#commits = context.clock.now()
     this.ended = this.#run()
@@ -187,7 +187,7 @@ export class ArchiveRestore {
       await this.#raiseStarts()
       for (const topic of lost.topics) await this.#restoreTopic(topic)
       await this.#restoreGroupOffsets()
-      await this.#storage.retry(`write ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.take())
+      await this.#storage.retry(`write ${ARCHIVE_OWNER_OBJECT_NAME}`, () => this.#context.ownership.take())
       progress.state = 'done'
     } catch (error) {
       const why =
@@ -204,7 +204,7 @@ export class ArchiveRestore {
     if (image().featureLevel < ARCHIVE_FEATURE_LEVEL) {
       throw new RestoreError('level-too-low', 'the feature level is too low. Run `naru cluster upgrade` first')
     }
-    const owner = await this.#storage.retry(`read ${OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())
+    const owner = await this.#storage.retry(`read ${ARCHIVE_OWNER_OBJECT_NAME}`, () => this.#context.ownership.owner())
     if (owner === clusterId) throw new RestoreError('is-ours', 'this cluster already owns the archive')
     const lines = await this.#storage
       .retry(`read ${CLUSTER_METADATA_OBJECT_NAME}`, () =>
@@ -236,11 +236,11 @@ export class ArchiveRestore {
   async #checkSeen(owner: string | null): Promise<void> {
     const { store, clock } = this.#context
     const seen = await this.#storage
-      .retry(`read ${LAST_SEEN_OBJECT_NAME}`, () => store.read(LAST_SEEN_OBJECT_NAME, 0, 100))
+      .retry(`read ${CLUSTER_LAST_SEEN_OBJECT_NAME}`, () => store.read(CLUSTER_LAST_SEEN_OBJECT_NAME, 0, 100))
       .catch(nullIfMissing)
     const seenAt = seen === null ? null : Number(new TextDecoder().decode(seen))
     if (seenAt !== null && !Number.isSafeInteger(seenAt))
-      throw new RestoreError('damaged', `object ${LAST_SEEN_OBJECT_NAME} does not contain a valid timestamp`)
+      throw new RestoreError('damaged', `object ${CLUSTER_LAST_SEEN_OBJECT_NAME} does not contain a valid timestamp`)
     this.progress.seenAt = seenAt
     if (this.#request.takeOver) return
     if (seenAt === null) {
@@ -258,7 +258,7 @@ export class ArchiveRestore {
 
   async #adoptAll(lost: ClusterMetadataBackup): Promise<void> {
     const topics = new Map(lost.topics.map((topic) => [topic.id, topic]))
-    let found: ListedArchivePart[] = []
+    let found: ListedArchiveObject[] = []
     let name: ArchivedPartitionId | null = null
     const finish = async (): Promise<void> => {
       if (name === null) return
@@ -288,23 +288,23 @@ export class ArchiveRestore {
    * Reads the metadata of a listed object. `part` is null if the object is corrupt or unreadable. Returns null if it is
    * not a record object.
    */
-  async #inspectObject({ name, bytes }: ListedObject): Promise<ListedArchivePart | null> {
+  async #inspectObject({ name, bytes }: ListedObject): Promise<ListedArchiveObject | null> {
     const { store, codec } = this.#context
     const read = parseArchivedObjectName(name)
     if (read === null) return null
     const { topicId, partition, attempt } = read
     const of = { topicId, partition }
     const tail = await this.#storage.readObject(name, () =>
-      store.readAll(name, Math.max(0, bytes - OBJECT_TAIL_BYTES), bytes),
+      store.readAll(name, Math.max(0, bytes - ARCHIVED_OBJECT_FOOTER_BYTES), bytes),
     )
     if (tail instanceof ArchiveError) return { of, object: name, part: null, readError: tail.message }
     this.progress.objects++
-    return { of, object: name, part: parseObjectTail(tail, bytes, attempt, codec) }
+    return { of, object: name, part: parseArchivedObjectFooter(tail, bytes, attempt, codec) }
   }
 
-  async #adopt(topic: string, name: ArchivedPartitionId, found: readonly ListedArchivePart[]): Promise<void> {
+  async #adopt(topic: string, name: ArchivedPartitionId, found: readonly ListedArchiveObject[]): Promise<void> {
     const { progress } = this
-    const parts = findContiguousArchiveParts(found)
+    const parts = findContiguousArchivedObjects(found)
     const { spare, cutOff } = classifyNonContiguousObjects(found, parts)
     const bad = found.filter(({ part, object }) => part === null && cutOff.includes(object))
     if (cutOff.length > 0 && !this.#request.acceptDataLoss) {
@@ -332,13 +332,13 @@ export class ArchiveRestore {
 
   async #registerParts(
     name: ArchivedPartitionId,
-    parts: readonly ArchivedPart[],
+    parts: readonly ArchivedObjectMetadata[],
     dead: readonly string[],
   ): Promise<void> {
     for (let at = 0; at < Math.max(parts.length, dead.length); at += PARTS_PER_ADOPTION_MAX) {
       const end = at + PARTS_PER_ADOPTION_MAX
       const command = { kind: 'adopt-parts', ...name, parts: parts.slice(at, end), dead: dead.slice(at, end) } as const
-      await this.#retryUntil('part-added', () => this.#context.ask(command))
+      await this.#retryUntil('part-added', () => this.#context.callCoordinator(command))
     }
   }
 
@@ -351,7 +351,7 @@ export class ArchiveRestore {
         if (end === 0) continue
         const startOffset = Math.min(start.startOffset, end)
         const command = { ...start, kind: 'raise-archive', leaderEpoch: 0, startOffset } as const
-        await this.#retryUntil('archive-raised', () => this.#context.ask(command))
+        await this.#retryUntil('archive-raised', () => this.#context.callCoordinator(command))
       }
     }
   }
@@ -438,7 +438,9 @@ export class ArchiveRestore {
       // restore is being repeated.
       const of = { producerId: NO_PRODUCER, producerEpoch: this.#commits++ }
       const transaction = { ...of, coordinator: 0 }
-      await this.#retryUntil('held', () => groups.hold({ group, member: null, generation: null, offsets, transaction }))
+      await this.#retryUntil('held', () =>
+        groups.commitPendingOffsets({ group, member: null, generation: null, offsets, transaction }),
+      )
       await this.#retryUntil('settled', () => groups.settle({ group, ...of, isCommitted: true }))
     }
   }
@@ -447,10 +449,10 @@ export class ArchiveRestore {
    * Retries a request until its reply has the kind `wanted`, for example while a coordinator loads or the controller is
    * unavailable.
    */
-  async #retryUntil(wanted: string, ask: () => Promise<{ readonly kind: string }>): Promise<void> {
+  async #retryUntil(wanted: string, request: () => Promise<{ readonly kind: string }>): Promise<void> {
     const { timers } = this.#context
     for (let tries = 1; ; tries++) {
-      const { kind } = await ask()
+      const { kind } = await request()
       if (kind === wanted || (wanted === 'created' && kind === 'exists')) return
       if (tries === COMMAND_ATTEMPTS_MAX)
         throw new RestoreError('busy', `the cluster kept rejecting the restored state (${kind}). Retry the restore`)

@@ -6,7 +6,7 @@ import { isArchived } from '../cluster/index.ts'
 import type { Clock } from '../ports/index.ts'
 import { appendedAtOf } from '../record/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { ArchivedReplica } from './archive-retention.ts'
+import type { ArchiveEnabledReplica } from './archive-retention.ts'
 
 export interface UnarchivedBacklog {
   /**
@@ -21,7 +21,7 @@ export interface UnarchivedBacklog {
 const firstBatches = new WeakMap<Replica, { readonly offset: number; readonly appendedAt: number }>()
 
 export async function measureUnarchivedBacklog(
-  leaders: Iterable<ArchivedReplica>,
+  leaders: Iterable<ArchiveEnabledReplica>,
   clock: Clock,
 ): Promise<UnarchivedBacklog> {
   const slices = new TimeSlicer(clock)
@@ -33,7 +33,7 @@ export async function measureUnarchivedBacklog(
     if (!isArchived(config) || replica.hasEnded || replica.highWatermark <= offset) continue
     records += replica.highWatermark - offset
     if (firstBatches.get(replica)?.offset !== offset) {
-      await replica.lendLocal(offset, 1, (bytes): undefined => {
+      await replica.readBorrowedFromLocalLog(offset, 1, (bytes): undefined => {
         firstBatches.set(replica, { offset, appendedAt: appendedAtOf(bytes, 0) })
       })
     }

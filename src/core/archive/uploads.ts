@@ -11,7 +11,7 @@
 // After any failure, the next attempt uses a new name, and the coordinator deletes the object of the failed attempt.
 
 import { toBase32Letters, TimeSlicer } from '../base/index.ts'
-import type { ArchivedPart } from './machine/records.ts'
+import type { ArchivedObjectMetadata } from './machine/records.ts'
 import { ArchivedObjectBuilder } from './machine/archived-object.ts'
 import { formatArchivedObjectName } from './machine/names.ts'
 import { isArchived } from '../cluster/index.ts'
@@ -21,7 +21,7 @@ import { baseOffsetOf, batchBytesOf } from '../record/index.ts'
 import type { Replica, ArchiveTier } from '../replicas/index.ts'
 import { type ArchivedLog, type ArchivedLogContext, archivedLogOf } from './archived-log.ts'
 import type { ArchiveStore } from './archive-store.ts'
-import type { ArchivedReplica } from './archive-retention.ts'
+import type { ArchiveEnabledReplica } from './archive-retention.ts'
 
 const TICK_MS = 1_000
 /** Maximum number of concurrent uploads. Each buffers one object in memory. */
@@ -47,8 +47,8 @@ export interface ArchiveUploaderContext {
   readonly codec: Codec
   readonly random: Random
   readonly timers: Timers
-  readonly ask: ArchivedLogContext['ask']
-  archived(): Iterable<ArchivedReplica>
+  readonly callCoordinator: ArchivedLogContext['callCoordinator']
+  archived(): Iterable<ArchiveEnabledReplica>
   /** Returns the bytes that this broker has appended as leader since it started. */
   producedBytes(): number
   /** Checks whether this cluster owns the storage and may write to it. Rejects with `ArchiveError`. */
@@ -159,7 +159,7 @@ export class ArchiveUploader {
 
   /** Uploads the next object of a partition. Returns false if the upload must be retried after a backoff. */
   async #uploadNext(replica: Replica, archive: ArchivedLog): Promise<boolean> {
-    const { store, ask, random, timers } = this.#context
+    const { store, callCoordinator, random, timers } = this.#context
     const { leaderEpoch, localStartOffset } = replica
     // Archiving was disabled for a while, so the archive is no longer contiguous with the local log. Discard it.
     if (archive.endOffset < localStartOffset && !(await archive.raiseStart(localStartOffset))) return false
@@ -173,7 +173,7 @@ export class ArchiveUploader {
     const fromMs = Math.max(this.#isBusy ? this.#pacedMs : 0, timers.nowMs())
     this.#pacedMs = fromMs + (bytes.length / BUSY_UPLOAD_BYTES) * 1_000
     const { baseOffset, attempt } = part
-    const begun = await ask({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
+    const begun = await callCoordinator({ kind: 'begin-upload', ...archive.name, leaderEpoch, baseOffset, attempt })
     if (begun.kind === 'not-next') archive.reload()
     if (begun.kind !== 'upload-begun') return false
     const object = formatArchivedObjectName(archive.name, baseOffset, attempt)
@@ -202,21 +202,21 @@ export class ArchiveUploader {
     while (builder.nextOffset < archivableEnd && builder.remainingBytes > 0) {
       if (this.#task.isClosed || replica.isRemoved) return null
       const before = builder.nextOffset
-      const lending = replica.lendLocal(before, Math.min(STEP_BYTES, builder.remainingBytes), add)
-      const lent = lending instanceof Promise ? await lending : lending
-      if (lent.kind !== 'lent' || builder.nextOffset === before) return null
+      const readResult = replica.readBorrowedFromLocalLog(before, Math.min(STEP_BYTES, builder.remainingBytes), add)
+      const result = readResult instanceof Promise ? await readResult : readResult
+      if (result.kind !== 'lent' || builder.nextOffset === before) return null
       await slices.pause()
     }
     return builder
   }
 
   async #verifyUpload(object: string, bytes: Uint8Array): Promise<boolean> {
-    const fault = await this.#findMismatch(object, bytes).catch((error: unknown) => {
+    const problem = await this.#findMismatch(object, bytes).catch((error: unknown) => {
       if (error instanceof ArchiveError && error.code === 'not-found') return 'is missing or incomplete'
       throw error
     })
-    this.#context.store.recordReadBackResult(fault === null ? null : `the uploaded object ${object} ${fault}`)
-    return fault === null
+    this.#context.store.recordReadBackResult(problem === null ? null : `the uploaded object ${object} ${problem}`)
+    return problem === null
   }
 
   async #findMismatch(object: string, bytes: Uint8Array): Promise<string | null> {
@@ -232,10 +232,10 @@ export class ArchiveUploader {
   }
 
   /** Commits `add-part`. Retries until the outcome is known, because the reply may be lost. */
-  async #add(replica: Replica, archive: ArchivedLog, part: ArchivedPart): Promise<boolean> {
+  async #add(replica: Replica, archive: ArchivedLog, part: ArchivedObjectMetadata): Promise<boolean> {
     const { leaderEpoch } = replica
     while (!replica.isRemoved && !this.#task.isClosed) {
-      const added = await this.#context.ask({ kind: 'add-part', ...archive.name, leaderEpoch, part })
+      const added = await this.#context.callCoordinator({ kind: 'add-part', ...archive.name, leaderEpoch, part })
       if (added.kind === 'part-added') {
         archive.added(part)
         replica.markArchived(archive.endOffset)

@@ -2,7 +2,7 @@
 
 import { TimeSlicer } from '../base/index.ts'
 import { type ArchivedPartitionId, formatArchivedObjectName } from './machine/names.ts'
-import type { ArchivedPart } from './machine/records.ts'
+import type { ArchivedObjectMetadata } from './machine/records.ts'
 import { ArchivedObjectIndex } from './machine/archived-object.ts'
 import type { Timers } from '../timers/index.ts'
 import { ArchiveError, type Clock, type Codec } from '../ports/index.ts'
@@ -26,7 +26,7 @@ export interface ArchiveVerifyContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
-  readonly ask: ArchivedLogContext['ask']
+  readonly callCoordinator: ArchivedLogContext['callCoordinator']
 }
 
 /**
@@ -38,9 +38,9 @@ export async function verifyArchivedObjects(
   name: ArchivedPartitionId,
   from: number,
 ): Promise<ArchiveVerifyResult | null> {
-  const { timers, ask } = context
+  const { timers, callCoordinator } = context
   const untilMs = timers.nowMs() + VERIFY_TIME_LIMIT_MS
-  const reply = await ask({ kind: 'read-archive', ...name, from })
+  const reply = await callCoordinator({ kind: 'read-archive', ...name, from })
   if (reply.kind !== 'archive-read') return null
   const damaged: string[] = []
   let objects = 0
@@ -59,7 +59,7 @@ export async function verifyArchivedObjects(
 async function isObjectIntact(
   { store, codec, clock }: ArchiveVerifyContext,
   object: string,
-  part: ArchivedPart,
+  part: ArchivedObjectMetadata,
 ): Promise<boolean> {
   const slices = new TimeSlicer(clock)
   try {

@@ -6,7 +6,7 @@ import { assert } from './assert.ts'
 import { Deque } from './deque.ts'
 
 /** A weighted semaphore. A caller must release each acquired amount exactly once. */
-export class Budget {
+export class WeightedSemaphore {
   readonly name: string
   readonly limit: number
   readonly #waiting = new Deque<BudgetWaiter>()
@@ -40,11 +40,11 @@ export class Budget {
   }
 
   /**
-   * Acquires a further `amount` without waiting, for a caller that has already acquired `held`. Returns false on
+   * Acquires a further `amount` without waiting, for a caller that has already acquired `acquired`. Returns false on
    * failure. Unlike `tryTake`, it takes priority over waiting callers that hold nothing.
    */
-  tryGrow(held: number, amount: number): boolean {
-    if (this.#growing !== null || !this.#fits(amount, held)) return false
+  tryGrow(acquired: number, amount: number): boolean {
+    if (this.#growing !== null || !this.#fits(amount, acquired)) return false
     this.#used += amount
     return true
   }
@@ -69,26 +69,26 @@ export class Budget {
   }
 
   /**
-   * Waits for a further `amount`, for a caller that has already acquired `held`. It takes priority over waiting callers
-   * that hold nothing. Returns null if another caller is already waiting in this way, because the two could deadlock.
-   * The caller must then release the amount that it holds.
+   * Waits for a further `amount`, for a caller that has already acquired `acquired`. It takes priority over waiting
+   * callers that hold nothing. Returns null if another caller is already waiting in this way, because the two could
+   * deadlock. The caller must then release the amount that it holds.
    */
-  waitToGrow(held: number, amount: number): BudgetWaiter | null {
+  waitToGrow(acquired: number, amount: number): BudgetWaiter | null {
     if (this.#growing !== null) return null
-    const waiter = new BudgetWaiter(amount, () => this.#admitWaiters(), held)
+    const waiter = new BudgetWaiter(amount, () => this.#admitWaiters(), acquired)
     this.#growing = waiter
     this.#admitWaiters()
     return waiter
   }
 
-  #fits(amount: number, held = 0): boolean {
-    return this.#used === held || this.#used + amount <= this.limit
+  #fits(amount: number, acquired = 0): boolean {
+    return this.#used === acquired || this.#used + amount <= this.limit
   }
 
   #admitWaiters(): void {
     if (this.#growing !== null) {
-      const { isSettled, amount, held } = this.#growing
-      if (!isSettled && !this.#fits(amount, held)) return
+      const { isSettled, amount, acquired } = this.#growing
+      if (!isSettled && !this.#fits(amount, acquired)) return
       this.#admit(this.#growing)
       this.#growing = null
     }
@@ -110,16 +110,16 @@ export class Budget {
 class BudgetWaiter {
   readonly amount: number
   /** The amount that the caller already holds. */
-  readonly held: number
+  readonly acquired: number
   /** Resolves to true when the amount is acquired (the caller must release it), or false if the wait was cancelled. */
   readonly taken: Promise<boolean>
   readonly #onEnd: () => void
   readonly #resolve: (isTaken: boolean) => void
   #isSettled = false
 
-  constructor(amount: number, onEnd: () => void, held = 0) {
+  constructor(amount: number, onEnd: () => void, acquired = 0) {
     this.amount = amount
-    this.held = held
+    this.acquired = acquired
     this.#onEnd = onEnd
     const { promise, resolve } = Promise.withResolvers<boolean>()
     this.taken = promise

@@ -19,10 +19,10 @@ export function recoveredClusterId(clusterId: string, randomLetters: string): st
   return `${formed}.r${recoveries + 1}-${randomLetters}`
 }
 
-/** Whether both ids name the same original cluster, and `later` has been through more quorum recoveries. */
-export function isClusterIdRecoveredFrom(later: string | null, earlier: string | null): boolean {
-  if (later === null || earlier === null) return false
-  const [a, b] = [parseClusterId(later), parseClusterId(earlier)]
+/** Whether both ids name the same original cluster, and `recoveredId` has been through more quorum recoveries. */
+export function isClusterIdRecoveredFrom(recoveredId: string | null, earlier: string | null): boolean {
+  if (recoveredId === null || earlier === null) return false
+  const [a, b] = [parseClusterId(recoveredId), parseClusterId(earlier)]
   return a.formed === b.formed && a.recoveries > b.recoveries
 }
 

@@ -1,5 +1,5 @@
-export { assert, BrokenInvariant, unreachable } from './assert.ts'
-export { Budget } from './budget.ts'
+export { assert, InvariantViolationError, unreachable } from './assert.ts'
+export { WeightedSemaphore } from './budget.ts'
 export {
   concatBytes,
   equalBytes,
@@ -25,7 +25,7 @@ export {
 } from './ids.ts'
 export type { Borrowed, BorrowedBytesCallback } from './lent.ts'
 export * as limits from './limits.ts'
-export { type MapNodeVisitCounter, PersistentMap } from './persistent-map.ts'
+export { type PersistentMapVisitCounter, PersistentMap } from './persistent-map.ts'
 export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'
 export * as schema from './schema.ts'
 export type { Infer, InferByKind, Schema, SchemasByKind, Validator } from './schema.ts'

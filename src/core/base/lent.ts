@@ -3,9 +3,9 @@
 // callback. The callback type returns `undefined`, so that an async function, which could outlive the view, does not
 // type-check.
 
-declare const lent: unique symbol
+declare const borrowed: unique symbol
 
-export type Borrowed<T> = T & { readonly [lent]: 'until the callback returns' }
+export type Borrowed<T> = T & { readonly [borrowed]: 'until the callback returns' }
 
 /** A synchronous callback that receives borrowed bytes. It must copy any bytes that it retains. */
 export type BorrowedBytesCallback<T> = (bytes: Borrowed<T>, nextOffset: number) => undefined

@@ -54,7 +54,7 @@ export async function forEachTimeSliced<Item>(
   const slices = new TimeSlicer(clock)
   for (const item of items) {
     visit(item)
-    const turn = slices.pause()
-    if (turn !== undefined) await turn
+    const pause = slices.pause()
+    if (pause !== undefined) await pause
   }
 }

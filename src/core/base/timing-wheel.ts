@@ -142,8 +142,8 @@ export class TimingWheel<Item> {
 
   #slotStart(level: number, slot: number): number {
     const slotMs = SLOTS ** level
-    const turnMs = slotMs * SLOTS
-    return Math.floor(this.#nowMs / turnMs) * turnMs + slot * slotMs
+    const rotationMs = slotMs * SLOTS
+    return Math.floor(this.#nowMs / rotationMs) * rotationMs + slot * slotMs
   }
 
   #insert(handle: TimingWheelHandle<Item>): void {

@@ -17,11 +17,16 @@ import type {
 } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
 import type { GroupService } from '../groups/index.ts'
-import type { GroupRetries } from '../redelivery/index.ts'
+import type { GroupRetryService } from '../redelivery/index.ts'
 import type { QueueService } from '../queues/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../produce/index.ts'
-import { type TopicRoute, type TopicStats, computeTopicStats, type BrokerThroughputMetrics } from '../replicas/index.ts'
+import {
+  type TopicRoutingTable,
+  type TopicStats,
+  computeTopicStats,
+  type BrokerThroughputMetrics,
+} from '../replicas/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
 import type { ReplicaRepairManager } from '../repair/index.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
@@ -44,10 +49,10 @@ export interface CorruptPartition {
 export class Broker {
   readonly codec: Codec
   readonly waiting: FetchWaitManager
-  readonly traffic: BrokerThroughputMetrics
+  readonly throughput: BrokerThroughputMetrics
   readonly groups: GroupService
   /** Retries the records that group members failed to process. */
-  readonly retries: GroupRetries
+  readonly retries: GroupRetryService
   readonly queues: QueueService
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
@@ -66,7 +71,7 @@ export class Broker {
   private constructor({ codec, cluster, settings }: BrokerOptions, parts: BrokerComponents) {
     this.codec = codec
     this.waiting = parts.waiting
-    this.traffic = parts.traffic
+    this.throughput = parts.traffic
     this.groups = parts.groups
     this.retries = parts.retries
     this.queues = parts.queues
@@ -102,12 +107,12 @@ export class Broker {
 
   /** Returns the topic's statistics for the partitions that this broker leads and serves. */
   statsOf({ id, name }: TopicImage): TopicStats {
-    return computeTopicStats(name, this.#parts.routes.route(id), this.traffic)
+    return computeTopicStats(name, this.#parts.routes.route(id), this.throughput)
   }
 
   /** Updates the per-topic throughput rates. Called every few seconds. */
-  sampleTraffic(): Promise<void> {
-    return this.traffic.sample(this.#parts.clock, (topic) => this.image.topicNamed(topic) !== null)
+  sampleThroughput(): Promise<void> {
+    return this.throughput.sample(this.#parts.clock, (topic) => this.image.topicNamed(topic) !== null)
   }
 
   /** Lists the local replicas that contain batches with an invalid checksum. */
@@ -185,15 +190,15 @@ export class Broker {
     return lifecycle.phase === 'ready' ? producerIds.next() : { kind: 'closing' }
   }
 
-  routeOf(topic: string): TopicRoute | RoutingRefusal {
+  routeOf(topic: string): TopicRoutingTable | RoutingRefusal {
     return this.#parts.routes.dataRouteOf(topic)
   }
 
-  route(topicId: TopicId): TopicRoute | null {
+  route(topicId: TopicId): TopicRoutingTable | null {
     return this.#parts.routes.dataRoute(topicId)
   }
 
-  metadataRouteOf(topic: TopicImage): TopicRoute {
+  metadataRouteOf(topic: TopicImage): TopicRoutingTable {
     return this.#parts.routes.metadataRouteOf(topic)
   }
 

@@ -21,10 +21,10 @@ import {
   type Codec,
   type CronEvaluator,
   type Disk,
-  type Events,
+  type EventLogger,
   type Meter,
   NO_CRON_EVALUATOR,
-  NO_PEERS,
+  NO_PEER_NETWORK,
   type Random,
 } from '../ports/index.ts'
 import { replicaIdOf } from '../raft/index.ts'
@@ -46,21 +46,21 @@ import { ProduceService } from '../produce/index.ts'
 import { ReplicaRepairManager, Scrubber, type ScrubSettings } from '../repair/index.ts'
 import {
   ReplicaMaintenance,
-  PartitionQuota,
+  PartitionLimitEnforcer,
   TOPICS_FOLDER,
   ReplicaManager,
   type DataFolderState,
   BrokerStartHistory,
-  TopicRoutes,
+  TopicRouter,
   BrokerThroughputMetrics,
 } from '../replicas/index.ts'
-import { GroupRetries } from '../redelivery/index.ts'
+import { GroupRetryService } from '../redelivery/index.ts'
 import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/index.ts'
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
 import { BrokerLifecycle } from './status.ts'
-import { SteadyClock } from './steady-clock.ts'
-import { TopicCommands } from './topic-commands.ts'
+import { JumpResistantClock } from './steady-clock.ts'
+import { TopicCommandService } from './topic-commands.ts'
 import {
   TransactionMarkerWriter,
   LostMarkerRepair,
@@ -76,7 +76,7 @@ export interface BrokerOptions {
   random: Random
   codec: Codec
   meter: Meter
-  events: Events
+  events: EventLogger
   /** Evaluates cron expressions. If absent, schedules can repeat only at fixed intervals. */
   cronTimes?: CronEvaluator
   settings: BrokerSettings
@@ -123,7 +123,7 @@ export interface BrokerSettings {
 export interface BrokerComponents {
   readonly identity: DataFolderIdentity
   readonly lifecycle: BrokerLifecycle
-  readonly clock: SteadyClock
+  readonly clock: JumpResistantClock
   readonly timers: Timers
   readonly space: DiskSpaceMonitor
   readonly commits: GroupCommit
@@ -137,13 +137,13 @@ export interface BrokerComponents {
   readonly maintenance: ReplicaMaintenance
   readonly repairs: ReplicaRepairManager
   readonly scrubber: Scrubber | null
-  readonly routes: TopicRoutes
-  readonly topicCommands: TopicCommands
+  readonly routes: TopicRouter
+  readonly topicCommands: TopicCommandService
   readonly producePath: ProduceService
   readonly fetchPath: FetchService
   readonly groups: GroupService
   readonly queues: QueueService
-  readonly retries: GroupRetries
+  readonly retries: GroupRetryService
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
   readonly archives: ArchiveService
@@ -167,7 +167,7 @@ const SCHEDULE_SNAPSHOT_BYTES = 32 << 20
 export async function startBrokerComponents(options: BrokerOptions): Promise<BrokerComponents> {
   const { disk, codec, events, random, settings, cluster, halt } = options
   const { topicDefaults } = settings
-  const clock = new SteadyClock(options.clock, events)
+  const clock = new JumpResistantClock(options.clock, events)
   const timers = new Timers(options.clock)
   const space = new DiskSpaceMonitor(disk, events)
   const commits = new GroupCommit(disk, options.clock, options.meter, halt)
@@ -176,7 +176,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const lifecycle = new BrokerLifecycle()
   const isReady = (): boolean => lifecycle.phase === 'ready'
   const isStandalone = cluster === undefined
-  const peers = cluster?.peers ?? NO_PEERS
+  const peers = cluster?.peers ?? NO_PEER_NETWORK
 
   const folder = await DataFolder.open({ disk, codec, random, events }, {}, settings.foreignFiles)
   const { identity } = folder
@@ -236,9 +236,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     image: () => metadata.image,
     localPartitions: () => replicas.localPartitions(),
     localPartition: (topicId, partition) => replicas.localPartition(topicId, partition),
-    onLogConfirmed: (held) => {
+    onLogConfirmed: (localPartition) => {
       replicas
-        .activateLeader(held)
+        .activateLeader(localPartition)
         .catch((error: unknown) => halt('a partition that this broker leads is unusable', error))
     },
     catchUpBytesPerS: settings.replicationBytesPerS ?? 0,
@@ -254,10 +254,10 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     meter,
     halt,
     image: () => metadata.image,
-    heldOf: (topicId, partition) => replicas.localPartition(topicId, partition),
+    findLocalPartition: (topicId, partition) => replicas.localPartition(topicId, partition),
   })
   const replicas: ReplicaManager = new ReplicaManager({
-    onDamaged: (held) => repairs.onDamaged(held),
+    onDamaged: (localPartition) => repairs.onDamaged(localPartition),
     nodeId,
     traffic,
     world: logContext,
@@ -281,9 +281,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     folderState,
     replication,
   })
-  const routes = new TopicRoutes({ nodeId, isStandalone, topicDefaults, replicas, metadata })
-  const quota = new PartitionQuota(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
-  const topicCommands = new TopicCommands({
+  const routes = new TopicRouter({ nodeId, isStandalone, topicDefaults, replicas, metadata })
+  const quota = new PartitionLimitEnforcer(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
+  const topicCommands = new TopicCommandService({
     hasArchive: settings.archive !== undefined,
     isReady,
     space,
@@ -343,7 +343,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     offsetsRetentionMs: settings.offsetsRetentionMs ?? OFFSETS_RETENTION_MS,
     hasLease: () => member.hasLease,
     trackedGroupsMax: settings.trackedGroupsMax ?? TRACKED_GROUPS_MAX,
-    askOther: commands.register(GROUP_PROTOCOL, (command) => groups.handlePeerCommand(command)),
+    callRemoteCoordinator: commands.register(GROUP_PROTOCOL, (command) => groups.handlePeerCommand(command)),
     abortTransaction: ({ coordinator, ...of }) => {
       const id = { ...of, token: null }
       void transactions.end(coordinator, { id, by: 'successor', isCommitted: false, result: null, waitMs: 0 })
@@ -365,9 +365,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     nodeId,
     ...coordinated,
     groups,
-    askOther: commands.register(TRANSACTION_PROTOCOL, (command) => transactions.handleLocally(command)),
+    callRemoteCoordinator: commands.register(TRANSACTION_PROTOCOL, (command) => transactions.handleLocally(command)),
     ...internal,
-    teller: new TransactionMarkerWriter({
+    markerWriter: new TransactionMarkerWriter({
       clock,
       codec,
       timers,
@@ -385,10 +385,10 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     random,
     timers,
     routes,
-    askOther: commands.register(ARCHIVE_PROTOCOL, (command) => archives.handleLocally(command)),
+    callRemoteCoordinator: commands.register(ARCHIVE_PROTOCOL, (command) => archives.handleLocally(command)),
     meter: options.meter,
     storage: settings.archive ?? null,
-    turns: new ReaderScheduler(clock, commits, ARCHIVE_READER_PACING),
+    readerScheduler: new ReaderScheduler(clock, commits, ARCHIVE_READER_PACING),
     clusterId: identity.clusterId,
     topics: createQueueTopicLookup(routes),
     groups,
@@ -402,7 +402,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const schedules: ScheduleService = new ScheduleService({
     ...coordinated,
     producePath,
-    askOther: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.scheduleForwarded(command)),
+    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.scheduleForwarded(command)),
     pipes: remoteDeps,
     meter: options.meter,
     disk,
@@ -424,8 +424,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     producePath,
     transactions,
     groups,
-    askOther: commands.register(QUEUE_PROTOCOL, (command) =>
-      (command.by === 'groups' ? groups : queues).neededHere(command),
+    callRemoteCoordinator: commands.register(QUEUE_PROTOCOL, (command) =>
+      (command.by === 'groups' ? groups : queues).localMinRequiredOffsets(command),
     ),
     clock,
     codec,
@@ -441,7 +441,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   // reads that topic.
   const services: readonly CoordinatedService[] = [archives, groups, queues, schedules, transactions]
 
-  const retries = new GroupRetries({
+  const retries = new GroupRetryService({
     groups,
     routes,
     timers,
@@ -489,7 +489,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
           events,
           meter,
           halt,
-          held: () => replicas.localPartitions(),
+          localPartitions: () => replicas.localPartitions(),
         })
   scrubber?.start()
   for (const service of services) service.start()
@@ -500,7 +500,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     events,
     routes,
     transactions,
-    held: () => replicas.localPartitions(),
+    localPartitions: () => replicas.localPartitions(),
   }).start()
   member.start()
   lifecycle.phase = 'ready'

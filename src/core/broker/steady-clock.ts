@@ -5,9 +5,9 @@
 // is logged once, and time is extrapolated from before the jump with the monotonic clock. If the wall clock keeps its
 // new offset for 30 seconds, it is accepted again. This handles a suspended host and a clock that was set deliberately.
 //
-// The first reading of a process is always accepted. `LogClock` handles logs whose timestamps are in the future.
+// The first reading of a process is always accepted. `AppendTimeClock` handles logs whose timestamps are in the future.
 
-import type { Clock, Events } from '../ports/index.ts'
+import type { Clock, EventLogger } from '../ports/index.ts'
 
 /** Maximum deviation of a reading from its expected value. */
 const JUMP_TOLERANCE_MS = 1_000
@@ -16,9 +16,9 @@ const JUMP_ACCEPT_AFTER_MS = 30_000
 /** How often the accepted offset is updated to track gradual clock adjustments. */
 const DRIFT_UPDATE_INTERVAL_MS = 10_000
 
-export class SteadyClock implements Clock {
+export class JumpResistantClock implements Clock {
   readonly #clock: Clock
-  readonly #events: Events
+  readonly #events: EventLogger
   /** The last accepted difference between the wall clock and the monotonic clock. */
   #offsetMs: number
   #offsetAcceptedAtMs: number
@@ -28,7 +28,7 @@ export class SteadyClock implements Clock {
    */
   #jump: { course: number; sinceMs: number } | null = null
 
-  constructor(clock: Clock, events: Events) {
+  constructor(clock: Clock, events: EventLogger) {
     this.#clock = clock
     this.#events = events
     this.#offsetAcceptedAtMs = clock.monotonic()

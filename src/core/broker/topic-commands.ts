@@ -7,10 +7,10 @@ import type { DiskSpaceMonitor } from '../volume/index.ts'
 import type { InternalTopicRouteResult } from '../coordinator/index.ts'
 import {
   type OpenPartitionCounts,
-  type PartitionQuota,
+  type PartitionLimitEnforcer,
   type ReplicaManager,
-  TopicRoute,
-  type TopicRoutes,
+  TopicRoutingTable,
+  type TopicRouter,
 } from '../replicas/index.ts'
 import type { PartitionLimitRefusal } from '../contracts/index.ts'
 
@@ -31,14 +31,14 @@ interface TopicCommandsContext {
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
   readonly space: Pick<DiskSpaceMonitor, 'isLow'>
-  readonly quota: PartitionQuota
+  readonly quota: PartitionLimitEnforcer
   readonly metadata: Pick<MetadataService, 'image' | 'followed'>
   readonly replicas: Pick<ReplicaManager, 'count' | 'countOf'>
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   readonly forwarding: ClusterMember['forwarding']
 }
 
-export class TopicCommands {
+export class TopicCommandService {
   readonly #context: TopicCommandsContext
   readonly #open: OpenPartitionCounts
 
@@ -77,7 +77,7 @@ export class TopicCommands {
     if (reply.kind === 'closing' || reply.kind === 'no-space' || reply.kind === 'unknown-outcome') return reply
     if (reply.kind === 'no-controller') return { kind: 'loading' }
     const route = this.#context.routes.routeOf(name)
-    return route instanceof TopicRoute ? route : { kind: 'loading' }
+    return route instanceof TopicRoutingTable ? route : { kind: 'loading' }
   }
 
   #createsPartitions(command: TopicCommand): boolean {

@@ -3,7 +3,7 @@
 
 import { type Grant, validateGrants, isClusterActionAllowed, type Quota } from '../access/index.ts'
 import { isBugInjected } from '../base/index.ts'
-import type { Decision } from '../machine/index.ts'
+import type { StateMachineDecision } from '../machine/index.ts'
 import type { ClusterRecord } from './records.ts'
 import {
   applyAccessRecord,
@@ -94,7 +94,7 @@ export type AccessReply =
 const KEYS_MAX = 10_000
 export const KEY_ROTATION_OVERLAP_MS_MAX = 7 * 24 * 60 * 60_000
 
-type AccessDecision = Decision<ClusterRecord, AccessReply>
+type AccessDecision = StateMachineDecision<ClusterRecord, AccessReply>
 
 export function decideAccessCommand(
   access: AccessImage,

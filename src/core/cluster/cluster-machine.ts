@@ -1,11 +1,11 @@
 // The cluster metadata state machine. It decides commands against the current image and applies records to
 // `ClusterState`.
 
-import { assert, type MapNodeVisitCounter, type TopicId, unreachable } from '../base/index.ts'
-import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
+import { assert, type PersistentMapVisitCounter, type TopicId, unreachable } from '../base/index.ts'
+import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
 import { decideAccessCommand } from './access.ts'
 import { decideFenceBroker, decideHeartbeat, decideRegisterBroker, brokerSessionTimer } from './brokers/brokers.ts'
-import { decideDrainBroker, decideDrainStep, decideForgetBroker, drainStepTimer } from './brokers/draining.ts'
+import { decideDrainBroker, decideDrainStep, decideUnregisterBroker, drainStepTimer } from './brokers/draining.ts'
 import { decideAddMissingReplicas, addMissingReplicasTimer } from './brokers/growth.ts'
 import { decideAllocateProducerIds, type ProducerIdPrefixAllocator } from './brokers/producer-ids.ts'
 import { ClusterState } from './cluster-state.ts'
@@ -56,7 +56,7 @@ export interface ClusterMachineOptions {
   /** Shared by all state machine instances of this process. */
   producerIdPrefix: ProducerIdPrefixAllocator
   /** Counts map operations, so that tests can measure the cost of a change. */
-  work?: MapNodeVisitCounter
+  work?: PersistentMapVisitCounter
 }
 
 export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {
@@ -68,7 +68,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
     this.#state = new ClusterState(options.work ?? null)
   }
 
-  decide(command: ClusterCommand, now: number): Decision<ClusterRecord, ClusterReply, ClusterCommand> {
+  decide(command: ClusterCommand, now: number): StateMachineDecision<ClusterRecord, ClusterReply, ClusterCommand> {
     const decision = this.#decide(command, now)
     const level = this.#state.featureLevel
     assert(
@@ -78,7 +78,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
     return decision
   }
 
-  #decide(command: ClusterCommand, now: number): Decision<ClusterRecord, ClusterReply, ClusterCommand> {
+  #decide(command: ClusterCommand, now: number): StateMachineDecision<ClusterRecord, ClusterReply, ClusterCommand> {
     const image = this.view()
     switch (command.kind) {
       case 'create-topic':
@@ -130,7 +130,7 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'drain-step':
         return decideDrainStep(image, command)
       case 'forget-broker':
-        return decideForgetBroker(image, command)
+        return decideUnregisterBroker(image, command)
       case 'raise-feature-level':
         return decideRaiseFeatureLevel(image, command, now)
       case 'create-key':

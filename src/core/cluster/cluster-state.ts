@@ -4,9 +4,9 @@
 // Each method applies one record and makes no decisions. No version writes a record that refers to a missing topic,
 // partition or broker. Such a record throws `InapplicableRecordError` and leaves the state unchanged.
 
-import { Deque, type MapNodeVisitCounter, PersistentMap, type TopicId } from '../base/index.ts'
+import { Deque, type PersistentMapVisitCounter, PersistentMap, type TopicId } from '../base/index.ts'
 import { InapplicableRecordError } from '../machine/index.ts'
-import { type AccessImage, applyAccessRecord, OPEN_ACCESS } from './access/access-image.ts'
+import { type AccessImage, applyAccessRecord, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { type BrokerImage, ClusterImage, type TopicDeletion, type PartitionImage, type TopicImage } from './image.ts'
@@ -22,12 +22,12 @@ import {
 } from './placement/in-sync.ts'
 import { reinstateLeader, clearFencedLeader } from './placement/partitions.ts'
 import {
-  type BrokerDraining,
-  type BrokerRegistered,
-  type PartitionChanged,
-  type ReplicasChanged,
-  type ReplicasLost,
-  type TopicDeleted,
+  type BrokerDrainingRecord,
+  type BrokerRegisteredRecord,
+  type LegacyPartitionChangedRecord,
+  type ReplicasChangedRecord,
+  type ReplicasLostRecord,
+  type TopicDeletedRecord,
   unknownRecordFields,
 } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
@@ -56,11 +56,11 @@ export class ClusterState {
   #brokers: ReadonlyMap<number, BrokerImage> = new Map()
   #nextEpoch = 1
   #featureLevel = 0
-  #access: AccessImage = OPEN_ACCESS
+  #access: AccessImage = OPEN_ACCESS_IMAGE
   #image: ClusterImage | null = null
 
   /** `work` counts map operations, so that tests can measure the cost of a change. */
-  constructor(work: MapNodeVisitCounter | null) {
+  constructor(work: PersistentMapVisitCounter | null) {
     this.#topics = PersistentMap.empty(work)
     this.#topicByName = PersistentMap.empty(work)
     this.#deletions = PersistentMap.empty(work)
@@ -113,7 +113,7 @@ export class ClusterState {
   }
 
   /** Records a deletion, even if the topic does not exist: a snapshot contains deletions without the deleted topics. */
-  deleteTopic({ id, name, deletedAt }: TopicDeleted): void {
+  deleteTopic({ id, name, deletedAt }: TopicDeletedRecord): void {
     this.#invalidateImage()
     this.#topics = this.#topics.without(id)
     if (this.#topicByName.get(name)?.id === id) this.#topicByName = this.#topicByName.without(name)
@@ -138,7 +138,7 @@ export class ClusterState {
     }
   }
 
-  changePartition(record: PartitionChanged | ReplicasChanged): void {
+  changePartition(record: LegacyPartitionChangedRecord | ReplicasChangedRecord): void {
     const { kind: _, id, partition, ...members } = record
     const extra = unknownRecordFields(record)
     const known = Object.fromEntries(Object.entries(members).filter(([name]) => extra?.[name] === undefined))
@@ -153,7 +153,7 @@ export class ClusterState {
     this.markEpochUsed(Math.max(record.leaderEpoch, record.partitionEpoch))
   }
 
-  loseReplicas({ nodeId, epoch, partitions }: ReplicasLost): void {
+  loseReplicas({ nodeId, epoch, partitions }: ReplicasLostRecord): void {
     for (const { topicId, partition } of partitions) {
       this.changeTopic(topicId, (topic) => ({
         ...topic,
@@ -167,7 +167,7 @@ export class ClusterState {
 
   // --- brokers -------------------------------------------------------------------------------------------------------
 
-  registerBroker(record: BrokerRegistered): BrokerImage {
+  registerBroker(record: BrokerRegisteredRecord): BrokerImage {
     const { nodeId, incarnationId, previousIncarnationId, directoryId, rack, address, brokerEpoch } = record
     const extra = unknownRecordFields(record)
     const drains = this.#brokers.get(nodeId)?.drains
@@ -189,13 +189,13 @@ export class ClusterState {
       if (this.#featureLevel < REPLICATION_FEATURE_LEVEL) {
         return isFenced ? clearFencedLeader(partition, nodeId, epoch) : reinstateLeader(partition, nodeId, epoch)
       }
-      const electorate = this.#electionContext(topic, partition, epoch)
-      return isFenced ? removeFromIsr(partition, nodeId, electorate) : electLeader(partition, electorate)
+      const election = this.#electionContext(topic, partition, epoch)
+      return isFenced ? removeFromIsr(partition, nodeId, election) : electLeader(partition, election)
     })
     return broker
   }
 
-  drainBroker({ nodeId, drains, epoch }: BrokerDraining): BrokerImage {
+  drainBroker({ nodeId, drains, epoch }: BrokerDrainingRecord): BrokerImage {
     const known = this.#brokers.get(nodeId)
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
     this.markEpochUsed(epoch)
@@ -249,10 +249,10 @@ export class ClusterState {
     if (!isFirst) return
     const epoch = this.#nextEpoch
     this.#changePartitions((partition, topic) => {
-      const electorate = this.#electionContext(topic, partition, epoch)
+      const election = this.#electionContext(topic, partition, epoch)
       return partition.isr
-        .filter((nodeId) => !electorate.isLive(nodeId))
-        .reduce((left, nodeId) => removeFromIsr(left, nodeId, electorate), partition)
+        .filter((nodeId) => !election.isLive(nodeId))
+        .reduce((left, nodeId) => removeFromIsr(left, nodeId, election), partition)
     })
     this.markEpochUsed(epoch)
   }

@@ -5,7 +5,7 @@ import type { TopicId } from '../base/index.ts'
 import type { AccessCommand, AccessReply } from './access.ts'
 import type { PartitionImage, TopicImage } from './image.ts'
 import type { BrokerDrainStepCommand, OperatorCommand, OperatorReply } from './operations.ts'
-import type { PartitionName, PartitionRetiring, TopicCreated } from './records.ts'
+import type { TopicPartitionId, PartitionRetiringRecord, TopicCreatedRecord } from './records.ts'
 import type { InternalTopic } from './internal-names.ts'
 import type { InvalidField } from './topic-config-check.ts'
 
@@ -26,13 +26,13 @@ export interface CreateTopicCommand {
  * Recreates a topic of a lost cluster from its archive, with the same id and with logs that continue after the archived
  * offsets. Idempotent.
  */
-export interface RestoreTopicCommand extends Omit<TopicCreated, 'kind' | 'begins'> {
+export interface RestoreTopicCommand extends Omit<TopicCreatedRecord, 'kind' | 'begins'> {
   kind: 'restore-topic'
   /** The first offset of each partition's log, indexed by partition. */
   begins: readonly number[]
   /** Partitions that had been removed. */
   removed: readonly number[]
-  retiring: readonly Omit<PartitionRetiring, 'kind' | 'id'>[]
+  retiring: readonly Omit<PartitionRetiringRecord, 'kind' | 'id'>[]
   /** Lower bound for new epochs. All leader epochs of the lost cluster were below it. */
   epochAtLeast: number
 }
@@ -132,7 +132,7 @@ export interface BrokerHeartbeat {
   damaged?: readonly CorruptReplica[]
 }
 
-export interface CorruptReplica extends PartitionName {
+export interface CorruptReplica extends TopicPartitionId {
   /**
    * If set, the replica is still partly readable, and the controller keeps it if no other replica is eligible to lead.
    * Requires feature level 6.

@@ -9,7 +9,7 @@
 // New fields of an existing record kind are optional: older versions preserve and ignore them. Data that must not be
 // ignored needs a new kind, and therefore a new level.
 
-import type { Decision } from '../machine/index.ts'
+import type { StateMachineDecision } from '../machine/index.ts'
 import type { BrokerFeatureLevel, BrokerReply, ClusterCommand, RaiseFeatureLevelCommand } from './commands.ts'
 import type { ClusterImage } from './image.ts'
 import { ACCESS_CONTROL_FEATURE_LEVEL } from './access/access-records.ts'
@@ -45,7 +45,7 @@ export function decideRaiseFeatureLevel(
   image: ClusterImage,
   { level, able }: RaiseFeatureLevelCommand,
   now: number,
-): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const was = image.featureLevel
   if (level === was) return { records: [], reply: { kind: 'level-raised', level, was } }
   const unable = brokersNotSupportingFeatureLevel(image, level, able)

@@ -2,7 +2,7 @@
 // delta between two images is computed without visiting those topics.
 
 import { isInternalName, PersistentMap, type TopicId } from '../base/index.ts'
-import { type AccessImage, OPEN_ACCESS } from './access/access-image.ts'
+import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
 import type { UnknownRecordFields } from './records.ts'
@@ -108,7 +108,7 @@ export interface ClusterDelta {
   removed: readonly TopicId[]
 }
 
-export interface ClusterImageParts {
+export interface ClusterImageFields {
   /** Topics by topic id. */
   topics: PersistentMap<TopicImage>
   topicByName: PersistentMap<TopicImage>
@@ -125,12 +125,12 @@ export interface ClusterImageParts {
 }
 
 export class ClusterImage {
-  readonly #parts: ClusterImageParts
+  readonly #parts: ClusterImageFields
   #names: readonly string[] | null = null
   #internalNames: readonly string[] | null = null
 
   /** The maps in `parts` must never change. `ClusterState` replaces them instead. */
-  constructor(parts: ClusterImageParts) {
+  constructor(parts: ClusterImageFields) {
     this.#parts = parts
   }
 
@@ -239,7 +239,7 @@ export class ClusterImage {
   }
 }
 
-export const EMPTY_CLUSTER = new ClusterImage({
+export const EMPTY_CLUSTER_IMAGE = new ClusterImage({
   topics: PersistentMap.empty(),
   topicByName: PersistentMap.empty(),
   deletions: PersistentMap.empty(),
@@ -248,5 +248,5 @@ export const EMPTY_CLUSTER = new ClusterImage({
   brokers: new Map(),
   nextEpoch: 1,
   featureLevel: 0,
-  access: OPEN_ACCESS,
+  access: OPEN_ACCESS_IMAGE,
 })

@@ -23,7 +23,7 @@ export {
   ANONYMOUS_PRINCIPAL,
   grantsOf,
   type ApiKeyImage,
-  OPEN_ACCESS,
+  OPEN_ACCESS_IMAGE,
   TOKEN_PRINCIPAL_PREFIX,
 } from './access/access-image.ts'
 export {
@@ -35,8 +35,8 @@ export {
   isKeyName,
   isPrincipal,
 } from './access/access-records.ts'
-export { isBrokerVacant, BROKER_SESSION_TIMEOUT_MS } from './brokers/brokers.ts'
-export { decideForgetBroker } from './brokers/draining.ts'
+export { isBrokerAwaitingReplacement, BROKER_SESSION_TIMEOUT_MS } from './brokers/brokers.ts'
+export { decideUnregisterBroker } from './brokers/draining.ts'
 export { ProducerIdPrefixAllocator } from './brokers/producer-ids.ts'
 export {
   describeTopicRecoverability,
@@ -65,7 +65,7 @@ export {
   type BrokerImage,
   type ClusterDelta,
   type ClusterImage,
-  EMPTY_CLUSTER,
+  EMPTY_CLUSTER_IMAGE,
   type PartitionImage,
   type TopicImage,
 } from './image.ts'
@@ -81,7 +81,7 @@ export {
   PRINCIPAL_BINDING_FEATURE_LEVEL,
   TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
   MEMBER_OWNERSHIP_FEATURE_LEVEL,
-  type PartitionName,
+  type TopicPartitionId,
   ORDERED_QUEUES_FEATURE_LEVEL,
   QUEUES_FEATURE_LEVEL,
   BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL,
@@ -99,7 +99,7 @@ export {
   SCHEDULES_TOPIC,
   TRANSACTIONS_TOPIC,
 } from './internal-names.ts'
-export { isArchived, mayBeArchived } from './topics/archiving.ts'
+export { isArchived, mayTopicBeArchived } from './topics/archiving.ts'
 export {
   topicBackupRecords,
   parseTopicBackup,

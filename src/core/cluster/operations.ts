@@ -77,7 +77,7 @@ export interface BrokerDrainStepCommand {
  * Removes a broker from the metadata. With `isLost`, its replicas are removed too, because it will never return under
  * this node id.
  */
-export interface ForgetBrokerCommand {
+export interface UnregisterBrokerCommand {
   kind: 'forget-broker'
   nodeId: number
   isLost: boolean
@@ -102,7 +102,7 @@ export type OperatorCommand =
   | BalanceReplicasCommand
   | ResignLeadershipsCommand
   | DrainBrokerCommand
-  | ForgetBrokerCommand
+  | UnregisterBrokerCommand
 
 export interface TopicNameAndPartition {
   topic: string

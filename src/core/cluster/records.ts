@@ -91,7 +91,7 @@ export const SHARED_HEADERS_FEATURE_LEVEL = 5
 /** Maximum number of partitions that a topic can ever create. Key routing stores partition numbers in 16 bits. */
 export const LIFETIME_PARTITIONS_MAX = 65_535
 
-export interface PartitionName {
+export interface TopicPartitionId {
   readonly topicId: TopicId
   readonly partition: number
 }
@@ -254,16 +254,16 @@ const RECORD_SCHEMAS = {
 }
 
 export type ClusterRecord = InferByKind<typeof RECORD_SCHEMAS>
-export type TopicCreated = InferByKind<typeof RECORD_SCHEMAS, 'topic-created'>
-export type TopicDeleted = InferByKind<typeof RECORD_SCHEMAS, 'topic-deleted'>
-export type PartitionsPlaced = InferByKind<typeof RECORD_SCHEMAS, 'partitions-placed'>
-export type PartitionsAssigned = InferByKind<typeof RECORD_SCHEMAS, 'partitions-assigned'>
-export type PartitionChanged = InferByKind<typeof RECORD_SCHEMAS, 'partition-changed'>
-export type ReplicasChanged = InferByKind<typeof RECORD_SCHEMAS, 'replicas-changed'>
-export type ReplicasLost = InferByKind<typeof RECORD_SCHEMAS, 'replicas-lost'>
-export type BrokerDraining = InferByKind<typeof RECORD_SCHEMAS, 'broker-draining'>
-export type PartitionRetiring = InferByKind<typeof RECORD_SCHEMAS, 'partition-retiring'>
-export type BrokerRegistered = InferByKind<typeof RECORD_SCHEMAS, 'broker-registered'>
+export type TopicCreatedRecord = InferByKind<typeof RECORD_SCHEMAS, 'topic-created'>
+export type TopicDeletedRecord = InferByKind<typeof RECORD_SCHEMAS, 'topic-deleted'>
+export type LegacyPartitionsAssignedRecord = InferByKind<typeof RECORD_SCHEMAS, 'partitions-placed'>
+export type PartitionsAssignedRecord = InferByKind<typeof RECORD_SCHEMAS, 'partitions-assigned'>
+export type LegacyPartitionChangedRecord = InferByKind<typeof RECORD_SCHEMAS, 'partition-changed'>
+export type ReplicasChangedRecord = InferByKind<typeof RECORD_SCHEMAS, 'replicas-changed'>
+export type ReplicasLostRecord = InferByKind<typeof RECORD_SCHEMAS, 'replicas-lost'>
+export type BrokerDrainingRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-draining'>
+export type PartitionRetiringRecord = InferByKind<typeof RECORD_SCHEMAS, 'partition-retiring'>
+export type BrokerRegisteredRecord = InferByKind<typeof RECORD_SCHEMAS, 'broker-registered'>
 
 const encoder = new TextEncoder()
 

@@ -36,9 +36,9 @@ export function checkTopicConfig(
     } else if (value === null && mayClear) {
       cleared.push(key)
     } else {
-      const fault = validateSetting(key, value)
-      if (fault === null) patch[key] = value
-      else errors.push({ pointer, ...fault })
+      const error = validateSetting(key, value)
+      if (error === null) patch[key] = value
+      else errors.push({ pointer, ...error })
     }
   }
   return { patch: patch as TopicConfigPatch, cleared, errors }

@@ -28,7 +28,7 @@ export type TopicConfigKey = keyof TopicConfig
 export type TopicConfigPatch = Partial<TopicConfig>
 export type TopicConfigSource = 'topic' | 'broker' | 'default'
 
-export interface IntegerSetting {
+export interface IntegerTopicSetting {
   kind: 'integer'
   unit: 'ms' | 'bytes' | 'records' | 'replicas'
   default: number
@@ -40,7 +40,7 @@ export interface IntegerSetting {
   about: string
 }
 
-export interface ChoiceSetting<Choice extends string> {
+export interface EnumTopicSetting<Choice extends string> {
   kind: 'choice'
   default: Choice
   choices: readonly Choice[]
@@ -48,9 +48,9 @@ export interface ChoiceSetting<Choice extends string> {
 }
 
 type SettingOf<Value> = [Value] extends [number]
-  ? IntegerSetting
+  ? IntegerTopicSetting
   : [Value] extends [string]
-    ? ChoiceSetting<Value>
+    ? EnumTopicSetting<Value>
     : never
 type TopicSettings = { readonly [Key in TopicConfigKey]: SettingOf<TopicConfig[Key]> }
 

@@ -10,7 +10,7 @@ export interface FetchRequest {
   /** The partition to read, or null for all partitions of each topic. */
   partition: number | null
   start: FetchStart
-  until: FetchUntil | null
+  until: FetchEndBound | null
   /**
    * If true, an unreadable offset is replaced by the nearest readable one instead of causing an error. In a recreated
    * topic, that is the earliest offset.
@@ -43,7 +43,7 @@ export type FetchStart =
   | { kind: 'time'; ms: number }
   | { kind: 'cursor'; entries: readonly CursorEntry[] }
 
-export type FetchUntil =
+export type FetchEndBound =
   | { kind: 'latest' }
   | { kind: 'time'; ms: number }
   /**
@@ -99,11 +99,11 @@ export interface FetchPosition extends ReadMode {
  * record must therefore return the epoch from the incoming cursor, never its own latest epoch.
  */
 export function lastReadEpoch({
-  reader: place,
+  reader: reader,
   offset,
   readBefore,
 }: Pick<FetchPosition, 'reader' | 'offset' | 'readBefore'>): number | null {
-  const epoch = offset > place.startOffset ? place.epochAt(offset - 1) : -1
+  const epoch = offset > reader.startOffset ? reader.epochAt(offset - 1) : -1
   if (epoch >= 0) return epoch
   return readBefore?.offset === offset ? readBefore.epoch : null
 }

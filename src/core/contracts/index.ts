@@ -5,7 +5,7 @@ export {
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
-  type FetchUntil,
+  type FetchEndBound,
   type OutOfRangeOffsetReset,
   resolveReadMode,
   nearestReadableOffset,
@@ -20,15 +20,15 @@ export type {
 } from './partition-access.ts'
 export {
   type FetchRefusal,
-  mergePartitionResults,
-  type PartitionResult,
+  mergePartitionProduceResults,
+  type PartitionProduceResult,
   type PartitionLimitRefusal,
   type RoutingRefusal,
   type ProduceRefusal,
   toProduceRefusal,
-  type ReplicaRefusal,
+  type ReplicaUnavailableRefusal,
 } from './refusal.ts'
 export type { TransactionHandle } from './transaction-handle.ts'
-export type { TransactionsRefusal } from './transactions-refusal.ts'
+export type { TransactionServiceRefusal } from './transactions-refusal.ts'
 export { ARCHIVE_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
-export { FetchWaitManager, WaitList, type WakeReason } from './waiting.ts'
+export { FetchWaitManager, FetchWaitList, type WakeReason } from './waiting.ts'

@@ -6,8 +6,8 @@ import type { TopicId, BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { BorrowedLogReadResult } from '../log/index.ts'
 import type { AppendSuccess, AppendRefusal, CommitOutcome, CommitWaiter } from '../partition/index.ts'
-import type { WaitList } from './waiting.ts'
-import type { FetchRefusal, RoutingRefusal, ProduceRefusal, ReplicaRefusal } from './refusal.ts'
+import type { FetchWaitList } from './waiting.ts'
+import type { FetchRefusal, RoutingRefusal, ProduceRefusal, ReplicaUnavailableRefusal } from './refusal.ts'
 
 /**
  * The result of a partition read. `archive-unavailable` means that the records are archived and the object storage is
@@ -22,7 +22,7 @@ export interface PartitionReader {
   /** The id of the broker whose replica is read, or null if none has been found yet. */
   readonly servedBy: number | null
   /** The wait list for readers. They are woken when more records are readable or the partition is removed. */
-  readonly waitList: WaitList
+  readonly waitList: FetchWaitList
   readonly startOffset: number
   /** All records below this offset are committed. */
   readonly highWatermark: number
@@ -47,7 +47,9 @@ export interface PartitionReader {
   problemAt(offset: number): FetchRefusal | null
   /** Returns the error for a request that timed out while waiting for in-flight data. */
   timeoutRefusal(): FetchRefusal
-  /** Whether `lend` can return the batch at this offset. For a remote partition, the batch must have arrived. */
+  /**
+   * Whether `readBorrowed` can return the batch at this offset. For a remote partition, the batch must have arrived.
+   */
   isAvailable(offset: number): boolean
   /**
    * Whether batches for this offset may still be arriving from another broker. If so, a reader at this offset has not
@@ -64,7 +66,7 @@ export interface PartitionReader {
    * Passes complete batches to `use` as borrowed bytes, starting with the batch that contains `from`. The call may be
    * synchronous or asynchronous. Empty batches replace records that are hidden from readers.
    */
-  lend(
+  readBorrowed(
     from: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
@@ -83,7 +85,7 @@ export interface PartitionReader {
 export type PartitionAppendResult =
   | AppendSuccess
   | AppendRefusal
-  | ReplicaRefusal
+  | ReplicaUnavailableRefusal
   | { kind: 'kept'; baseOffset: number; lastOffset: number; count: number; appendedAt: number }
   | { kind: 'refused'; refusal: ProduceRefusal }
 
@@ -96,7 +98,7 @@ export interface PartitionWriter {
    * The wait list on which a batch waits for its predecessor in the producer's sequence. For a remote partition, the
    * leader does the waiting.
    */
-  readonly waitList: WaitList
+  readonly waitList: FetchWaitList
   /**
    * Appends a batch. A remote writer returns a promise. Several appends may be in flight, and they are applied in
    * order.
@@ -110,7 +112,7 @@ export interface PartitionWriter {
   /** Resolves when all batches appended so far are committed or have failed. */
   settled(): Promise<void>
   /** Returns the error for a batch that was appended but not committed. */
-  refusalOf(fate: Exclude<CommitOutcome, 'committed'>): ProduceRefusal
+  refusalOf(outcome: Exclude<CommitOutcome, 'committed'>): ProduceRefusal
   /** Releases the writer when its request ends. */
   end(): void
 }

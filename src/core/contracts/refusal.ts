@@ -5,7 +5,7 @@
 import type { TopicImage } from '../cluster/index.ts'
 import type { AppendRefusal } from '../partition/index.ts'
 import type { BatchValidationError } from '../record/index.ts'
-import type { TransactionsRefusal } from './transactions-refusal.ts'
+import type { TransactionServiceRefusal } from './transactions-refusal.ts'
 
 export interface PartitionLimitRefusal {
   kind: 'too-many-partitions'
@@ -57,9 +57,9 @@ export type ProduceRefusal =
   | { kind: 'producer-unknown' }
   /** The producer id was issued to another client. */
   | { kind: 'foreign-producer'; producerId: number }
-  | { kind: 'key-conflict'; first: readonly PartitionResult[] }
+  | { kind: 'key-conflict'; first: readonly PartitionProduceResult[] }
   /** An error from the transaction to which the records belong. */
-  | TransactionsRefusal
+  | TransactionServiceRefusal
   /**
    * The batch was appended, but leadership was lost or too few replicas are in sync. It may or may not be committed.
    */
@@ -68,7 +68,7 @@ export type ProduceRefusal =
   | { kind: 'ack-timeout'; timeoutMs: number }
 
 /** The records of a request that one partition stored. The offsets are those of the first and the last record. */
-export interface PartitionResult {
+export interface PartitionProduceResult {
   partition: number
   baseOffset: number
   lastOffset: number
@@ -100,12 +100,12 @@ export type FetchRefusal =
  * The replica no longer accepts appends: its topic was deleted, its retirement completed, its leader epoch ended, or it
  * is closing.
  */
-export interface ReplicaRefusal {
+export interface ReplicaUnavailableRefusal {
   kind: 'topic-removed' | 'partition-removed' | 'lead-ended' | 'closing'
 }
 
 export function toProduceRefusal(
-  refusal: AppendRefusal | ReplicaRefusal,
+  refusal: AppendRefusal | ReplicaUnavailableRefusal,
   { name: topic, partitions }: TopicImage,
   partition: number,
 ): ProduceRefusal {
@@ -134,7 +134,10 @@ export function toProduceRefusal(
 }
 
 /** Merges two results of the same request for the same partition. */
-export function mergePartitionResults(a: PartitionResult, b: PartitionResult): PartitionResult {
+export function mergePartitionProduceResults(
+  a: PartitionProduceResult,
+  b: PartitionProduceResult,
+): PartitionProduceResult {
   return {
     partition: a.partition,
     baseOffset: Math.min(a.baseOffset, b.baseOffset),

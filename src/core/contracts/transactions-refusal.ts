@@ -3,7 +3,7 @@
 import type { TransactionRefusal } from '../base/index.ts'
 import type { CoordinatorRefusal } from './coordinator-refusal.ts'
 
-export type TransactionsRefusal =
+export type TransactionServiceRefusal =
   | TransactionRefusal
   | CoordinatorRefusal
   /** The cluster's feature level is too low for transactions. */

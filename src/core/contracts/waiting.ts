@@ -4,7 +4,7 @@
 // the event loop.
 
 import { yieldToEventLoop } from '../base/index.ts'
-import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
+import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
 import { CATCH_UP_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
@@ -19,7 +19,7 @@ const WAKE_BUDGET_PER_TICK = 512
 const WAKE_COST = 15
 
 /** The waiters of one replica. */
-export class WaitList {
+export class FetchWaitList {
   readonly waiters = new Set<FetchWaiter>()
   /**
    * Number of times that this list has been woken. If it has changed since a reader last checked for data, the reader
@@ -28,15 +28,15 @@ export class WaitList {
   wakeCount = 0
 }
 
-export class FetchWaiter implements Expirable {
+export class FetchWaiter implements TimerListener {
   readonly #waiting: FetchWaitManager
-  readonly #waitLists: readonly WaitList[]
+  readonly #waitLists: readonly FetchWaitList[]
   readonly #resolve: (wake: WakeReason) => void
   /** True once the waiter is queued for wake-up. It may still be on some wait lists. */
   isWoken = false
   #timer: TimerHandle | null = null
 
-  constructor(waiting: FetchWaitManager, waitLists: readonly WaitList[], resolve: (wake: WakeReason) => void) {
+  constructor(waiting: FetchWaitManager, waitLists: readonly FetchWaitList[], resolve: (wake: WakeReason) => void) {
     this.#waiting = waiting
     this.#waitLists = waitLists
     this.#resolve = resolve
@@ -96,7 +96,7 @@ export class FetchWaitManager {
    * `onRegistered` receives a function that cancels the wait.
    */
   wait(
-    waitLists: readonly WaitList[],
+    waitLists: readonly FetchWaitList[],
     deadlineMs: number,
     onRegistered: (cancel: () => void) => void,
   ): Promise<WakeReason> {
@@ -113,7 +113,7 @@ export class FetchWaitManager {
   }
 
   /** Wakes all waiters on the list, a limited number per tick. */
-  wake(waitList: WaitList): void {
+  wake(waitList: FetchWaitList): void {
     waitList.wakeCount++
     if (waitList.waiters.size === 0) return
     // Removing a waiter from its other wait lists takes linear time, so that is deferred until the waiter runs.

@@ -2,7 +2,7 @@
 // commands change the voters or the feature level, and the controller handles them outside the metadata state machine.
 
 import type { BrokerReply, ClusterCommand, ClusterReply } from '../cluster/index.ts'
-import type { ControllerDecision } from './metadata.ts'
+import type { ControllerCommandResult } from './metadata.ts'
 
 export type QuorumCommand =
   { readonly kind: 'add-voter'; readonly nodeId: number } | { readonly kind: 'remove-voter'; readonly nodeId: number }
@@ -33,4 +33,4 @@ export type FeatureLevelUpgradeReply = Extract<BrokerReply, { kind: 'level-raise
 export type ControllerCommand = ClusterCommand | QuorumCommand | UpgradeFeatureLevelCommand
 export type ControllerReply = ClusterReply | QuorumReply
 export type ControllerResponse =
-  Exclude<ControllerDecision, { kind: 'decided' }> | { kind: 'decided'; reply: ControllerReply; end: number }
+  Exclude<ControllerCommandResult, { kind: 'decided' }> | { kind: 'decided'; reply: ControllerReply; end: number }

@@ -12,7 +12,7 @@ import {
   RECOVERY_FEATURE_LEVEL,
   REPLICATION_FEATURE_LEVEL,
 } from '../cluster/index.ts'
-import type { Events, Peers } from '../ports/index.ts'
+import type { EventLogger, PeerNetwork } from '../ports/index.ts'
 import type { Timers } from '../timers/index.ts'
 
 /** Delay between probes. A process that is restarting on the same address also refuses connections briefly. */
@@ -26,18 +26,18 @@ const PROBES_MAX = 6
 
 export interface FailureDetectorDeps {
   readonly nodeId: number
-  readonly peers: Pick<Peers, 'refusesConnections'>
+  readonly peers: Pick<PeerNetwork, 'refusesConnections'>
   readonly metadata: {
     readonly image: ClusterImage
     readonly isController: boolean
     readonly isImageOfCurrentTerm: boolean
     readonly controller: number | null
     /** Reports that the controller's process appears to be dead. */
-    controllerGone(nodeId: number): void
+    onControllerExited(nodeId: number): void
     decide(command: ClusterCommand): Promise<unknown>
   }
   readonly timers: Timers
-  readonly events: Events
+  readonly events: EventLogger
 }
 
 export class BrokerFailureDetector {
@@ -107,7 +107,7 @@ export class BrokerFailureDetector {
     const broker = metadata.image.broker(nodeId)
     if (!(await this.#isDead(nodeId)) || !this.#shouldProbe(nodeId)) return
     events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
-    if (metadata.controller === nodeId) return metadata.controllerGone(nodeId)
+    if (metadata.controller === nodeId) return metadata.onControllerExited(nodeId)
     // Use the broker epoch from before the probes, so that a restarted process is not fenced.
     if (broker !== null) await metadata.decide({ kind: 'fence-broker', nodeId, brokerEpoch: broker.brokerEpoch })
   }

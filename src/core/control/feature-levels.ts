@@ -13,7 +13,7 @@ import {
   type ClusterReply,
   NEWEST_FEATURE_LEVEL,
 } from '../cluster/index.ts'
-import type { Events } from '../ports/index.ts'
+import type { EventLogger } from '../ports/index.ts'
 import type { MetadataService } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 
@@ -39,13 +39,13 @@ interface LevelReport extends BrokerFeatureLevel {
 export class FeatureLevelManager {
   readonly #metadata: MetadataService
   readonly #timers: Timers
-  readonly #events: Events
+  readonly #events: EventLogger
   readonly #policy: FeatureUpgradePolicy
   /** The latest report of each broker, by node id. */
   readonly #reports = new Map<number, LevelReport>()
   #isRaising = false
 
-  constructor(metadata: MetadataService, timers: Timers, events: Events, policy: FeatureUpgradePolicy) {
+  constructor(metadata: MetadataService, timers: Timers, events: EventLogger, policy: FeatureUpgradePolicy) {
     this.#metadata = metadata
     this.#timers = timers
     this.#events = events
@@ -53,7 +53,7 @@ export class FeatureLevelManager {
   }
 
   /** Records the level in a registration or heartbeat. The controller calls it for every decided command. */
-  heard(command: ClusterCommand, reply: ClusterReply): void {
+  recordBrokerLevel(command: ClusterCommand, reply: ClusterReply): void {
     if (command.kind === 'register-broker' && reply.kind === 'registered') {
       this.#recordReport(command.nodeId, reply.brokerEpoch, command.featureLevel ?? 0)
     }
@@ -72,11 +72,11 @@ export class FeatureLevelManager {
       level: known,
     }))
     if (!isDryRun) {
-      const answer = await this.#metadata.decide({ kind: 'raise-feature-level', level, able })
-      if (answer.kind === 'decided' && answer.reply.kind === 'level-raised' && answer.reply.was !== level) {
-        this.#events.info('feature-level-raised', { featureLevel: level, was: answer.reply.was })
+      const response = await this.#metadata.decide({ kind: 'raise-feature-level', level, able })
+      if (response.kind === 'decided' && response.reply.kind === 'level-raised' && response.reply.was !== level) {
+        this.#events.info('feature-level-raised', { featureLevel: level, was: response.reply.was })
       }
-      return answer
+      return response
     }
     const was = image.featureLevel
     const unable = brokersNotSupportingFeatureLevel(image, level, able)

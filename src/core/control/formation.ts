@@ -10,7 +10,7 @@
 import type { Clock } from '../ports/index.ts'
 
 /** How long an empty broker listens for members of an existing cluster. It must exceed their longest probe interval. */
-export const FORMATION_LISTEN_MS = 750
+export const CLUSTER_DISCOVERY_WAIT_MS = 750
 const PROBE_INTERVAL_MS = 250
 
 /**
@@ -53,10 +53,10 @@ type Probed = readonly (readonly [address: string, status: SeedStatus])[]
  * Probes until the broker can join or form a cluster. The caller must stop reporting itself as empty when this
  * resolves.
  */
-export async function findCluster(options: FormationOptions): Promise<ClusterFormationDecision> {
+export async function discoverOrFormCluster(options: FormationOptions): Promise<ClusterFormationDecision> {
   const { clock, mayForm } = options
   const seeds = [...new Set(options.seeds)].sort()
-  const listenUntilMs = clock.monotonic() + FORMATION_LISTEN_MS
+  const listenUntilMs = clock.monotonic() + CLUSTER_DISCOVERY_WAIT_MS
   const probeAll = (addresses: readonly string[]): Promise<Probed> =>
     Promise.all(addresses.map(async (address) => [address, await options.probe(address)] as const))
   for (;;) {

@@ -40,12 +40,12 @@ const {
   stringWhere,
 } = schema
 
-export type ForwardMessage = { readonly id: number } & (
+export type ControllerForwardingMessage = { readonly id: number } & (
   { readonly command: ControllerCommand } | { readonly answer: ControllerResponse }
 )
 
-export type ForwardDecodeResult =
-  { kind: 'message'; message: ForwardMessage } | { kind: 'unknown' } | { kind: 'malformed'; why: string }
+export type ForwardingMessageDecodeResult =
+  { kind: 'message'; message: ControllerForwardingMessage } | { kind: 'unknown' } | { kind: 'malformed'; why: string }
 
 const NODE_ID_MAX = 1_000_000
 const TEXT_CHARS_MAX = 512
@@ -305,11 +305,11 @@ const REFUSED_WHY = oneOf('not-controller', 'closing', 'no-space', 'busy')
 const encoder = new TextEncoder()
 
 export const forwardMessageCodec = {
-  encode(message: ForwardMessage): Uint8Array {
+  encode(message: ControllerForwardingMessage): Uint8Array {
     return encoder.encode(JSON.stringify(message))
   },
 
-  decode(bytes: Uint8Array): ForwardDecodeResult {
+  decode(bytes: Uint8Array): ForwardingMessageDecodeResult {
     const value = parseJson(bytes)
     if (value === undefined) return malformed('invalid JSON')
     if (!isObject(value) || !isCount(value['id'])) return malformed('the id field is missing')
@@ -335,19 +335,19 @@ function validateByKind(value: unknown, schemas: SchemasByKind): Record<string, 
   return findInvalidFieldByKind(value, schemas) ?? value
 }
 
-function validateResponse(answer: unknown): ControllerResponse | string {
-  if (!isObject(answer)) return 'answer'
-  switch (answer['kind']) {
+function validateResponse(response: unknown): ControllerResponse | string {
+  if (!isObject(response)) return 'answer'
+  switch (response['kind']) {
     case 'unknown-outcome':
       return { kind: 'unknown-outcome' }
     case 'refused':
-      return REFUSED_WHY(answer['why']) ? (answer as unknown as ControllerResponse) : 'why of refused'
+      return REFUSED_WHY(response['why']) ? (response as unknown as ControllerResponse) : 'why of refused'
     case 'decided': {
-      const reply = validateByKind(answer['reply'], REPLIES)
+      const reply = validateByKind(response['reply'], REPLIES)
       if (typeof reply === 'string') return reply
-      if (!isCount(answer['end'])) return 'end of decided'
+      if (!isCount(response['end'])) return 'end of decided'
       if (isObject(reply['topic'])) completePartitions(reply['topic'])
-      return answer as unknown as ControllerResponse
+      return response as unknown as ControllerResponse
     }
     default:
       return ''
@@ -360,10 +360,10 @@ function completePartitions(topic: Record<string, unknown>): void {
   topic['partitions'] = partitions.map((one) => ({ removing: [], elr: [], lastKnownLeader: null, ...one }))
 }
 
-function toDecodeFailure(member: string): ForwardDecodeResult {
+function toDecodeFailure(member: string): ForwardingMessageDecodeResult {
   return member === '' ? { kind: 'unknown' } : malformed(`${member} is invalid or unsupported by this version`)
 }
 
-function malformed(why: string): ForwardDecodeResult {
+function malformed(why: string): ForwardingMessageDecodeResult {
   return { kind: 'malformed', why }
 }

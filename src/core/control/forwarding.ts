@@ -24,7 +24,7 @@ import type {
   TopicCommand,
   TopicReply,
 } from '../cluster/index.ts'
-import { type Peer, type PeerListener, InvalidPeerMessageError, type Peers, type Random } from '../ports/index.ts'
+import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork, type Random } from '../ports/index.ts'
 import { forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
@@ -34,12 +34,15 @@ import type { VoterManager } from './voters.ts'
 
 export interface CommandForwarderDeps {
   readonly nodeId: number
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly timers: Timers
   readonly random: Random
-  readonly metadata: Pick<MetadataService, 'controller' | 'onController' | 'decide' | 'holds' | 'reached'>
+  readonly metadata: Pick<
+    MetadataService,
+    'controller' | 'onController' | 'decide' | 'includesRecordsBelow' | 'reached'
+  >
   readonly quorum: Pick<VoterManager, 'decide' | 'voters'>
-  readonly levels: Pick<FeatureLevelManager, 'decide' | 'heard'>
+  readonly levels: Pick<FeatureLevelManager, 'decide' | 'recordBrokerLevel'>
   readonly failures: Pick<BrokerFailureDetector, 'checkBroker' | 'defersRegistration'>
 }
 
@@ -89,7 +92,7 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
 
 interface PendingRequest {
   readonly to: number
-  settle(answer: ControllerResponse): void
+  settle(response: ControllerResponse): void
 }
 
 export class CommandForwarder implements PeerListener {
@@ -100,11 +103,11 @@ export class CommandForwarder implements PeerListener {
   readonly #sleeping = new Set<() => void>()
   #isClosed = false
 
-  constructor(world: CommandForwarderDeps) {
-    this.#deps = world
-    this.#pending = new PendingRequests(world.random.u32())
-    world.peers.listen('forward', this)
-    world.metadata.onController((nodeId) => this.#abandonRequests((to) => to !== nodeId))
+  constructor(deps: CommandForwarderDeps) {
+    this.#deps = deps
+    this.#pending = new PendingRequests(deps.random.u32())
+    deps.peers.listen('forward', this)
+    deps.metadata.onController((nodeId) => this.#abandonRequests((to) => to !== nodeId))
   }
 
   submit(command: TopicCommand): Promise<TopicReply | MetadataRefusal>
@@ -118,15 +121,15 @@ export class CommandForwarder implements PeerListener {
     if (this.#isClosed) return { kind: 'closing' }
     const deadlineMs = timers.nowMs() + CONTROLLER_WAIT_MS
     for (;;) {
-      const answer = await this.#attempt(command)
-      switch (answer.kind) {
+      const response = await this.#attempt(command)
+      switch (response.kind) {
         case 'decided':
-          return (await this.#waitForLocalImage(command, answer.end)) ? answer.reply : { kind: 'unknown-outcome' }
+          return (await this.#waitForLocalImage(command, response.end)) ? response.reply : { kind: 'unknown-outcome' }
         case 'unknown-outcome':
-          return answer
+          return response
         case 'refused':
-          if (this.#isClosed || answer.why === 'closing') return { kind: 'closing' }
-          if (answer.why === 'no-space') return { kind: 'no-space' }
+          if (this.#isClosed || response.why === 'closing') return { kind: 'closing' }
+          if (response.why === 'no-space') return { kind: 'no-space' }
           if (timers.nowMs() >= deadlineMs) return { kind: 'no-controller' }
           await this.#withTimeout(RETRY_INTERVAL_MS, new Promise<never>(() => {}))
       }
@@ -176,7 +179,7 @@ export class CommandForwarder implements PeerListener {
     const isApplied = (await this.#withTimeout(LOCAL_APPLY_TIMEOUT_MS, reached)) === true
     // Succeed as soon as the metadata image is updated, even if the local replicas are still opening. Opening many
     // partitions is slow, and requests to those partitions wait until they are open.
-    if (isApplied || this.#deps.metadata.holds(end)) return true
+    if (isApplied || this.#deps.metadata.includesRecordsBelow(end)) return true
     // A stopping broker serves no more reads, so in-flight commands can return their result.
     return this.#isClosed || NEEDS_READ_YOUR_WRITES[command.kind] !== true
   }
@@ -194,26 +197,26 @@ export class CommandForwarder implements PeerListener {
     if (command.kind === 'add-voter' || command.kind === 'remove-voter') return quorum.decide(command)
     if (command.kind === 'upgrade-cluster') return levels.decide(command)
     if (command.kind === 'forget-broker' && quorum.voters.includes(command.nodeId)) return voterRefusal(command.nodeId)
-    const answer = await metadata.decide(command)
-    if (answer.kind === 'decided') levels.heard(command, answer.reply)
-    return answer
+    const response = await metadata.decide(command)
+    if (response.kind === 'decided') levels.recordBrokerLevel(command, response.reply)
+    return response
   }
 
   async #sendToController(to: number, command: ControllerCommand): Promise<ControllerResponse> {
     const id = this.#pending.allocateId()
-    const answered = new Promise<ControllerResponse>((resolve) => this.#pending.add(id, { to, settle: resolve }))
+    const responded = new Promise<ControllerResponse>((resolve) => this.#pending.add(id, { to, settle: resolve }))
     const isSent = this.#deps.peers.send(to, 'control', 'forward', [forwardMessageCodec.encode({ id, command })])
-    const answer = isSent ? await this.#withTimeout(RESPONSE_TIMEOUT_MS, answered) : NOT_CONTROLLER
+    const response = isSent ? await this.#withTimeout(RESPONSE_TIMEOUT_MS, responded) : NOT_CONTROLLER
     this.#pending.remove(id)
-    return answer ?? { kind: 'unknown-outcome' }
+    return response ?? { kind: 'unknown-outcome' }
   }
 
   async #handleRequest(from: Peer, id: number, command: ControllerCommand): Promise<void> {
-    const answer: ControllerResponse = this.#isClosed
+    const response: ControllerResponse = this.#isClosed
       ? { kind: 'refused', why: 'closing' }
       : await this.#decide(command)
     // If this send fails, the requester reports an unknown outcome.
-    this.#deps.peers.send(from.nodeId, 'control', 'forward', [forwardMessageCodec.encode({ id, answer })])
+    this.#deps.peers.send(from.nodeId, 'control', 'forward', [forwardMessageCodec.encode({ id, answer: response })])
   }
 
   /** Awaits `promise`. Returns null after `ms`, or if the forwarder is closed. */

@@ -1,7 +1,12 @@
 export { CleanShutdownMarker } from './clean-stop.ts'
 export type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from './commands.ts'
 export type { FeatureUpgradePolicy } from './feature-levels.ts'
-export { findCluster, type ClusterFormationDecision, FORMATION_LISTEN_MS, type SeedStatus } from './formation.ts'
+export {
+  discoverOrFormCluster,
+  type ClusterFormationDecision,
+  CLUSTER_DISCOVERY_WAIT_MS,
+  type SeedStatus,
+} from './formation.ts'
 export { type BrokerClusterOptions, ClusterMember } from './member.ts'
 export { MetadataService, type MetadataReply } from './metadata.ts'
 export { type ProducerIdStatus, type ProducerIdResult, ProducerIdAllocator } from './producer-ids.ts'

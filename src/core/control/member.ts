@@ -1,8 +1,8 @@
 // The local broker's membership in the cluster: command forwarding, registration, heartbeats and voter changes. A
 // standalone broker is its own controller.
 
-import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, PartitionName } from '../cluster/index.ts'
-import type { Events, Peers, Random } from '../ports/index.ts'
+import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, TopicPartitionId } from '../cluster/index.ts'
+import type { EventLogger, PeerNetwork, Random } from '../ports/index.ts'
 import { StartupRefusedError } from '../quorum/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
 import { BrokerFailureDetector } from './failure-detector.ts'
@@ -15,7 +15,7 @@ import type { Timers } from '../timers/index.ts'
 import { VoterManager } from './voters.ts'
 
 export interface BrokerClusterOptions {
-  peers: Peers
+  peers: PeerNetwork
   /**
    * If true, a broker with a new data folder waits to be added to an existing cluster. Otherwise it forms a new one.
    */
@@ -31,17 +31,17 @@ export interface ClusterMemberDeps {
   readonly identity: DataFolderIdentity
   /** Null for a standalone broker. */
   readonly cluster: BrokerClusterOptions | null
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly metadata: MetadataService
   readonly timers: Timers
   readonly random: Random
-  readonly events: Events
+  readonly events: EventLogger
   /** Whether this start forms a new cluster, because the data folder is new and joins no other cluster. */
   readonly forms: boolean
   /** Controls when the feature level is raised automatically. */
   readonly raisePolicy: FeatureUpgradePolicy
   /** Lists the partitions whose local replica is unusable, so that the controller elects other leaders. */
-  readonly damaged: () => Iterable<PartitionName>
+  readonly damaged: () => Iterable<TopicPartitionId>
   /** See `RegisterBrokerCommand`. */
   readonly uncleanFlush: 'group' | 'os' | null
 }
@@ -57,10 +57,10 @@ export class ClusterMember {
   readonly #deps: ClusterMemberDeps
   readonly #registration: BrokerRegistration
 
-  constructor(world: ClusterMemberDeps) {
-    const { identity, cluster, peers, metadata, timers, random, events, raisePolicy, damaged, uncleanFlush } = world
+  constructor(deps: ClusterMemberDeps) {
+    const { identity, cluster, peers, metadata, timers, random, events, raisePolicy, damaged, uncleanFlush } = deps
     const { nodeId, directoryId } = identity
-    this.#deps = world
+    this.#deps = deps
     this.#quorum = new VoterManager(metadata, timers, events)
     this.#levels = new FeatureLevelManager(metadata, timers, events, raisePolicy)
     const deciders = { quorum: this.#quorum, levels: this.#levels }
@@ -190,7 +190,7 @@ export class ClusterMember {
 
   async #resignLeaderships(isLate: () => boolean): Promise<void> {
     const { metadata, identity } = this.#deps
-    await metadata.handOver()
+    await metadata.transferLeadership()
     while (!isLate()) {
       const reply = await this.operate({ kind: 'leave-leads', nodeId: identity.nodeId })
       if (reply.kind !== 'leaders-balanced' || reply.left === 0) return
@@ -203,9 +203,9 @@ export class ClusterMember {
   }
 }
 
-function levelTooLow(knows: number, level: number): string {
+function levelTooLow(supportedLevel: number, level: number): string {
   return (
-    `the cluster is at feature level ${level}, but this version supports only levels up to ${knows}. Upgrade ` +
+    `the cluster is at feature level ${level}, but this version supports only levels up to ${supportedLevel}. Upgrade ` +
     'Naru on this broker.'
   )
 }

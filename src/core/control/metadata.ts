@@ -12,7 +12,7 @@ import {
   type ClusterRecord,
   clusterRecordCodec,
   type ClusterReply,
-  EMPTY_CLUSTER,
+  EMPTY_CLUSTER_IMAGE,
   ProducerIdPrefixAllocator,
   RECOVERY_FEATURE_LEVEL,
   type TopicDefaults,
@@ -20,7 +20,7 @@ import {
 } from '../cluster/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { StateMachineRuntime, RecordReplayError, type SubmitResult, createUnkeyedCodec } from '../machine/index.ts'
-import type { Clock, Peers, Random } from '../ports/index.ts'
+import type { Clock, PeerNetwork, Random } from '../ports/index.ts'
 import { RaftStateLog, StartupRefusedError } from '../quorum/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../volume/index.ts'
@@ -37,7 +37,7 @@ export type MetadataRefusal =
   /** No controller is available. */
   | { kind: 'no-controller' }
 
-export interface MetadataSetup {
+export interface MetadataServiceOptions {
   readonly world: LogContext
   readonly random: Random
   readonly nodeId: number
@@ -49,7 +49,7 @@ export interface MetadataSetup {
   readonly joins: boolean
   /** Whether the data folder has been used before. If so, missing metadata means data loss. */
   readonly isUsed: boolean
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly defaults: TopicDefaults
   readonly snapshotBytes: number
   readonly halt: (why: string, error: unknown) => void
@@ -59,7 +59,7 @@ export interface MetadataSetup {
 
 type RefusalReason = 'not-controller' | 'closing' | 'no-space' | 'busy'
 
-export type ControllerDecision =
+export type ControllerCommandResult =
   /** The command is committed, and all of its records are below offset `end` of the metadata log. */
   | { kind: 'decided'; reply: ClusterReply; end: number }
   /** The command had no effect. */
@@ -72,11 +72,11 @@ const CLOSE_TIMEOUT_MS = 2_000
 export class MetadataService {
   readonly #journal: RaftStateLog
   #runtime!: StateMachineRuntime<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>
-  #image: ClusterImage = EMPTY_CLUSTER
+  #image: ClusterImage = EMPTY_CLUSTER_IMAGE
   #follow: ((delta: ClusterDelta) => Promise<void>) | null = null
   #followed: Promise<void> = Promise.resolve()
   /** The last image that the local replicas were reconciled with. */
-  #followedImage: ClusterImage = EMPTY_CLUSTER
+  #followedImage: ClusterImage = EMPTY_CLUSTER_IMAGE
   /** Whether a reconciliation with the latest image is already queued. */
   #isFollowDue = false
   /** The image includes all metadata log records below this offset. */
@@ -103,7 +103,7 @@ export class MetadataService {
    * Loads the image. A standalone broker loads all committed records, and a cluster member loads those that it knows to
    * be committed. Rejects with `StartupRefusedError` if a stored record cannot be applied.
    */
-  static async open(setup: MetadataSetup): Promise<MetadataService> {
+  static async open(setup: MetadataServiceOptions): Promise<MetadataService> {
     const { world, random, nodeId, defaults, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
     const metadata = new MetadataService(journal, world.clock, halt)
@@ -208,7 +208,7 @@ export class MetadataService {
   }
 
   /** Reports that the controller's process has exited, so that an election starts without waiting for the timeout. */
-  controllerGone(nodeId: number): void {
+  onControllerExited(nodeId: number): void {
     this.quorum.reportProcessExit(nodeId)
   }
 
@@ -216,8 +216,8 @@ export class MetadataService {
    * Transfers the controller role to another voter, if this broker has it and one is available. Called before a
    * shutdown.
    */
-  handOver(): Promise<void> {
-    return this.#journal.handOver()
+  transferLeadership(): Promise<void> {
+    return this.#journal.transferLeadership()
   }
 
   /** The Raft driver, which exposes the voters and their replication progress. */
@@ -226,7 +226,7 @@ export class MetadataService {
   }
 
   /** Decides a command locally. Returns a refusal if this broker is not the controller. */
-  async decide(command: ClusterCommand): Promise<ControllerDecision> {
+  async decide(command: ClusterCommand): Promise<ControllerCommandResult> {
     const deciding = this.#runtime.submit(command)
     const end = this.#journal.endOffset
     const submitted = await deciding
@@ -259,7 +259,7 @@ export class MetadataService {
   }
 
   /** Whether the local image includes all records below `end`, even if the replicas have not been reconciled yet. */
-  holds(end: number): boolean {
+  includesRecordsBelow(end: number): boolean {
     return this.#end >= end
   }
 
@@ -276,7 +276,7 @@ export class MetadataService {
     await closed
     cancel()
     await this.#followed
-    await this.#journal.handOver()
+    await this.#journal.transferLeadership()
     await this.#journal.close()
     for (const { resolve } of this.#waiting.splice(0)) resolve()
   }

@@ -68,8 +68,8 @@ export class ProducerIdAllocator {
 
   async #checkAfterCatchUp(producerId: number): Promise<ProducerIdStatus> {
     const { forwarding, metadata } = this.#context
-    const looked = await forwarding.submit({ kind: 'look' })
+    const barrierResult = await forwarding.submit({ kind: 'look' })
     if (metadata.image.isProducerId(producerId)) return 'granted'
-    return looked.kind === 'done' ? 'not-granted' : 'not-known'
+    return barrierResult.kind === 'done' ? 'not-granted' : 'not-known'
   }
 }

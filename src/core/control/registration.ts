@@ -10,7 +10,7 @@ import {
   type BrokerReply,
   NEWEST_FEATURE_LEVEL,
   isEligibleReplica,
-  type PartitionName,
+  type TopicPartitionId,
   REPLICATION_FEATURE_LEVEL,
   BROKER_SESSION_TIMEOUT_MS,
 } from '../cluster/index.ts'
@@ -32,7 +32,7 @@ export interface BrokerRegistrationDeps {
   readonly timers: Timers
   readonly random: Random
   /** Lists the partitions whose local replica is unusable. */
-  readonly damaged: () => Iterable<PartitionName>
+  readonly damaged: () => Iterable<TopicPartitionId>
   readonly uncleanFlush: 'group' | 'os' | null
 }
 
@@ -63,10 +63,10 @@ export class BrokerRegistration {
   /** The response to the most recent heartbeat. */
   #lastResponse: Promise<unknown> = Promise.resolve()
 
-  constructor(world: BrokerRegistrationDeps) {
-    this.#deps = world
+  constructor(deps: BrokerRegistrationDeps) {
+    this.#deps = deps
     const bytes = new Uint8Array(20)
-    world.random.fill(bytes)
+    deps.random.fill(bytes)
     this.incarnationId = topicIdFromRandomBytes(bytes)
   }
 
@@ -110,9 +110,9 @@ export class BrokerRegistration {
     if (this.#isClosed) return
     const { timers, quorum, levels, metadata } = this.#deps
     const sentMs = timers.nowMs()
-    const answered = this.#heartbeat(false)
-    this.#lastResponse = answered
-    const reply = await timers.within(HEARTBEAT_TIMEOUT_MS, answered)
+    const responded = this.#heartbeat(false)
+    this.#lastResponse = responded
+    const reply = await timers.within(HEARTBEAT_TIMEOUT_MS, responded)
     if (this.#isClosed) return
     if (reply?.kind === 'stale-broker') await this.register()
     const isWell = reply?.kind === 'heard' && !reply.isFenced
@@ -142,11 +142,11 @@ export class BrokerRegistration {
   }
 
   /** Returns the unusable local replicas that the metadata still lists as leader, in sync or eligible. */
-  #corruptReplicas(): readonly PartitionName[] {
+  #corruptReplicas(): readonly TopicPartitionId[] {
     const { metadata, nodeId } = this.#deps
     if (metadata.image.featureLevel < REPLICATION_FEATURE_LEVEL || (NARU_INJECT_BUGS && isBugInjected('hide-damage')))
       return []
-    const named: PartitionName[] = []
+    const named: TopicPartitionId[] = []
     for (const name of this.#deps.damaged()) {
       if (named.length === CORRUPT_REPLICAS_MAX) break
       const topic = metadata.image.topicById(name.topicId)

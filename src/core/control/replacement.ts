@@ -1,7 +1,7 @@
 // Replaces a broker that lost its data folder, so that an empty folder can join under the same node id. Every step is
 // idempotent: if one fails, the operator runs the command again.
 
-import { type ClusterImage, decideForgetBroker, type OperatorReply } from '../cluster/index.ts'
+import { type ClusterImage, decideUnregisterBroker, type OperatorReply } from '../cluster/index.ts'
 import type { QuorumReply } from './commands.ts'
 import type { ClusterMember } from './member.ts'
 import type { MetadataRefusal } from './metadata.ts'
@@ -19,7 +19,7 @@ export async function replaceBroker(
   if (behind !== null) return behind
   const command = { kind: 'forget-broker', nodeId, isLost: true, isReplaced: true, acceptDataLoss } as const
   // Check with a dry run first, so that the broker is not removed from the voters if the replacement would be rejected.
-  const dryRun = decideForgetBroker(image(), command).reply
+  const dryRun = decideUnregisterBroker(image(), command).reply
   if (dryRun.kind !== 'forgotten') return dryRun
   const vote = await member.changeVoters({ kind: 'remove-voter', nodeId })
   const hasNoVote = vote.kind === 'voters' || (vote.kind === 'voters-refused' && vote.why === 'not-a-voter')

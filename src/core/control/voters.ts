@@ -3,7 +3,7 @@
 
 import type { ControllerResponse, QuorumCommand, VoterChangeRefusalReason } from './commands.ts'
 import type { ClusterImage } from '../cluster/index.ts'
-import type { Events } from '../ports/index.ts'
+import type { EventLogger } from '../ports/index.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from '../raft/index.ts'
 import type { MetadataService } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
@@ -15,7 +15,7 @@ const COMMIT_TIMEOUT_MS = 5_000
 export class VoterManager {
   readonly #metadata: MetadataService
   readonly #timers: Timers
-  readonly #events: Events
+  readonly #events: EventLogger
   #isGrowing = false
   /**
    * The brokers that an operator removed from the voters, each with its broker epoch at that time. Such a broker is not
@@ -25,7 +25,7 @@ export class VoterManager {
   /** After an operator adds a voter, none is moved or removed automatically until the number of brokers changes. */
   #brokerCountAtManualAdd: number | null = null
 
-  constructor(metadata: MetadataService, timers: Timers, events: Events) {
+  constructor(metadata: MetadataService, timers: Timers, events: EventLogger) {
     this.#metadata = metadata
     this.#timers = timers
     this.#events = events
@@ -85,8 +85,8 @@ export class VoterManager {
       // Apply consecutive voter changes without a pause, to minimize the time during which the number of voters is
       // even.
       for (let change = this.#nextChange(); change !== null; change = this.#nextChange()) {
-        const answer = await this.#change(change, () => {})
-        if (answer.kind !== 'decided' || answer.reply.kind !== 'voters') return
+        const response = await this.#change(change, () => {})
+        if (response.kind !== 'decided' || response.reply.kind !== 'voters') return
       }
     } finally {
       this.#isGrowing = false

@@ -7,7 +7,7 @@
 
 import { type StateMachine, type RecordCodec, StateMachineRuntime } from '../machine/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Disk, Events } from '../ports/index.ts'
+import type { Clock, Disk, EventLogger } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
@@ -33,7 +33,7 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly replica: Replica
   readonly clock: Clock
   readonly timers: Timers
-  readonly events: Events
+  readonly events: EventLogger
   readonly batchEncoder: StateBatchEncoder
   /** Enables snapshots, for state machines with long logs. Without it, each load replays the full log. */
   readonly snapshots?: { readonly disk: Disk; readonly everyBytes: number }
@@ -67,12 +67,12 @@ export class Coordinator<Command, Rec, Reply, View> {
 
   constructor(options: CoordinatorOptions<Command, Rec, Reply, View>) {
     this.#options = options
-    const { replica, batchEncoder: pen, snapshots, clock, events, hasLease } = options
+    const { replica, batchEncoder, snapshots, clock, events, hasLease } = options
     const stored =
       snapshots === undefined
         ? null
-        : new StateSnapshotStore({ disk: snapshots.disk, clock, events, batchEncoder: pen }, replica)
-    this.#stateLog = new PartitionStateLog(replica, pen, hasLease, () => this.#onLeadershipLost(), stored)
+        : new StateSnapshotStore({ disk: snapshots.disk, clock, events, batchEncoder }, replica)
+    this.#stateLog = new PartitionStateLog(replica, batchEncoder, hasLease, () => this.#onLeadershipLost(), stored)
     this.#opened = this.#open()
   }
 

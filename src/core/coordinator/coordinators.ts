@@ -4,19 +4,20 @@
 
 import type { InternalTopic } from '../cluster/index.ts'
 import { hashSlotOfKey } from '../record/index.ts'
-import { type FollowerReplica, type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import { type FollowerReplica, type Replica, TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator.ts'
 
 /** The broker services that coordinators depend on. */
 export interface CoordinatorRegistryContext {
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   /** Creates the internal topic if it does not exist, and waits until it is open. */
   openInternal(topic: InternalTopic): Promise<InternalTopicRouteResult>
   /** Whether this broker's metadata includes every change that was acknowledged before the call. */
   isUpToDate(): Promise<boolean>
 }
 
-export type InternalTopicRouteResult = TopicRoute | { kind: 'closing' | 'no-space' | 'unknown-outcome' | 'loading' }
+export type InternalTopicRouteResult =
+  TopicRoutingTable | { kind: 'closing' | 'no-space' | 'unknown-outcome' | 'loading' }
 
 /** A coordinator, or a feature's wrapper around one, that exists while this broker leads its partition. */
 export interface ClosableCoordinator {
@@ -73,7 +74,7 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   syncWithMetadata(): void {
     if (!this.#hasStarted || this.#isClosing) return
     const found = this.#context.routes.routeOf(this.#topic)
-    const route = found instanceof TopicRoute ? found : null
+    const route = found instanceof TopicRoutingTable ? found : null
     for (const [partition, { replica, coordinator }] of this.#localCoordinators) {
       if (route?.replica(partition) === replica) continue
       this.#localCoordinators.delete(partition)
@@ -227,7 +228,7 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   async #createAndOpenTopic(): Promise<CoordinatorRefusal | null> {
     const route = await this.#context.openInternal(this.#topic)
     this.syncWithMetadata()
-    if (route instanceof TopicRoute) return null
+    if (route instanceof TopicRoutingTable) return null
     if (route.kind !== 'loading') return { kind: route.kind }
     // Other brokers may lead all of the topic's partitions.
     return this.#context.routes.image.topicNamed(this.#topic) === null ? { kind: 'coordinator-loading' } : null

@@ -50,7 +50,7 @@ export class FollowerSnapshotter<Rec> {
   }
 
   async #saveIfDue(replica: FollowerReplica): Promise<void> {
-    const { create, records, batchEncoder: pen, clock, snapshotBytes } = this.#context
+    const { create, records, batchEncoder, clock, snapshotBytes } = this.#context
     if (replica.hasEnded || replica.bytes < snapshotBytes) return
     const snapshots = new StateSnapshotStore(this.#context, replica)
     const { nextOffset = replica.startOffset, bytes = 0, savedAt = Infinity } = snapshots.newest ?? {}
@@ -59,7 +59,7 @@ export class FollowerSnapshotter<Rec> {
     const machine = create()
     const end = replica.highWatermark
     const from = await snapshots.read((stored) => void machine.apply(records.decode(stored), 0))
-    await readStateLog(replica, pen.codec, from ?? replica.startOffset, end, (stored, offset) => {
+    await readStateLog(replica, batchEncoder.codec, from ?? replica.startOffset, end, (stored, offset) => {
       machine.apply(records.decode(stored), offset)
     })
     await snapshots.save(end, encodeRecords(machine.snapshot(), records))

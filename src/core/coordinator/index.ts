@@ -12,7 +12,7 @@ export { FollowerSnapshotter } from './follower-snapshots.ts'
 export { StateBatchEncoder } from './state-batch-encoder.ts'
 export {
   MinOffsetTracker,
-  type RequiredOffsets,
-  type RequiredOffsetsRequest,
-  queryRequiredOffsets,
+  type MinRequiredOffsets,
+  type MinRequiredOffsetsRequest,
+  queryMinRequiredOffsets,
 } from './required-offsets.ts'

@@ -15,7 +15,7 @@
 import { limits, TimeSlicer } from '../base/index.ts'
 import { SnapshotDirectory } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
-import { type Clock, type Disk, DiskError, type DiskFile, type Events } from '../ports/index.ts'
+import { type Clock, type Disk, DiskError, type DiskFile, type EventLogger } from '../ports/index.ts'
 import {
   appendedAtOf,
   assignLeaderHeader,
@@ -44,7 +44,7 @@ export function snapshotRenewalIntervalMs({ deleteRetentionMs }: { readonly dele
 export interface StateSnapshotStoreContext {
   readonly disk: Disk
   readonly clock: Clock
-  readonly events: Events
+  readonly events: EventLogger
   readonly batchEncoder: StateBatchEncoder
 }
 
@@ -120,12 +120,12 @@ export class StateSnapshotStore {
     nextOffset: number,
     records: Iterable<StoredRecord>,
   ): Promise<void> {
-    const { batchEncoder: pen, clock } = this.#context
+    const { batchEncoder, clock } = this.#context
     const epoch = this.#replica.epochAt(nextOffset - 1)
     const slices = new TimeSlicer(clock)
     const savedAt = clock.now()
     const put = (some: readonly StoredRecord[]): void => {
-      const batch = pen.encodeBatch(some)
+      const batch = batchEncoder.encodeBatch(some)
       assignLeaderHeader(batch, 0, nextOffset, savedAt, epoch)
       append(batch)
     }
@@ -191,7 +191,7 @@ export class StateSnapshotStore {
    * truncated.
    */
   async #readBatches(file: DiskFile, visit: (batch: Uint8Array) => void): Promise<boolean> {
-    const { batchEncoder: pen, clock } = this.#context
+    const { batchEncoder, clock } = this.#context
     const slices = new TimeSlicer(clock)
     const size = file.size()
     let bytes = new Uint8Array(BATCH_BYTES * 2)
@@ -202,7 +202,7 @@ export class StateSnapshotStore {
         bytes = new Uint8Array(batchBytes)
         count = await file.readCold(bytes, position)
       }
-      if (validateStoredBatch(bytes, 0, count, pen.codec) !== null) return false
+      if (validateStoredBatch(bytes, 0, count, batchEncoder.codec) !== null) return false
       visit(bytes.subarray(0, batchBytes))
       position += batchBytes
       await slices.pause()

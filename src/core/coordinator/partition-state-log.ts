@@ -6,7 +6,7 @@
 import { isBugInjected } from '../base/index.ts'
 import {
   type StateLog,
-  type StateLogAppended,
+  type StateLogAppendResult,
   type StateLogListener,
   type StateLogRefusal,
   type StoredRecord,
@@ -81,7 +81,7 @@ export class PartitionStateLog implements StateLog {
     this.#listener = listener
   }
 
-  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     const appended = this.#replica.append(this.#batchEncoder.encodeBatch(records), null)
     switch (appended.kind) {
       case 'appended':

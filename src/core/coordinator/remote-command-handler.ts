@@ -1,7 +1,7 @@
 // Runs the commands that other brokers send to local coordinators, within a memory limit.
 
 import { limits } from '../base/index.ts'
-import type { CommandItem, PeerDataTransport, CommandReply } from '../remote/index.ts'
+import type { CoordinatorCommandItem, PeerDataTransport, CommandReply } from '../remote/index.ts'
 import type { PeerCommandRegistry } from './coordinator-commands.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 
@@ -23,7 +23,7 @@ export class RemoteCommandHandler {
     this.#context = context
   }
 
-  handleCommand(from: number, { id, command: kind }: CommandItem, bytes: Uint8Array): void {
+  handleCommand(from: number, { id, command: kind }: CoordinatorCommandItem, bytes: Uint8Array): void {
     const { peers, commands, onFailure } = this.#context
     const run = commands.decode(kind, bytes)
     const { length } = bytes

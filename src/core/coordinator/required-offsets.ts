@@ -3,18 +3,18 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 import type { CoordinatorRegistry, ClosableCoordinator } from './coordinators.ts'
 
-export interface RequiredOffsetsRequest {
+export interface MinRequiredOffsetsRequest {
   readonly by: 'groups' | 'queues'
   /** The partition of the internal topic whose coordinator is queried. */
   readonly coordinator: number
   readonly topicId: TopicId
 }
 
-export interface RequiredOffsets {
+export interface MinRequiredOffsets {
   readonly kind: 'needed'
   /**
    * The lowest required offset of each partition. A partition is omitted if no group or queue of this coordinator needs
@@ -28,13 +28,13 @@ export interface RequiredOffsets {
 /**
  * Queries the coordinator named in the request for its required offsets. Returns an error if it is not on this broker.
  */
-export async function queryRequiredOffsets(
+export async function queryMinRequiredOffsets(
   coordinators: CoordinatorRegistry<
-    ClosableCoordinator & { needed(topic: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> }
+    ClosableCoordinator & { needed(topic: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> }
   >,
-  { image }: TopicRoutes,
-  { coordinator: partition, topicId }: RequiredOffsetsRequest,
-): Promise<RequiredOffsets | CoordinatorRefusal> {
+  { image }: TopicRouter,
+  { coordinator: partition, topicId }: MinRequiredOffsetsRequest,
+): Promise<MinRequiredOffsets | CoordinatorRefusal> {
   const topic = image.topicById(topicId)
   const coordinator = await coordinators.at(partition)
   if ('kind' in coordinator) return coordinator

@@ -14,10 +14,10 @@ import {
   resolveReadMode,
   type FetchWaitManager,
 } from '../contracts/index.ts'
-import { type Replica, TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import { type Replica, TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import type { RemoteFetchManager, RemotePartitionAdmin } from '../remote/index.ts'
 import {
-  type FetchBounds,
+  type FetchPositionOptions,
   createRemotePosition,
   createStartPosition,
   resolvePartitionPosition,
@@ -32,7 +32,7 @@ interface FetchPathContext {
   readonly waiting: FetchWaitManager
   readonly codec: Codec
   readonly clock: Pick<Clock, 'now'>
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   /** Opens fetches from partitions that other brokers lead. */
   readonly reads: RemoteFetchManager
   readonly trims: RemotePartitionAdmin
@@ -65,7 +65,7 @@ export class FetchService implements FetchSessionDependencies {
     return this.#context.hasLease()
   }
 
-  route(topicId: TopicId): TopicRoute | null {
+  route(topicId: TopicId): TopicRoutingTable | null {
     return this.#context.routes.dataRoute(topicId)
   }
 
@@ -81,11 +81,15 @@ export class FetchService implements FetchSessionDependencies {
     return reads.openAt(topic, partition, { offset, epoch: lastReadEpoch(position) }, resolveReadMode(position))
   }
 
-  async positionIn(route: TopicRoute, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal> {
+  async positionIn(
+    route: TopicRoutingTable,
+    partition: number,
+    request: FetchRequest,
+  ): Promise<FetchPosition | FetchRefusal> {
     return resolvePartitionPosition(route, partition, request, this.#context)
   }
 
-  newPosition(topic: TopicImage, partition: number, bounds: FetchBounds): FetchPosition {
+  newPosition(topic: TopicImage, partition: number, bounds: FetchPositionOptions): FetchPosition {
     const { reads, routes } = this.#context
     const followed = bounds.isNearest ? routes.followerReplica(topic.id, partition) : null
     if (followed !== null) return createStartPosition(topic, followed, bounds)
@@ -94,10 +98,10 @@ export class FetchService implements FetchSessionDependencies {
 
   async open(request: FetchRequest): Promise<FetchSession | FetchRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
-    const routes: TopicRoute[] = []
+    const routes: TopicRoutingTable[] = []
     for (const topic of request.topics) {
       const route = await this.#context.routes.openedRouteOf(topic)
-      if (!(route instanceof TopicRoute)) return route
+      if (!(route instanceof TopicRoutingTable)) return route
       routes.push(route)
     }
     const positions = await resolvePositions(routes, request, this.#context)
@@ -114,7 +118,7 @@ export class FetchService implements FetchSessionDependencies {
   ): Promise<FetchRefusal | { logStartOffset: number }> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const route = this.#context.routes.dataRouteOf(topic)
-    if (!(route instanceof TopicRoute)) return route
+    if (!(route instanceof TopicRoutingTable)) return route
     if (isInternalName(topic)) return { kind: 'internal-topic', topic }
     if (route.has(partition) && route.replica(partition) === null) {
       return this.#context.trims.trim(route.topic, partition, beforeOffset)
@@ -141,7 +145,7 @@ export class FetchService implements FetchSessionDependencies {
 
   /** Trims a partition that this broker leads. */
   async trimLocal(
-    route: TopicRoute,
+    route: TopicRoutingTable,
     partition: number,
     beforeOffset: number,
   ): Promise<FetchRefusal | { logStartOffset: number }> {

@@ -2,10 +2,10 @@ export { isBatchExpired } from './expiry.ts'
 export { FetchService } from './fetch-path.ts'
 export { resolveReplicaPosition } from './positions.ts'
 export {
-  applyTimeBound,
+  applyFetchEndTimestamp,
   type FetchSessionDependencies,
   FetchSession,
-  type FetchSlice,
+  type FetchedBatches,
   toFetchRefusal,
   type FetchReadOutcome,
 } from './session.ts'

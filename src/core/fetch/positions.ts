@@ -11,12 +11,12 @@ import {
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
-  type FetchUntil,
+  type FetchEndBound,
   resolveReadMode,
   nearestReadableOffset,
   type ReadMode,
 } from '../contracts/index.ts'
-import type { ReadableReplica, TopicRoute, TopicRoutes } from '../replicas/index.ts'
+import type { ReadableReplica, TopicRoutingTable, TopicRouter } from '../replicas/index.ts'
 
 /**
  * The two ways to read a partition that another broker leads: by fetching from that broker, or from a local follower
@@ -24,12 +24,12 @@ import type { ReadableReplica, TopicRoute, TopicRoutes } from '../replicas/index
  */
 export interface RemoteReadSources {
   readonly reads: RemoteFetchManager
-  readonly routes: Pick<TopicRoutes, 'followerReplica'>
+  readonly routes: Pick<TopicRouter, 'followerReplica'>
 }
 
 /** Resolves the request's position in every partition that it reads, or returns an error. */
 export async function resolvePositions(
-  routes: readonly TopicRoute[],
+  routes: readonly TopicRoutingTable[],
   request: FetchRequest,
   sources: RemoteReadSources,
 ): Promise<FetchPosition[] | FetchRefusal> {
@@ -48,7 +48,7 @@ export async function resolvePositions(
 }
 
 async function resolveLocalPositions(
-  routes: readonly TopicRoute[],
+  routes: readonly TopicRoutingTable[],
   request: FetchRequest,
 ): Promise<FetchPosition[] | FetchRefusal> {
   const positions: FetchPosition[] = []
@@ -67,7 +67,7 @@ async function resolveLocalPositions(
 
 /** Resolves positions in local and remote partitions, querying all leaders in parallel. */
 async function resolveMixedPositions(
-  routes: readonly TopicRoute[],
+  routes: readonly TopicRoutingTable[],
   request: FetchRequest,
   sources: RemoteReadSources,
 ): Promise<FetchPosition[] | FetchRefusal> {
@@ -90,7 +90,7 @@ async function resolveMixedPositions(
 
 /** Resolves the request's position in one local or remote partition. */
 export function resolvePartitionPosition(
-  route: TopicRoute,
+  route: TopicRoutingTable,
   partition: number,
   request: FetchRequest,
   { reads, routes }: RemoteReadSources,
@@ -138,20 +138,28 @@ async function resolveRemotePosition(
 }
 
 /** Creates a position that `read` updates once the leader has responded. */
-export function createRemotePosition(topic: TopicImage, read: RemoteFetch, bounds: FetchBounds): FetchPosition {
+export function createRemotePosition(
+  topic: TopicImage,
+  read: RemoteFetch,
+  bounds: FetchPositionOptions,
+): FetchPosition {
   const position = createStartPosition(topic, read, bounds)
   read.bindPosition(position)
   return position
 }
 
 /** The request options that a position copies: the end time and the read mode. */
-export type FetchBounds = Pick<FetchPosition, 'untilMs'> & ReadMode
+export type FetchPositionOptions = Pick<FetchPosition, 'untilMs'> & ReadMode
 
 /** Creates a position at the first record of a new partition. */
-export function createStartPosition(topic: TopicImage, place: PartitionReader, bounds: FetchBounds): FetchPosition {
+export function createStartPosition(
+  topic: TopicImage,
+  reader: PartitionReader,
+  bounds: FetchPositionOptions,
+): FetchPosition {
   return {
     topic,
-    reader: place,
+    reader: reader,
     offset: 0,
     readBefore: null,
     untilOffset: Infinity,
@@ -272,7 +280,7 @@ function needsCommitted({ start, until }: FetchRequest): boolean {
   return start.kind === 'latest' || start.kind === 'last' || start.kind === 'time' || until?.kind === 'latest'
 }
 
-function hasOffsetFor(topic: TopicImage, partition: number, until: FetchUntil): boolean {
+function hasOffsetFor(topic: TopicImage, partition: number, until: FetchEndBound): boolean {
   return until.kind === 'cursor' && entryFor(topic, partition, until.entries) !== null
 }
 
@@ -327,7 +335,7 @@ function startOf(
 function untilOf(
   topic: TopicImage,
   replica: ReadableReplica,
-  until: FetchUntil | null,
+  until: FetchEndBound | null,
   { found, end }: OffsetBounds,
 ): number {
   if (until === null) return Infinity
@@ -377,7 +385,7 @@ function validateStartOffset(
  * Returns the requested topics that were deleted and recreated since the cursor was issued. If the cursor contains a
  * topic id that no requested topic has, every requested topic that is missing from the cursor counts as recreated.
  */
-function recreatedTopics(routes: readonly TopicRoute[], start: FetchStart): string[] {
+function recreatedTopics(routes: readonly TopicRoutingTable[], start: FetchStart): string[] {
   if (start.kind !== 'cursor') return []
   const requested = new Set<TopicId>(routes.map((route) => route.topic.id))
   const isForeign = start.entries.some((entry) => entry.topicId !== null && !requested.has(entry.topicId))

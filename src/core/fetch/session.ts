@@ -18,16 +18,16 @@ import {
   resolveReadMode,
   nearestReadableOffset,
   type FetchWaitManager,
-  type WaitList,
+  type FetchWaitList,
   type WakeReason,
 } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
-import { type FetchBounds, createStartPosition } from './positions.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+import { type FetchPositionOptions, createStartPosition } from './positions.ts'
 import { hideExpiredBatches } from './expiry.ts'
 
 const NO_JUMPS: readonly OutOfRangeOffsetReset[] = []
 
-export interface FetchSlice {
+export interface FetchedBatches {
   position: FetchPosition
   /** Complete batches, owned by the receiver. The first may start before `position.offset`. */
   bytes: Uint8Array
@@ -41,7 +41,7 @@ export interface FetchSlice {
 export type FetchReadOutcome = 'batches' | 'nothing' | 'problem'
 
 /** How far a reader got in the borrowed batches. `corruptUntilOffset` is negative if it found no corruption. */
-export interface ReadProgress {
+export interface BatchReadProgress {
   readonly nextOffset: number
   readonly corruptUntilOffset: number
 }
@@ -55,13 +55,13 @@ export interface FetchSessionDependencies {
   /** Whether this broker has a valid lease from the controller, so that its view of leadership is current. */
   hasLease(): boolean
   /** Returns the route for all partitions of the topic, or null if the topic is deleted or not open. */
-  route(topicId: TopicId): TopicRoute | null
+  route(topicId: TopicId): TopicRoutingTable | null
   /** Returns a new partition reader after a leader change, or null if the fetch cannot continue. */
   reopenReader(position: FetchPosition): PartitionReader | null
   /** Resolves the request's position in one partition. The caller must release its reader or pass it to a session. */
-  positionIn(route: TopicRoute, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal>
+  positionIn(route: TopicRoutingTable, partition: number, request: FetchRequest): Promise<FetchPosition | FetchRefusal>
   /** Creates a position at the first record of a new remote partition. */
-  newPosition(topic: TopicImage, partition: number, bounds: FetchBounds): FetchPosition
+  newPosition(topic: TopicImage, partition: number, bounds: FetchPositionOptions): FetchPosition
 }
 
 export class FetchSession {
@@ -71,9 +71,9 @@ export class FetchSession {
   readonly #host: FetchSessionDependencies
   readonly #picksUpNew: boolean
   /** The routes from which `positions` were built. */
-  readonly #routes: TopicRoute[]
+  readonly #routes: TopicRoutingTable[]
   /** An additional wait list, for events other than new records. */
-  readonly #extraWaitList: WaitList | null
+  readonly #extraWaitList: FetchWaitList | null
   /**
    * The total number of wake-ups on this session's wait lists at the last refresh. A different total means that a
    * partition may have new data.
@@ -85,9 +85,9 @@ export class FetchSession {
   constructor(
     host: FetchSessionDependencies,
     positions: FetchPosition[],
-    routes: readonly TopicRoute[],
+    routes: readonly TopicRoutingTable[],
     picksUpNew: boolean,
-    extraWaitList: WaitList | null = null,
+    extraWaitList: FetchWaitList | null = null,
   ) {
     this.#host = host
     this.positions = positions
@@ -162,10 +162,10 @@ export class FetchSession {
   /**
    * Returns a copy of the next batches in round-robin order, or null if all partitions are caught up or have an error.
    */
-  next(bytesMax: number): FetchSlice | null | Promise<FetchSlice | null> {
+  next(bytesMax: number): FetchedBatches | null | Promise<FetchedBatches | null> {
     for (let position = this.ready(); position !== null; position = this.ready()) {
       const of = position
-      let slice: FetchSlice | null = null
+      let slice: FetchedBatches | null = null
       const taken = this.read(of, bytesMax, (bytes, nextOffset): undefined => {
         slice = { position: of, bytes: bytes.slice(), nextOffset }
       })
@@ -177,9 +177,9 @@ export class FetchSession {
 
   async #finishAsyncNext(
     taking: Promise<FetchReadOutcome>,
-    slice: () => FetchSlice | null,
+    slice: () => FetchedBatches | null,
     bytesMax: number,
-  ): Promise<FetchSlice | null> {
+  ): Promise<FetchedBatches | null> {
     return (await taking) === 'problem' ? this.next(bytesMax) : slice()
   }
 
@@ -213,29 +213,31 @@ export class FetchSession {
     use: BorrowedBytesCallback<Uint8Array>,
   ): FetchReadOutcome | Promise<FetchReadOutcome> {
     this.rotatePartition()
-    const shown: BorrowedBytesCallback<Uint8Array> = (bytes, nextOffset): undefined => {
-      if (position.untilMs !== Infinity) applyTimeBound(position, bytes)
+    const useVisible: BorrowedBytesCallback<Uint8Array> = (bytes, nextOffset): undefined => {
+      if (position.untilMs !== Infinity) applyFetchEndTimestamp(position, bytes)
       const { codec } = this.#host
       const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.#host.nowMs(), codec)
       use(live as typeof bytes, nextOffset)
     }
-    const lending = position.reader.lend(
+    const readResult = position.reader.readBorrowed(
       position.offset,
       Math.min(bytesMax, limits.FETCH_BYTES_MAX),
-      shown,
+      useVisible,
       position.isUncommitted,
     )
-    return lending instanceof Promise ? this.#finishAsyncRead(position, lending) : this.#toOutcome(position, lending)
+    return readResult instanceof Promise
+      ? this.#finishAsyncRead(position, readResult)
+      : this.#toOutcome(position, readResult)
   }
 
   /**
    * Moves a position past the consumed records. If the reader stopped at a corrupt batch, sets the position's error.
    */
-  advance(position: FetchPosition, { nextOffset, corruptUntilOffset }: ReadProgress): void {
+  advance(position: FetchPosition, { nextOffset, corruptUntilOffset }: BatchReadProgress): void {
     position.offset = nextOffset
     if (corruptUntilOffset < 0) return
-    const { topic, reader: place, offset } = position
-    const { partition } = place
+    const { topic, reader, offset } = position
+    const { partition } = reader
     position.problem = { kind: 'damaged', topic: topic.name, partition, offset, nextReadableOffset: corruptUntilOffset }
   }
 
@@ -243,11 +245,11 @@ export class FetchSession {
   skipUnreadable(): boolean {
     let isAny = false
     for (const position of this.positions) {
-      const { topic, reader: place, offset, problem } = position
+      const { topic, reader, offset, problem } = position
       const to = problem === null ? null : nearestReadableOffset(problem, offset)
       if (problem === null || to === null) continue
       const from = position.jump?.from ?? offset
-      position.jump = { topic: topic.name, partition: place.partition, from, to, refusal: problem }
+      position.jump = { topic: topic.name, partition: reader.partition, from, to, refusal: problem }
       position.offset = to
       position.problem = null
       isAny = true
@@ -275,9 +277,9 @@ export class FetchSession {
   }
 
   /** Completes an asynchronous read, whose files may be missing if the topic was deleted meanwhile. */
-  async #finishAsyncRead(position: FetchPosition, lending: Promise<PartitionReadResult>): Promise<FetchReadOutcome> {
+  async #finishAsyncRead(position: FetchPosition, readResult: Promise<PartitionReadResult>): Promise<FetchReadOutcome> {
     try {
-      const read = await lending
+      const read = await readResult
       if (!this.#handleRemoval(position)) return this.#toOutcome(position, read)
     } catch (error) {
       if (!this.#handleRemoval(position)) throw error
@@ -335,7 +337,7 @@ export class FetchSession {
   /** Closes the session and ends its remote fetches. The code that opens a session must close it. */
   close(): void {
     this.cancelWait()
-    for (const { reader: place } of this.positions) place.leave()
+    for (const { reader } of this.positions) reader.leave()
   }
 
   /** Cancels a pending `wait`, for example after the client has disconnected. */
@@ -358,7 +360,7 @@ export class FetchSession {
   /** Returns the sum of the wake counts of all wait lists. */
   #totalWakeCount(): number {
     let count = this.#extraWaitList?.wakeCount ?? 0
-    for (const { reader: place } of this.positions) count += place.waitList.wakeCount
+    for (const { reader } of this.positions) count += reader.waitList.wakeCount
     return count
   }
 
@@ -386,8 +388,8 @@ export class FetchSession {
    * Whether the position belongs to a retired partition and can be removed without reporting an error. This applies
    * only to sessions that read an entire topic or a group member's assignment.
    */
-  #isDropped({ reader: place }: FetchPosition): boolean {
-    return place.isRetired && (this.#picksUpNew || this.#extraWaitList !== null)
+  #isDropped({ reader }: FetchPosition): boolean {
+    return reader.isRetired && (this.#picksUpNew || this.#extraWaitList !== null)
   }
 
   #canRead(position: FetchPosition): boolean {
@@ -405,9 +407,11 @@ export class FetchSession {
       const { topic } = route
       for (const { partition } of topic.partitions) {
         if (partition <= last) continue
-        const place = route.replica(partition)
+        const reader = route.replica(partition)
         this.positions.push(
-          place === null ? this.#host.newPosition(topic, partition, bounds) : createStartPosition(topic, place, bounds),
+          reader === null
+            ? this.#host.newPosition(topic, partition, bounds)
+            : createStartPosition(topic, reader, bounds),
         )
       }
     }
@@ -425,7 +429,7 @@ function firstPartitionIndex(positions: readonly FetchPosition[]): number {
 }
 
 /** Sets the position's end offset to the first of `batches` that was appended at or after `untilMs`. */
-export function applyTimeBound(position: FetchPosition, batches: Uint8Array): void {
+export function applyFetchEndTimestamp(position: FetchPosition, batches: Uint8Array): void {
   for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
     if (position.reader.wallMsOf(appendedAtOf(batches, at)) < position.untilMs) continue
     position.untilOffset = Math.min(position.untilOffset, baseOffsetOf(batches, at))
@@ -437,10 +441,10 @@ export function applyTimeBound(position: FetchPosition, batches: Uint8Array): vo
 type ReadFailure = Exclude<PartitionReadResult, { kind: 'lent' | 'nothing' }>
 
 export function toFetchRefusal(
-  { topic: { name: topic }, reader: place, offset }: FetchPosition,
+  { topic: { name: topic }, reader, offset }: FetchPosition,
   read: ReadFailure,
 ): FetchRefusal {
-  const { partition, highWatermark } = place
+  const { partition, highWatermark } = reader
   switch (read.kind) {
     case 'below-start':
       return { kind: 'below-start', topic, partition, offset, logStartOffset: read.startOffset }
@@ -455,9 +459,9 @@ export function toFetchRefusal(
   }
 }
 
-function isBlockedByTransaction({ reader: place, offset, untilOffset, isUncommitted }: FetchPosition): boolean {
+function isBlockedByTransaction({ reader, offset, untilOffset, isUncommitted }: FetchPosition): boolean {
   if (untilOffset === Infinity || offset >= untilOffset) return false
-  return place.readableEnd(isUncommitted) < place.highWatermark
+  return reader.readableEnd(isUncommitted) < reader.highWatermark
 }
 
 function endOf(position: FetchPosition): number {

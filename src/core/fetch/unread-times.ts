@@ -52,12 +52,12 @@ export class OldestUnreadTimestampCache {
     const before = this.#cache
     this.#cache = new Map()
     const aged: (Place & WithAppendTime)[] = []
-    const age = async (place: Place): Promise<void> => {
-      const key = `${place.topicId}/${place.partition}/${place.nextOffset}`
-      const appendedAt = this.#cache.get(key) ?? before.get(key) ?? (await appendedAtOffset(this.#host, place))
+    const age = async (position: Place): Promise<void> => {
+      const key = `${position.topicId}/${position.partition}/${position.nextOffset}`
+      const appendedAt = this.#cache.get(key) ?? before.get(key) ?? (await appendedAtOffset(this.#host, position))
       if (appendedAt === null) return
       this.#cache.set(key, appendedAt)
-      aged.push({ ...place, appendedAt })
+      aged.push({ ...position, appendedAt })
     }
     for (let at = 0; at < positions.length; at += LOOKUP_CONCURRENCY) {
       // Yield between chunks, because lookups that need no I/O would otherwise block the event loop.

@@ -6,7 +6,7 @@ import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { PartitionEndOffset } from './machine/commands.ts'
 import type { FetchRequest, FetchRefusal } from '../contracts/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
-import type { GroupsRefusal } from './requests.ts'
+import type { GroupServiceRefusal } from './requests.ts'
 import { leaderEpochBeforeOffset } from './fetch-positions.ts'
 
 export const LATEST_FETCH_REQUEST: FetchRequest = {
@@ -38,10 +38,10 @@ export async function fetchOffsetBounds(
   if (route?.has(partition) !== true) return { kind: 'loading' }
   const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [route.topic.name] })
   if (!('reader' in position)) return position
-  const { offset: nextOffset, reader: place, problem } = position
-  const { startOffset: logStartOffset, highWatermark, visibleEnd } = place
-  const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
-  place.leave()
+  const { offset: nextOffset, reader, problem } = position
+  const { startOffset: logStartOffset, highWatermark, visibleEnd } = reader
+  const leaderEpoch = leaderEpochBeforeOffset(reader, nextOffset)
+  reader.leave()
   return problem ?? { logStartOffset, highWatermark, nextOffset, leaderEpoch, visibleEnd }
 }
 
@@ -53,7 +53,7 @@ export async function fetchRemoteEndOffsets(
   host: FetchSessionDependencies,
   topics: GroupTopicLookup,
   names: readonly string[],
-): Promise<ReadonlyMap<string, PartitionEndOffset> | GroupsRefusal> {
+): Promise<ReadonlyMap<string, PartitionEndOffset> | GroupServiceRefusal> {
   const ends = new Map<string, PartitionEndOffset>()
   for (const name of names) {
     const topic = topics.topicNamed(name)

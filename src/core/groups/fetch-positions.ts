@@ -7,7 +7,7 @@ import type { GroupReply, AssignedPosition, OffsetCommit } from './machine/comma
 import type { FetchPosition, FetchRequest, FetchStart, PartitionReader, FetchRefusal } from '../contracts/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import type { Replica } from '../replicas/index.ts'
-import type { GroupsRefusal } from './requests.ts'
+import type { GroupServiceRefusal } from './requests.ts'
 
 export type GroupPollReply = Extract<GroupReply, { kind: 'polled' }>
 
@@ -25,14 +25,16 @@ export async function openAssignedPositions(
   host: FetchSessionDependencies,
   polled: GroupPollReply,
   isUncommitted: boolean,
-): Promise<AssignedFetchPositions | GroupsRefusal> {
+): Promise<AssignedFetchPositions | GroupServiceRefusal> {
   const { group, settings } = polled
   const unset = settings.from === 'none' ? polled.positions.find(({ nextOffset }) => nextOffset === null) : undefined
   if (unset !== undefined) {
     return { kind: 'no-position', group, topicId: unset.topicId, partition: unset.partition }
   }
   const clamp = settings.from !== 'none'
-  const opened = await Promise.all(polled.positions.map((held) => openPosition(host, held, { clamp, isUncommitted })))
+  const opened = await Promise.all(
+    polled.positions.map((assigned) => openPosition(host, assigned, { clamp, isUncommitted })),
+  )
   const positions: FetchPosition[] = []
   const cut: OffsetCommit[] = []
   let refusal: FetchRefusal | null = null
@@ -45,12 +47,12 @@ export async function openAssignedPositions(
     }
     positions.push(position)
     const { topicId, partition, nextOffset } = polled.positions[i]
-    const { offset, reader: place, problem } = position
+    const { offset, reader, problem } = position
     if (problem !== null || nextOffset === null || offset >= nextOffset) continue
-    cut.push({ topicId, partition, nextOffset: offset, leaderEpoch: leaderEpochBeforeOffset(place, offset) })
+    cut.push({ topicId, partition, nextOffset: offset, leaderEpoch: leaderEpochBeforeOffset(reader, offset) })
   }
   if (refusal === null) return { positions, cut }
-  for (const { reader: place } of positions) place.leave()
+  for (const { reader } of positions) reader.leave()
   return { kind: 'unreadable', refusal }
 }
 
@@ -66,8 +68,8 @@ async function openPosition(
   const start: FetchStart = nextOffset === null ? { kind: 'earliest' } : { kind: 'cursor', entries: [entry] }
   const request = { topics: [], partition: null, start, until: null, ...how, isStanding: true }
   const position = await host.positionIn(route, partition, request)
-  const isGone = 'kind' in position && (position.kind === 'unknown-topic' || position.kind === 'unknown-partition')
-  return isGone ? null : position
+  const isDeleted = 'kind' in position && (position.kind === 'unknown-topic' || position.kind === 'unknown-partition')
+  return isDeleted ? null : position
 }
 
 /** Returns the committed offset, or the truncation offset if the log has since been truncated below it. */
@@ -85,9 +87,9 @@ export function offsetAfterTruncation(
  * the epoch is not known locally.
  */
 export function leaderEpochBeforeOffset(
-  place: Pick<PartitionReader, 'startOffset' | 'epochAt'>,
+  reader: Pick<PartitionReader, 'startOffset' | 'epochAt'>,
   nextOffset: number,
 ): number | null {
-  const epoch = nextOffset > place.startOffset ? place.epochAt(nextOffset - 1) : -1
+  const epoch = nextOffset > reader.startOffset ? reader.epochAt(nextOffset - 1) : -1
   return epoch < 0 ? null : epoch
 }

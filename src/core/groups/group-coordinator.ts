@@ -3,22 +3,22 @@
 // every topic change.
 
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
-import type { Expirable, Timers } from '../timers/index.ts'
+import type { TimerListener, Timers } from '../timers/index.ts'
 import type { GroupCommand, GroupReply, Membership, PartitionWithPendingOffset } from './machine/commands.ts'
 import { GroupMachine } from './machine/group-machine.ts'
 import { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 import type { GroupsView } from './machine/view.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
-import type { Clock, Events } from '../ports/index.ts'
+import type { Clock, EventLogger } from '../ports/index.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
   MinOffsetTracker,
-  type RequiredOffsets,
+  type MinRequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchWaitManager, WaitList } from '../contracts/index.ts'
+import { type FetchWaitManager, FetchWaitList } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupLagTracker } from './group-lag.ts'
 import type { GroupMetrics } from './group-metrics.ts'
@@ -26,7 +26,7 @@ import type { GroupMetrics } from './group-metrics.ts'
 /** Dependencies shared by all group coordinators of a broker. */
 export interface GroupCoordinatorContext {
   readonly clock: Clock
-  readonly events: Events
+  readonly events: EventLogger
   readonly waiting: FetchWaitManager
   readonly pen: StateBatchEncoder
   readonly timers: Timers
@@ -35,7 +35,7 @@ export interface GroupCoordinatorContext {
   readonly groupCount: () => number
   readonly offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
-  readonly knowsBegun: () => boolean
+  readonly canStoreStartTime: () => boolean
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
   readonly traffic: GroupMetrics
@@ -59,7 +59,7 @@ const FINAL_REFRESH_REPLIES = new Set([
   'undecidable',
 ])
 
-export class GroupCoordinator implements Expirable {
+export class GroupCoordinator implements TimerListener {
   readonly #context: GroupCoordinatorContext
   /** The watchers of waiting long polls and heartbeats, by group name. */
   readonly #watchers = new Map<string, Set<MembershipWatcher>>()
@@ -77,7 +77,8 @@ export class GroupCoordinator implements Expirable {
   constructor(replica: Replica, context: GroupCoordinatorContext) {
     this.#context = context
     this.partition = replica.partition
-    const { clock, timers, events, pen, topics, groupCount, offsetsRetentionMs, knowsBegun, notCoordinator } = context
+    const { clock, timers, events, pen, topics, groupCount, offsetsRetentionMs, canStoreStartTime, notCoordinator } =
+      context
     this.#coordinator = new Coordinator({
       topic: GROUPS_TOPIC,
       offlineEvent: 'groups-unreadable',
@@ -86,7 +87,7 @@ export class GroupCoordinator implements Expirable {
       timers,
       events,
       batchEncoder: pen,
-      create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, knowsBegun })),
+      create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, canStoreStartTime })),
       records: groupRecordCodec,
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => this.#onLoaded(),
@@ -131,7 +132,7 @@ export class GroupCoordinator implements Expirable {
    * Returns the lowest offset in each partition of a topic that any group still has to read. A group without a
    * committed offset needs the entire partition.
    */
-  async needed({ id, name, partitions }: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> {
+  async needed({ id, name, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     const loading = await this.#coordinator.confirmLeadership()
     if (loading !== null) return loading
     const lowest = new MinOffsetTracker()
@@ -161,10 +162,10 @@ export class GroupCoordinator implements Expirable {
    * Creates a watcher that is woken when the member's status differs from `told`, or when the pending transactional
    * offset of a partition in `undecided` is resolved. The caller must end the watcher.
    */
-  watch(told: Membership, undecided: readonly PartitionWithPendingOffset[] = []): MembershipWatcher {
-    const watcher = new MembershipWatcher(told, undecided, (ended) => this.#forget(ended))
-    const watchers = this.#watchers.get(told.group)
-    if (watchers === undefined) this.#watchers.set(told.group, new Set([watcher]))
+  watch(reported: Membership, undecided: readonly PartitionWithPendingOffset[] = []): MembershipWatcher {
+    const watcher = new MembershipWatcher(reported, undecided, (ended) => this.#forget(ended))
+    const watchers = this.#watchers.get(reported.group)
+    if (watchers === undefined) this.#watchers.set(reported.group, new Set([watcher]))
     else watchers.add(watcher)
     if (this.#view !== null) this.#compare(watcher, this.#view)
     return watcher
@@ -248,10 +249,10 @@ export class GroupCoordinator implements Expirable {
   }
 
   #compare(watcher: MembershipWatcher, { groups }: GroupsView): void {
-    const { told, undecided, isChanged } = watcher
+    const { lastReported, undecided, isChanged } = watcher
     if (isChanged) return
-    const isDecided = undecided.some((place) => this.#machine?.isUndecided(told.group, place) !== true)
-    if (isDecided || hasChanged(told, groups.get(told.group))) this.#wake(watcher)
+    const isDecided = undecided.some((position) => this.#machine?.isUndecided(lastReported.group, position) !== true)
+    if (isDecided || hasChanged(lastReported, groups.get(lastReported.group))) this.#wake(watcher)
   }
 
   #wake(watcher: MembershipWatcher): void {
@@ -260,9 +261,9 @@ export class GroupCoordinator implements Expirable {
   }
 
   #forget(watcher: MembershipWatcher): void {
-    const watchers = this.#watchers.get(watcher.told.group)
+    const watchers = this.#watchers.get(watcher.lastReported.group)
     watchers?.delete(watcher)
-    if (watchers?.size === 0) this.#watchers.delete(watcher.told.group)
+    if (watchers?.size === 0) this.#watchers.delete(watcher.lastReported.group)
   }
 }
 
@@ -271,18 +272,18 @@ export class GroupCoordinator implements Expirable {
  * changes.
  */
 export class MembershipWatcher {
-  readonly waitList = new WaitList()
+  readonly waitList = new FetchWaitList()
   isChanged = false
-  readonly told: Membership
+  readonly lastReported: Membership
   readonly undecided: readonly PartitionWithPendingOffset[]
   readonly #onEnd: (watcher: MembershipWatcher) => void
 
   constructor(
-    told: Membership,
+    reported: Membership,
     undecided: readonly PartitionWithPendingOffset[],
     onEnd: (watcher: MembershipWatcher) => void,
   ) {
-    this.told = told
+    this.lastReported = reported
     this.undecided = undecided
     this.#onEnd = onEnd
   }

@@ -8,7 +8,7 @@ import { TimeSlicer, type TopicId } from '../base/index.ts'
 import type { CommittedOffset } from './machine/commands.ts'
 import type { Clock } from '../ports/index.ts'
 import type { FetchRefusal } from '../contracts/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 import type { ConsumerOffsetBounds } from './end-offsets.ts'
 import { computeConsumerLag } from './group-positions.ts'
 import type { UnreadOffsetWithAppendTime, GroupFirstUnreadOffset } from '../fetch/index.ts'
@@ -50,7 +50,7 @@ interface RemotePartitionOffsets {
 }
 
 export interface GroupLagContext {
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   coordinators(): Iterable<CommittedOffsetSource>
   /** Fetches the start and end offsets of a partition that another broker leads. */
   endOf(
@@ -165,8 +165,8 @@ export class GroupLagTracker {
           if (replica !== null && !replica.isEndUnknown)
             sums.add({ ...offset, group }, computeConsumerLag(replica, offset))
           else if (!this.#queueRemoteLookup(remotePartitions, group, offset)) unmeasured++
-          const turn = slices.pause()
-          if (turn !== undefined) await turn
+          const pause = slices.pause()
+          if (pause !== undefined) await pause
         }
       }
     }
@@ -200,7 +200,7 @@ export class GroupLagTracker {
   async #addRemoteLag(remotePartitions: ReadonlyMap<string, RemotePartitionOffsets>, sums: LagSums): Promise<void> {
     const partitions = [...remotePartitions.values()]
     for (let at = 0; at < partitions.length; at += CONCURRENT_LOOKUPS_MAX) {
-      const asked = partitions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map(async ({ topicId, partition, groups }) => {
+      const lookups = partitions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map(async ({ topicId, partition, groups }) => {
         const end = await this.#context.endOf(topicId, partition)
         if ('kind' in end) return
         const { visibleEnd, logStartOffset } = end
@@ -209,7 +209,7 @@ export class GroupLagTracker {
           sums.add({ ...at, topicId, partition }, records)
         }
       })
-      await Promise.all(asked)
+      await Promise.all(lookups)
     }
   }
 
@@ -243,9 +243,9 @@ class LagSums {
 
   readonly unread: GroupFirstUnreadOffset[] = []
 
-  add(place: GroupFirstUnreadOffset, records: number): void {
-    const { group, topicId } = place
-    if (records > 0 && this.unread.length < UNREAD_MAX) this.unread.push(place)
+  add(position: GroupFirstUnreadOffset, records: number): void {
+    const { group, topicId } = position
+    if (records > 0 && this.unread.length < UNREAD_MAX) this.unread.push(position)
     let byTopic = this.byGroup.get(group)
     if (byTopic === undefined) this.byGroup.set(group, (byTopic = new Map()))
     byTopic.set(topicId, (byTopic.get(topicId) ?? 0) + records)

@@ -6,8 +6,13 @@ import type { Assignment, MemberView } from './machine/view.ts'
 import type { CommittedOffset, GroupReply, PendingOffset } from './machine/commands.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
-import type { Replica, TopicRoutes } from '../replicas/index.ts'
-import type { GroupPartitionPosition, GroupsRefusal, OffsetResetRequest, PartitionResetResult } from './requests.ts'
+import type { Replica, TopicRouter } from '../replicas/index.ts'
+import type {
+  GroupPartitionPosition,
+  GroupServiceRefusal,
+  OffsetResetRequest,
+  PartitionResetResult,
+} from './requests.ts'
 import { LATEST_FETCH_REQUEST, fetchOffsetBounds } from './end-offsets.ts'
 import { leaderEpochBeforeOffset, offsetAfterTruncation } from './fetch-positions.ts'
 
@@ -18,7 +23,7 @@ type Described = Extract<GroupReply, { kind: 'described' }>
 
 /** Lists a group's positions using only local information, sorted by topic name and partition. */
 export function listGroupPositions(
-  routes: TopicRoutes,
+  routes: TopicRouter,
   topics: GroupTopicLookup,
   { group, offsets, pending }: Described,
 ): GroupPartitionPosition[] {
@@ -46,12 +51,12 @@ export function listGroupPositions(
     committed.set(`${offset.topicId}/${offset.partition}`, offset)
     want(offset.topicId, [offset.partition])
   }
-  const held = new Map<string, PendingOffset>()
+  const pendingOffsets = new Map<string, PendingOffset>()
   for (const offset of pending) {
-    held.set(`${offset.topicId}/${offset.partition}`, offset)
+    pendingOffsets.set(`${offset.topicId}/${offset.partition}`, offset)
     want(offset.topicId, [offset.partition])
   }
-  const places: GroupPartitionPosition[] = []
+  const positions: GroupPartitionPosition[] = []
   for (const [topicId, partitions] of wanted) {
     const topic = routes.image.topicById(topicId)
     const route = routes.route(topicId)
@@ -59,31 +64,31 @@ export function listGroupPositions(
       // Skip removed topics and partitions, whose offsets are deleted with them.
       if (topic === null || !topics.hasPartition(topicId, partition)) continue
       const key = `${topicId}/${partition}`
-      const place = {
+      const position = {
         topic: topic.name,
         topicId,
         partition,
         member: holders.get(key) ?? null,
-        pending: held.get(key) ?? null,
+        pending: pendingOffsets.get(key) ?? null,
       }
       const replica = route?.replica(partition) ?? null
-      places.push(buildPosition(place, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
+      positions.push(buildPosition(position, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
     }
   }
-  return places.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
+  return positions.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
 }
 
 /**
  * Builds one position. `replica` is null if the partition is remote or not open yet, or if its commit point is unknown.
  */
 function buildPosition(
-  place: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
+  position: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
   replica: Replica | null,
   at: CommittedOffset | undefined,
 ): GroupPartitionPosition {
   const { startOffset: logStartOffset = null, highWatermark = null } = replica ?? {}
   return {
-    ...place,
+    ...position,
     nextOffset: at?.nextOffset ?? null,
     metadata: at?.metadata ?? null,
     committedAt: at?.committedAt ?? null,
@@ -112,18 +117,18 @@ function* partitionsOwnedBy({ assignment, revoke }: MemberView): Iterable<[Topic
  */
 export async function resolveResetOffsets(
   host: FetchSessionDependencies,
-  places: readonly GroupPartitionPosition[],
+  positions: readonly GroupPartitionPosition[],
   { group, to, only }: OffsetResetRequest,
-): Promise<PartitionResetResult[] | GroupsRefusal> {
+): Promise<PartitionResetResult[] | GroupServiceRefusal> {
   const resets: PartitionResetResult[] = []
-  for (const { topic, topicId, partition, nextOffset: before } of selectResetPartitions(host, places, only)) {
+  for (const { topic, topicId, partition, nextOffset: before } of selectResetPartitions(host, positions, only)) {
     const route = host.route(topicId)
     if (route?.has(partition) !== true) return { kind: 'topic-opening', group, topic }
     const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [topic], start: to })
     if ('reader' in position) {
-      const { offset: nextOffset, reader: place, problem } = position
-      const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
-      place.leave()
+      const { offset: nextOffset, reader, problem } = position
+      const leaderEpoch = leaderEpochBeforeOffset(reader, nextOffset)
+      reader.leave()
       if (problem !== null) return { kind: 'unreadable', refusal: problem }
       resets.push({ topic, topicId, partition, before, nextOffset, leaderEpoch })
       continue
@@ -142,13 +147,13 @@ export async function resolveResetOffsets(
  */
 export async function addRemoteEndOffsets(
   host: FetchSessionDependencies,
-  places: readonly GroupPartitionPosition[],
+  positions: readonly GroupPartitionPosition[],
 ): Promise<GroupPartitionPosition[]> {
   const known: GroupPartitionPosition[] = []
-  for (let at = 0; at < places.length; at += CONCURRENT_LOOKUPS_MAX) {
+  for (let at = 0; at < positions.length; at += CONCURRENT_LOOKUPS_MAX) {
     known.push(
       ...(await Promise.all(
-        places.slice(at, at + CONCURRENT_LOOKUPS_MAX).map((place) => addRemoteEndOffset(host, place)),
+        positions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map((position) => addRemoteEndOffset(host, position)),
       )),
     )
   }
@@ -158,15 +163,15 @@ export async function addRemoteEndOffsets(
 /** Completes one position with the offsets reported by the partition leader. */
 async function addRemoteEndOffset(
   host: FetchSessionDependencies,
-  place: GroupPartitionPosition,
+  position: GroupPartitionPosition,
 ): Promise<GroupPartitionPosition> {
-  if (place.highWatermark !== null) return place
-  const end = await fetchOffsetBounds(host, place.topicId, place.partition)
-  if ('kind' in end) return place
+  if (position.highWatermark !== null) return position
+  const end = await fetchOffsetBounds(host, position.topicId, position.partition)
+  if ('kind' in end) return position
   const { logStartOffset, highWatermark, visibleEnd } = end
-  const { nextOffset } = place
+  const { nextOffset } = position
   const lag = nextOffset === null ? null : Math.max(0, visibleEnd - Math.max(nextOffset, logStartOffset))
-  return { ...place, logStartOffset, highWatermark, lag }
+  return { ...position, logStartOffset, highWatermark, lag }
 }
 
 /**
@@ -175,17 +180,17 @@ async function addRemoteEndOffset(
  */
 function selectResetPartitions(
   host: FetchSessionDependencies,
-  places: readonly GroupPartitionPosition[],
+  positions: readonly GroupPartitionPosition[],
   only: OffsetResetRequest['only'],
 ): Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'nextOffset'>[] {
-  if (only === null) return [...places]
-  const known = new Map(places.map((place) => [`${place.topicId}/${place.partition}`, place]))
+  if (only === null) return [...positions]
+  const known = new Map(positions.map((position) => [`${position.topicId}/${position.partition}`, position]))
   return only.flatMap(({ topicId, partitions }) => {
     const route = host.route(topicId)
     if (route === null) return []
     const topic = route.topic.name
-    const asked = partitions ?? route.topic.partitions.map(({ partition }) => partition)
-    return asked.map((partition) => {
+    const requested = partitions ?? route.topic.partitions.map(({ partition }) => partition)
+    return requested.map((partition) => {
       const nextOffset = known.get(`${topicId}/${partition}`)?.nextOffset ?? null
       return { topic, topicId, partition, nextOffset }
     })

@@ -5,11 +5,11 @@
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
-import type { Replica, TopicRoutes } from '../replicas/index.ts'
+import type { Replica, TopicRouter } from '../replicas/index.ts'
 import { leaderEpochBeforeOffset } from './fetch-positions.ts'
 
 /** Creates the topic lookup that group state machines use to decide commands. `nodeId` is the id of this broker. */
-export function createGroupTopicLookup(routes: TopicRoutes, nodeId: number): GroupTopicLookup {
+export function createGroupTopicLookup(routes: TopicRouter, nodeId: number): GroupTopicLookup {
   return {
     topicNamed(name) {
       const topic = isInternalName(name) ? null : routes.image.topicNamed(name)
@@ -43,13 +43,13 @@ export function createGroupTopicLookup(routes: TopicRoutes, nodeId: number): Gro
  * Returns the local leader replica. Returns null if there is none, or if it is a new leader that does not yet know the
  * previous high watermark.
  */
-function replicaWithKnownCommit(routes: TopicRoutes, topicId: TopicId, partition: number): Replica | null {
+function replicaWithKnownCommit(routes: TopicRouter, topicId: TopicId, partition: number): Replica | null {
   const replica = routes.route(topicId)?.replica(partition) ?? null
   return replica?.isCommitUnknown === true ? null : replica
 }
 
 /** Returns the assignable partitions: those that are open locally and those that other brokers lead. */
-function assignablePartitions(routes: TopicRoutes, nodeId: number, topic: TopicImage): number[] {
+function assignablePartitions(routes: TopicRouter, nodeId: number, topic: TopicImage): number[] {
   const opened = routes.route(topic.id)
   const known = topic.partitions.filter(({ partition, leader }) => {
     return leader !== nodeId || (opened?.replica(partition) ?? null) !== null

@@ -18,24 +18,24 @@ import type {
   SubmitAssignmentPlanCommand,
 } from './machine/commands.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
-import type { Clock, Codec, Events } from '../ports/index.ts'
+import type { Clock, Codec, EventLogger } from '../ports/index.ts'
 import {
   type CoordinatedService,
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
-  type RequiredOffsets,
-  queryRequiredOffsets,
-  type RequiredOffsetsRequest,
+  type MinRequiredOffsets,
+  queryMinRequiredOffsets,
+  type MinRequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
 import { type FetchSessionDependencies, FetchSession, OldestUnreadTimestampCache } from '../fetch/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 import type {
   OffsetCommitRequest,
   DescribedGroup,
-  GroupsRefusal,
+  GroupServiceRefusal,
   GroupSummary,
   TransactionalOffsetCommitRequest,
   GroupMemberRequest,
@@ -61,7 +61,7 @@ export interface GroupServiceOptions extends CoordinatorRegistryContext, Transac
   fetchPath: FetchSessionDependencies
   clock: Clock
   codec: Codec
-  events: Events
+  events: EventLogger
   timers: Timers
   /** How long the offsets of a group without members are retained. */
   offsetsRetentionMs: number
@@ -70,7 +70,7 @@ export interface GroupServiceOptions extends CoordinatorRegistryContext, Transac
   /** Maximum number of groups that get their own metric series. */
   trackedGroupsMax: number
   /** Sends a command to a coordinator on another broker. */
-  askOther: GroupCommandSender
+  callRemoteCoordinator: GroupCommandSender
 }
 
 /** The deadline and the cancellation hook of a long-polling heartbeat. */
@@ -85,7 +85,7 @@ export interface LongPollOptions {
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
 
 export class GroupService implements CoordinatedService {
-  readonly #routes: TopicRoutes
+  readonly #routes: TopicRouter
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchSessionDependencies
   readonly #timers: Timers
@@ -94,7 +94,7 @@ export class GroupService implements CoordinatedService {
   readonly #callRemoteCoordinator: GroupCommandSender
   readonly #undecided: PendingOffsetResolver
   /** Request counters for the metrics endpoint. */
-  readonly traffic = new GroupMetrics()
+  readonly metrics = new GroupMetrics()
   readonly lag: GroupLagTracker
 
   constructor(options: GroupServiceOptions) {
@@ -103,7 +103,7 @@ export class GroupService implements CoordinatedService {
     this.#hasLease = options.hasLease
     this.#fetchPath = fetchPath
     this.#timers = timers
-    this.#callRemoteCoordinator = options.askOther
+    this.#callRemoteCoordinator = options.callRemoteCoordinator
     this.#undecided = new PendingOffsetResolver(options, (group, { producerId, producerEpoch }) =>
       this.settleLocally({ group, producerId, producerEpoch, isCommitted: false }),
     )
@@ -123,18 +123,18 @@ export class GroupService implements CoordinatedService {
       nowMs: () => timers.nowMs(),
       namesMax: options.trackedGroupsMax,
     })
-    const pen = new StateBatchEncoder(codec, clock)
+    const batchEncoder = new StateBatchEncoder(codec, clock)
     const context = {
       clock,
       events,
       timers,
       waiting,
-      pen,
+      pen: batchEncoder,
       topics,
       offsetsRetentionMs,
-      traffic: this.traffic,
+      traffic: this.metrics,
       lag: this.lag,
-      knowsBegun: () => routes.image.featureLevel >= GROUP_START_TIME_FEATURE_LEVEL,
+      canStoreStartTime: () => routes.image.featureLevel >= GROUP_START_TIME_FEATURE_LEVEL,
       groupCount: () => this.#groupCount(),
       hasLease: options.hasLease,
       notCoordinator: (partition: number) => this.coordinators.notCoordinator(partition),
@@ -197,12 +197,12 @@ export class GroupService implements CoordinatedService {
    * Returns the offsets of a topic that are still required by the groups in one locally coordinated partition of
    * `__groups`.
    */
-  neededHere(request: RequiredOffsetsRequest): Promise<RequiredOffsets | CoordinatorRefusal> {
-    return queryRequiredOffsets(this.coordinators, this.#routes, request)
+  localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    return queryMinRequiredOffsets(this.coordinators, this.#routes, request)
   }
 
   /** Creates `__groups` if it does not exist. Resolves to null on success. */
-  ensureTopic(): Promise<GroupsRefusal | null> {
+  ensureTopic(): Promise<GroupServiceRefusal | null> {
     return this.coordinators.ensureTopic()
   }
 
@@ -254,7 +254,7 @@ export class GroupService implements CoordinatedService {
     const watcher = coordinator.watch(membership)
     if (!watcher.isChanged) await this.#fetchPath.waiting.wait([watcher.waitList], parking.deadlineMs, parking.onPark)
     watcher.end()
-    if (watcher.isChanged || !this.#hasLease()) return this.standingOf(membership)
+    if (watcher.isChanged || !this.#hasLease()) return this.refreshMembership(membership)
     this.touch(membership)
     return membership
   }
@@ -266,7 +266,7 @@ export class GroupService implements CoordinatedService {
   async poll(
     request: GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned' | 'transaction' | 'waitMs'>,
     isUncommitted = false,
-  ): Promise<MemberPoll | GroupsRefusal> {
+  ): Promise<MemberPoll | GroupServiceRefusal> {
     const reply = await this.#request({ kind: 'poll', ...request }, 'polled')
     if (reply.kind !== 'polled') return reply
     const coordinator = this.coordinators.localCoordinator(request.group)
@@ -278,12 +278,12 @@ export class GroupService implements CoordinatedService {
     for (const { transaction, isOwn } of reply.undecided)
       void this.#undecided.forceResolution(request.group, transaction, isOwn)
     const watcher = coordinator.watch(reply, reply.undecided)
-    const held = await this.#openPositions(reply, isUncommitted)
-    if (!('positions' in held)) {
+    const assigned = await this.#openPositions(reply, isUncommitted)
+    if (!('positions' in assigned)) {
       watcher.end()
-      return held
+      return assigned
     }
-    const session = new FetchSession(this.#fetchPath, held.positions, [], false, watcher.waitList)
+    const session = new FetchSession(this.#fetchPath, assigned.positions, [], false, watcher.waitList)
     return new MemberPoll(this, reply, watcher, session, request.waitMs > 0)
   }
 
@@ -294,13 +294,13 @@ export class GroupService implements CoordinatedService {
   async #openPositions(
     polled: Extract<GroupReply, { kind: 'polled' }>,
     isUncommitted: boolean,
-  ): Promise<AssignedFetchPositions | GroupsRefusal> {
-    const held = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
-    if (!('positions' in held) || held.cut.length === 0) return held
+  ): Promise<AssignedFetchPositions | GroupServiceRefusal> {
+    const assigned = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
+    if (!('positions' in assigned) || assigned.cut.length === 0) return assigned
     const { group, member } = polled
     const { member: name, generation } = member
-    const reply = await this.commit({ group, member: name, generation, offsets: held.cut })
-    return reply.kind === 'committed' ? held : reply
+    const reply = await this.commit({ group, member: name, generation, offsets: assigned.cut })
+    return reply.kind === 'committed' ? assigned : reply
   }
 
   /** Removes a member. A static member keeps its assignment until its session expires. */
@@ -308,19 +308,19 @@ export class GroupService implements CoordinatedService {
     group: string,
     member: string,
     more: Pick<JoinCommand, 'by'> & { generation?: number } = {},
-  ): Promise<{ kind: 'left' } | GroupsRefusal> {
+  ): Promise<{ kind: 'left' } | GroupServiceRefusal> {
     return this.#request({ kind: 'leave', group, member, ...more }, 'left')
   }
 
   /** Submits the assignment plan that the group leader computed. */
   plan(
     request: Omit<SubmitAssignmentPlanCommand, 'kind'>,
-  ): Promise<{ kind: 'planned'; epoch: number } | GroupsRefusal> {
+  ): Promise<{ kind: 'planned'; epoch: number } | GroupServiceRefusal> {
     return this.#request({ kind: 'put-plan', ...request }, 'planned')
   }
 
   /** Returns the current membership of a member by sending a heartbeat for it. */
-  standingOf({ group, member: { member } }: Membership): Promise<MembershipResult> {
+  refreshMembership({ group, member: { member } }: Membership): Promise<MembershipResult> {
     return this.#request({ kind: 'heartbeat', group, member, generation: null, owned: null, waitMs: 0 }, 'alive')
   }
 
@@ -343,7 +343,7 @@ export class GroupService implements CoordinatedService {
    * Commits offsets for a member. If `member` is null, commits for a group without members and creates the group if
    * necessary.
    */
-  commit(request: OffsetCommitRequest): Promise<{ kind: 'committed' } | GroupsRefusal> {
+  commit(request: OffsetCommitRequest): Promise<{ kind: 'committed' } | GroupServiceRefusal> {
     return this.#request({ kind: 'commit', ...request }, 'committed', request.member === null)
   }
 
@@ -351,7 +351,9 @@ export class GroupService implements CoordinatedService {
    * Adds offsets to a transaction. They are validated as in `commit` and stay pending until the transaction is settled
    * in the group. The group must be registered in the transaction first, so that it is settled even if this call fails.
    */
-  async hold(request: TransactionalOffsetCommitRequest): Promise<{ kind: 'held' } | GroupsRefusal> {
+  async commitPendingOffsets(
+    request: TransactionalOffsetCommitRequest,
+  ): Promise<{ kind: 'held' } | GroupServiceRefusal> {
     if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     // The group's coordinator is known only after `__groups` exists.
@@ -359,7 +361,7 @@ export class GroupService implements CoordinatedService {
     if (creationError !== null) return creationError
     const remoteCoordinator = this.remoteCoordinator(request.group)
     return remoteCoordinator === null
-      ? this.holdLocally(request)
+      ? this.commitPendingOffsetsLocally(request)
       : this.#callRemoteCoordinator(remoteCoordinator, { ...request, kind: 'hold' })
   }
 
@@ -367,7 +369,7 @@ export class GroupService implements CoordinatedService {
    * Commits or discards the offsets that an ended transaction has pending in the group. The call is idempotent and must
    * be retried until it succeeds.
    */
-  async settle(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
+  async settle(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     const remoteCoordinator = this.remoteCoordinator(request.group)
     return remoteCoordinator === null
@@ -377,29 +379,31 @@ export class GroupService implements CoordinatedService {
 
   /** Handles a command from another broker. */
   handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
-    return command.kind === 'hold' ? this.holdLocally(command) : this.settleLocally(command)
+    return command.kind === 'hold' ? this.commitPendingOffsetsLocally(command) : this.settleLocally(command)
   }
 
   /**
    * Adds offsets to a transaction for a group that this broker coordinates. Unlike `hold`, it never forwards the
    * request. It also serves requests from other brokers.
    */
-  async holdLocally(request: TransactionalOffsetCommitRequest): Promise<{ kind: 'held' } | GroupsRefusal> {
+  async commitPendingOffsetsLocally(
+    request: TransactionalOffsetCommitRequest,
+  ): Promise<{ kind: 'held' } | GroupServiceRefusal> {
     if (!this.#supportsTransactions) return { kind: 'coordinator-loading' }
     return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
   }
 
-  settleLocally(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupsRefusal> {
+  settleLocally(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {
     return this.#request({ ...request, kind: 'settle' }, 'settled', true)
   }
 
   /** Commits the offsets of the records that a poll is about to send, for at-most-once delivery. */
-  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupsRefusal> {
+  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupServiceRefusal> {
     return this.#request(command, 'claimed')
   }
 
   /** Resets the offsets of a group without members. A dry run returns the new offsets without committing them. */
-  async reset(request: OffsetResetRequest): Promise<{ places: readonly PartitionResetResult[] } | GroupsRefusal> {
+  async reset(request: OffsetResetRequest): Promise<{ places: readonly PartitionResetResult[] } | GroupServiceRefusal> {
     const { group } = request
     const reply = await this.#request({ kind: 'describe', group }, 'described')
     if (reply.kind !== 'described') return reply
@@ -431,7 +435,7 @@ export class GroupService implements CoordinatedService {
     group: string,
     topicId: TopicId,
     partition: number | null,
-  ): Promise<{ kind: 'offsets-deleted'; count: number } | GroupsRefusal> {
+  ): Promise<{ kind: 'offsets-deleted'; count: number } | GroupServiceRefusal> {
     for (let count = 0; ;) {
       const reply = await this.#request({ kind: 'delete-offsets', group, topicId, partition }, 'offsets-deleted')
       if (reply.kind !== 'offsets-deleted') return reply
@@ -448,7 +452,7 @@ export class GroupService implements CoordinatedService {
   // --- groups --------------------------------------------------------------------------------------------------------
 
   /** Lists the groups that this broker coordinates, sorted by name. */
-  async list(): Promise<readonly GroupSummary[] | GroupsRefusal> {
+  async list(): Promise<readonly GroupSummary[] | GroupServiceRefusal> {
     const summaries: GroupSummary[] = []
     for (const read of await Promise.all([...this.coordinators.all()].map((coordinator) => coordinator.view()))) {
       if (!('view' in read)) return read
@@ -463,7 +467,7 @@ export class GroupService implements CoordinatedService {
    * Describes a group, its members, and its position in every partition that it subscribes to, owns or has committed
    * in.
    */
-  async describe(group: string): Promise<DescribedGroup | GroupsRefusal> {
+  async describe(group: string): Promise<DescribedGroup | GroupServiceRefusal> {
     const reply = await this.#request({ kind: 'describe', group }, 'described')
     if (reply.kind !== 'described') return reply
     const places = listGroupPositions(this.#routes, this.#topics, reply)
@@ -474,10 +478,10 @@ export class GroupService implements CoordinatedService {
   }
 
   /** Deletes an empty group and its offsets, using several decisions if necessary. */
-  async delete(group: string): Promise<{ kind: 'deleted' } | GroupsRefusal> {
+  async delete(group: string): Promise<{ kind: 'deleted' } | GroupServiceRefusal> {
     for (;;) {
       const reply = await this.#submit({ kind: 'delete-group', group }, false)
-      if (reply.kind !== 'deleting') return reply as { kind: 'deleted' } | GroupsRefusal
+      if (reply.kind !== 'deleting') return reply as { kind: 'deleted' } | GroupServiceRefusal
     }
   }
 
@@ -508,14 +512,14 @@ export class GroupService implements CoordinatedService {
     command: GroupCommand & { group: string },
     _kind: Kind,
     createIfMissing = false,
-  ): Promise<ReplyOf<Kind> | GroupsRefusal> {
-    return (await this.#submit(command, createIfMissing)) as ReplyOf<Kind> | GroupsRefusal
+  ): Promise<ReplyOf<Kind> | GroupServiceRefusal> {
+    return (await this.#submit(command, createIfMissing)) as ReplyOf<Kind> | GroupServiceRefusal
   }
 
   async #submit(
     command: GroupCommand & { group: string },
     createIfMissing: boolean,
-  ): Promise<GroupReply | GroupsRefusal> {
+  ): Promise<GroupReply | GroupServiceRefusal> {
     const coordinator = await this.coordinators.of(command.group, createIfMissing)
     if (coordinator === null) return { kind: 'unknown-group', group: command.group }
     if (!(coordinator instanceof GroupCoordinator)) return coordinator

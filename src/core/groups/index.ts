@@ -1,7 +1,7 @@
 export type {
   DescribedGroup,
   GroupPartitionPosition,
-  GroupsRefusal,
+  GroupServiceRefusal,
   GroupMemberRequest,
   OffsetResetRequest,
   MembershipResult,

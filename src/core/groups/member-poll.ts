@@ -4,17 +4,17 @@
 // as alive, up to its requested wait time.
 
 import { limits } from '../base/index.ts'
-import type { ClaimOffsetsCommand, Membership, OffsetClaim } from './machine/commands.ts'
+import type { ClaimOffsetsCommand, Membership, PolledOffsetRange } from './machine/commands.ts'
 import type { FetchPosition } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
-import type { GroupsRefusal, MembershipResult } from './requests.ts'
+import type { GroupServiceRefusal, MembershipResult } from './requests.ts'
 import type { MembershipWatcher } from './group-coordinator.ts'
 import { leaderEpochBeforeOffset, type GroupPollReply } from './fetch-positions.ts'
 
 /** The group operations that a poll depends on. */
 export interface MemberPollDependencies {
-  standingOf(membership: Membership): Promise<MembershipResult>
-  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupsRefusal>
+  refreshMembership(membership: Membership): Promise<MembershipResult>
+  claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupServiceRefusal>
   touch(membership: Membership): void
   hasLease(): boolean
 }
@@ -27,7 +27,7 @@ export class MemberPoll {
    * Set if the session omits an assigned partition because a transaction has an offset pending there. Null if it covers
    * all of them.
    */
-  readonly undecided: GroupsRefusal | null
+  readonly undecided: GroupServiceRefusal | null
   /** The tags to filter records by, or null to deliver all records. */
   readonly tags: ReadonlySet<string> | null
   readonly #host: MemberPollDependencies
@@ -99,7 +99,7 @@ export class MemberPoll {
     this.#watcher.end()
     this.session.close()
     // The coordinator may have moved during the wait, which a new request detects.
-    if (this.#watcher.isChanged || !this.#host.hasLease()) return this.#host.standingOf(this.membership)
+    if (this.#watcher.isChanged || !this.#host.hasLease()) return this.#host.refreshMembership(this.membership)
     if (this.#isParked) this.#host.touch(this.membership)
     return this.membership
   }
@@ -108,13 +108,13 @@ export class MemberPoll {
    * Commits the offsets after the records about to be sent. Fails if a concurrent retry of this poll has already
    * claimed the same records.
    */
-  async #claimSent(): Promise<GroupsRefusal | null> {
-    const claims: OffsetClaim[] = []
-    for (const [i, { topic, reader: place, offset: nextOffset }] of this.session.positions.entries()) {
+  async #claimSent(): Promise<GroupServiceRefusal | null> {
+    const claims: PolledOffsetRange[] = []
+    for (const [i, { topic, reader, offset: nextOffset }] of this.session.positions.entries()) {
       const from = this.initialOffsets[i]
       if (nextOffset === from) continue
-      const leaderEpoch = leaderEpochBeforeOffset(place, nextOffset)
-      claims.push({ topicId: topic.id, partition: place.partition, from, nextOffset, leaderEpoch })
+      const leaderEpoch = leaderEpochBeforeOffset(reader, nextOffset)
+      claims.push({ topicId: topic.id, partition: reader.partition, from, nextOffset, leaderEpoch })
     }
     if (claims.length === 0) return null
     const { group, member } = this.membership
@@ -127,7 +127,7 @@ export class MemberPoll {
   }
 }
 
-function refusalOf({ group, undecided: [first] }: GroupPollReply): GroupsRefusal | null {
+function refusalOf({ group, undecided: [first] }: GroupPollReply): GroupServiceRefusal | null {
   if (first === undefined) return null
   const { topicId, partition, transaction } = first
   return { kind: 'offsets-pending', group, topicId, partition, transaction }

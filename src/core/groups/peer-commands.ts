@@ -2,7 +2,7 @@
 
 import { schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
-import type { GroupsRefusal, TransactionalOffsetCommitRequest, ResolvePendingOffsetsRequest } from './requests.ts'
+import type { GroupServiceRefusal, TransactionalOffsetCommitRequest, ResolvePendingOffsetsRequest } from './requests.ts'
 import { GROUP_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isBoolean, isCount, isNumber, isString, isTopicIdField, listOf, nullable, optional, strictObject } = schema
@@ -12,8 +12,8 @@ export type GroupPeerCommand =
   | ({ readonly kind: 'settle' } & ResolvePendingOffsetsRequest)
 
 export interface GroupPeerReplies {
-  hold: { kind: 'held' } | GroupsRefusal
-  settle: { kind: 'settled' } | GroupsRefusal
+  hold: { kind: 'held' } | GroupServiceRefusal
+  settle: { kind: 'settled' } | GroupServiceRefusal
 }
 
 export type GroupCommandSender = RemoteCoordinatorCall<GroupPeerCommand, GroupPeerReplies>

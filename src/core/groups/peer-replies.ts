@@ -4,14 +4,14 @@
 import { schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isPeerText } from '../remote/index.ts'
-import type { GroupsRefusal } from './requests.ts'
+import type { GroupServiceRefusal } from './requests.ts'
 
 const { isCount, isNumber, isPartitionNumber, isTopicIdField, nullable, objectWith } = schema
 
 const isTransaction = objectWith({ producerId: isCount, producerEpoch: isCount, coordinator: isPartitionNumber })
 const inGroup = { group: isPeerText, topicId: isTopicIdField, partition: isNumber }
 
-export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<{ kind: 'held' | 'settled' } | GroupsRefusal> = {
+export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<{ kind: 'held' | 'settled' } | GroupServiceRefusal> = {
   held: {},
   settled: {},
   'unknown-group': { group: isPeerText },

@@ -16,7 +16,7 @@ import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
 /** All errors that a group request can return. The edge maps each to a problem response in one table. */
-export type GroupsRefusal =
+export type GroupServiceRefusal =
   | GroupRefusal
   | CoordinatorRefusal
   /**
@@ -128,4 +128,4 @@ export interface TransactionalOffsetCommitRequest extends OffsetCommitRequest {
 export type ResolvePendingOffsetsRequest = Omit<ResolvePendingOffsetsCommand, 'kind'>
 
 /** The current membership of a member, or the error that prevented reading it. */
-export type MembershipResult = Membership | GroupsRefusal
+export type MembershipResult = Membership | GroupServiceRefusal

@@ -1,7 +1,7 @@
 // Health findings that only the broker itself can detect: problems with its disk and its process.
 
 import type { Broker } from '../broker/index.ts'
-import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /**
  * How long a peer must be unreachable before it is reported. This exceeds the time to fence a dead broker or to connect
@@ -42,7 +42,7 @@ const DAY_MS = 86_400_000
 const MIB = 1024 * 1024
 const CERTIFICATE_WARNING_MS = 14 * DAY_MS
 
-export async function collectBrokerFindings(broker: Broker, host: HostMeasurements): Promise<Finding[]> {
+export async function collectBrokerFindings(broker: Broker, host: HostMeasurements): Promise<HealthFinding[]> {
   const { nodeId } = broker.identity
   return [
     ...corruptionFindings(broker),
@@ -52,7 +52,7 @@ export async function collectBrokerFindings(broker: Broker, host: HostMeasuremen
     // A fenced peer is reported as `broker-down`. This finding covers a broken connection between two live brokers.
     ...host.peersDown
       .filter((peer) => broker.image.broker(peer)?.isFenced === false)
-      .map((peer): Finding => {
+      .map((peer): HealthFinding => {
         const what = `Broker ${nodeId} cannot reach broker ${peer}`
         return { code: 'peer-down', subject: { broker: peer }, what, reportAfterMs: PEER_DOWN_MS }
       }),
@@ -64,7 +64,7 @@ const REPAIR_ADVICE =
   'any stopped broker that hosts this partition, then run `naru topic verify TOPIC`. Check the disk of broker BROKER ' +
   'with `dmesg` and `smartctl`.'
 
-function corruptionFindings(broker: Broker): Finding[] {
+function corruptionFindings(broker: Broker): HealthFinding[] {
   const { nodeId } = broker.identity
   const topics = Map.groupBy(broker.corruptPartitions(), ({ topic }) => topic)
   return [...topics].slice(0, FINDINGS_PER_CODE_MAX).map(([topic, all]) => {
@@ -91,7 +91,7 @@ function corruptionFindings(broker: Broker): Finding[] {
   })
 }
 
-function diskFindings(broker: Broker): Finding[] {
+function diskFindings(broker: Broker): HealthFinding[] {
   const { disk } = broker.status
   const { nodeId } = broker.identity
   const { freeBytes, totalBytes, freeBytesMin, resumeAtFreeBytes, isLow, level } = disk
@@ -105,7 +105,7 @@ function diskFindings(broker: Broker): Finding[] {
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
 }
 
-async function archiveFindings(broker: Broker): Promise<Finding[]> {
+async function archiveFindings(broker: Broker): Promise<HealthFinding[]> {
   const { status } = broker.archives
   const subject = { broker: broker.identity.nodeId }
   const code = 'archive-stuck'
@@ -135,11 +135,11 @@ async function archiveFindings(broker: Broker): Promise<Finding[]> {
   return [{ code, subject, what, sinceMs: broker.nowMs() - pending.oldestMs }]
 }
 
-function hostFindings(nodeId: number, host: HostMeasurements, nowMs: number): Finding[] {
+function hostFindings(nodeId: number, host: HostMeasurements, nowMs: number): HealthFinding[] {
   const { isJitOn, syncMs, openDescriptors, descriptorsMax, connections, connectionsMax } = host
   const { budgets, certificateEndsAt } = host
   const subject = { broker: nodeId }
-  const findings: Finding[] = []
+  const findings: HealthFinding[] = []
   if (!isJitOn) findings.push({ code: 'jit-off', subject, what: `The JIT compiler is disabled on broker ${nodeId}` })
   if (syncMs > SYNC_MS_MAX) {
     const what = `The disk of broker ${nodeId} is slow: p99 fsync latency is ${Math.round(syncMs)} ms`

@@ -2,10 +2,10 @@
 // codes and texts. Write each text for an on-call engineer who reads it in isolation.
 
 /** `critical`: client requests are failing, or data is at risk. `warning`: needs attention, but not urgently. */
-export type FindingSeverity = 'critical' | 'warning'
+export type HealthFindingSeverity = 'critical' | 'warning'
 
-export interface FindingKind {
-  readonly severity: FindingSeverity
+export interface HealthFindingDefinition {
+  readonly severity: HealthFindingSeverity
   /** Set if the finding concerns an application's use of the cluster. Such a finding does not affect `clusterStatus`. */
   readonly scope?: 'topic' | 'group' | 'queue' | 'transaction'
   /** The condition and its impact on clients and data. */
@@ -19,7 +19,7 @@ export interface FindingKind {
   readonly prevent: string
 }
 
-export const FINDING_CATALOGUE = {
+export const HEALTH_FINDING_CATALOGUE = {
   'no-controller': {
     severity: 'critical',
     means:
@@ -294,6 +294,6 @@ export const FINDING_CATALOGUE = {
       'then retry the records with `naru queue redrive TOPIC QUEUE`.',
     prevent: 'Give the queue a dead-letter topic, and monitor that topic.',
   },
-} as const satisfies Readonly<Record<string, FindingKind>>
+} as const satisfies Readonly<Record<string, HealthFindingDefinition>>
 
-export type FindingCode = keyof typeof FINDING_CATALOGUE
+export type HealthFindingCode = keyof typeof HEALTH_FINDING_CATALOGUE

@@ -2,10 +2,10 @@
 
 import { type ClusterImage, partitionHealth, type PartitionHealth, type PartitionImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
-import type { FindingCode } from './catalogue.ts'
-import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import type { HealthFindingCode } from './catalogue.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
-const FINDING_CODE_BY_HEALTH: Readonly<Record<Exclude<PartitionHealth, 'ok'>, FindingCode>> = {
+const FINDING_CODE_BY_HEALTH: Readonly<Record<Exclude<PartitionHealth, 'ok'>, HealthFindingCode>> = {
   offline: 'partitions-offline',
   'under-min-isr': 'under-min-isr',
   'under-replicated': 'under-replicated',
@@ -25,8 +25,8 @@ export async function collectClusterFindings(
   broker: Broker,
   image: ClusterImage,
   controller: number | null,
-): Promise<Finding[]> {
-  const findings: Finding[] = []
+): Promise<HealthFinding[]> {
+  const findings: HealthFinding[] = []
   if (controller === null) {
     findings.push({ code: 'no-controller', subject: {}, what: 'The cluster has no controller' })
   }
@@ -42,7 +42,7 @@ export async function collectClusterFindings(
  * Returns one finding per topic and health state. If more than `FINDINGS_PER_CODE_MAX` topics are affected, the
  * remaining topics share one finding, which names the first of them as its subject.
  */
-async function partitionFindings(broker: Broker, image: ClusterImage): Promise<Finding[]> {
+async function partitionFindings(broker: Broker, image: ClusterImage): Promise<HealthFinding[]> {
   const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()
   await broker.inSlices(image.topics(), (topic) => {
     for (const one of topic.partitions) {
@@ -55,7 +55,7 @@ async function partitionFindings(broker: Broker, image: ClusterImage): Promise<F
       else partitions.push(one)
     }
   })
-  const findings: Finding[] = []
+  const findings: HealthFinding[] = []
   for (const [health, topics] of found) {
     const code = FINDING_CODE_BY_HEALTH[health]
     for (const [topic, partitions] of [...topics].slice(0, FINDINGS_PER_CODE_MAX)) {

@@ -3,7 +3,7 @@
 import { limits } from '../base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
-import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 /** Age at which an open transaction is reported. Most transactions end within their one-minute timeout. */
 const TRANSACTION_HANG_MS = 5 * 60_000
@@ -14,7 +14,7 @@ const MINUTE_MS = 60_000
 const QUEUE_FULL_MS = 2 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
-export async function collectCoordinatorFindings(broker: Broker): Promise<Finding[]> {
+export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
   return [...groupFindings(broker), ...(await queueFindings(broker)), ...transactionFindings(broker)]
 }
 
@@ -22,14 +22,14 @@ export async function collectCoordinatorFindings(broker: Broker): Promise<Findin
  * Returns one finding per stuck group, for the topic on which it has been stuck longest. Uses the last result of
  * `GroupLagTracker.refresh`.
  */
-function groupFindings(broker: Broker): Finding[] {
+function groupFindings(broker: Broker): HealthFinding[] {
   const { groups, image } = broker
   const worst = new Map<string, UnreadOffsetWithAppendTime>()
   for (const position of groups.lag.unread) {
     const known = worst.get(position.group)
     if (known === undefined || stuckSince(position) < stuckSince(known)) worst.set(position.group, position)
   }
-  const findings: Finding[] = []
+  const findings: HealthFinding[] = []
   for (const position of worst.values()) {
     const forMs = broker.nowMs() - stuckSince(position)
     const topic = image.topicById(position.topicId)?.name
@@ -58,9 +58,9 @@ function stuckSince({ appendedAt, committedAt }: UnreadOffsetWithAppendTime): nu
   return Math.max(appendedAt, committedAt)
 }
 
-async function queueFindings(broker: Broker): Promise<Finding[]> {
+async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
   const { queues, image } = broker
-  const findings: Finding[] = []
+  const findings: HealthFinding[] = []
   for (const { topicId, queue, places, settings } of queues.localQueues()) {
     const topic = image.topicById(topicId)?.name
     if (topic === undefined || findings.length >= FINDINGS_PER_CODE_MAX) continue
@@ -95,8 +95,8 @@ async function queueFindings(broker: Broker): Promise<Finding[]> {
   return findings
 }
 
-function transactionFindings(broker: Broker): Finding[] {
-  const findings: Finding[] = []
+function transactionFindings(broker: Broker): HealthFinding[] {
+  const findings: HealthFinding[] = []
   for (const transaction of broker.transactions.all()) {
     const { state, startedAt, producerId, name } = transaction
     const forMs = broker.nowMs() - startedAt

@@ -2,10 +2,10 @@
 // remedy.
 
 import type { DescribedTransaction } from '../transactions/index.ts'
-import type { FindingCode } from './catalogue.ts'
+import type { HealthFindingCode } from './catalogue.ts'
 
 /** The resource that a finding concerns. No field is set if it concerns the entire cluster. */
-export interface FindingSubject {
+export interface HealthFindingSubject {
   readonly broker?: number
   readonly topic?: string
   /** The affected partitions, truncated if there are very many. */
@@ -17,9 +17,9 @@ export interface FindingSubject {
   readonly transaction?: Pick<DescribedTransaction, 'coordinator' | 'producerId' | 'producerEpoch'>
 }
 
-export interface Finding {
-  readonly code: FindingCode
-  readonly subject: FindingSubject
+export interface HealthFinding {
+  readonly code: HealthFindingCode
+  readonly subject: HealthFindingSubject
   /** A description of the problem, including the measured values. */
   readonly what: string
   /** Replaces the catalogue's advice, if that does not apply to this case. It may use the same placeholders. */

@@ -8,11 +8,11 @@ import type { Broker } from '../broker/index.ts'
 import { collectBrokerFindings, type HostMeasurements } from './broker-findings.ts'
 import { collectCoordinatorFindings } from './coordinator-findings.ts'
 import { collectClusterFindings } from './cluster-findings.ts'
-import type { Finding } from './finding.ts'
+import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
 
-export interface TrackedFinding extends Finding {
+export interface TrackedHealthFinding extends HealthFinding {
   readonly sinceMs: number
 }
 
@@ -21,7 +21,7 @@ interface ClusterFindingsCache {
   readonly image: ClusterImage
   readonly controller: number | null
   readonly voters: string
-  readonly findings: readonly Finding[]
+  readonly findings: readonly HealthFinding[]
 }
 
 /** A finding that has been absent for this long is resolved. If it recurs, it gets a new start time. */
@@ -59,7 +59,10 @@ export class HealthMonitor {
   /**
    * Evaluates all findings. `own` holds those specific to this broker, and `cluster` those that every broker reports.
    */
-  async evaluate(): Promise<{ readonly own: readonly TrackedFinding[]; readonly cluster: readonly TrackedFinding[] }> {
+  async evaluate(): Promise<{
+    readonly own: readonly TrackedHealthFinding[]
+    readonly cluster: readonly TrackedHealthFinding[]
+  }> {
     await this.#hot.check()
     const ofBroker = await collectBrokerFindings(this.#broker, this.host())
     const cluster = this.#track(await this.#clusterFindings())
@@ -70,7 +73,7 @@ export class HealthMonitor {
   }
 
   /** Adds the start time to each finding, and omits transient findings that have not lasted long enough. */
-  #track(findings: readonly Finding[]): TrackedFinding[] {
+  #track(findings: readonly HealthFinding[]): TrackedHealthFinding[] {
     const nowMs = this.#broker.monotonicMs()
     const seen = findings.map((finding) => {
       const key = keyOf(finding)
@@ -82,7 +85,7 @@ export class HealthMonitor {
     return seen.filter(({ sinceMs, reportAfterMs = 0 }) => this.#broker.nowMs() - sinceMs >= reportAfterMs)
   }
 
-  async #clusterFindings(): Promise<readonly Finding[]> {
+  async #clusterFindings(): Promise<readonly HealthFinding[]> {
     const { image, member } = this.#broker
     const { controller } = member
     const voters = member.voters.join()
@@ -98,7 +101,7 @@ export class HealthMonitor {
 }
 
 /** Returns the identity of a finding. It excludes the partitions, which can change while the finding persists. */
-function keyOf({ code, subject }: Finding): string {
+function keyOf({ code, subject }: HealthFinding): string {
   const { broker, topic, group, queue, transaction } = subject
   return [code, broker, topic, group, queue, transaction?.producerId, transaction?.producerEpoch].join('\n')
 }

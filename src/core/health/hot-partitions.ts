@@ -5,7 +5,7 @@
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { Broker } from '../broker/index.ts'
-import type { Finding } from './finding.ts'
+import type { HealthFinding } from './finding.ts'
 
 const CHECK_INTERVAL_MS = 60_000
 /** Minimum local produce rate of a topic for it to be checked. */
@@ -23,7 +23,7 @@ interface EndOffsetSample {
 }
 
 export class HotPartitionDetector {
-  findings: readonly Finding[] = []
+  findings: readonly HealthFinding[] = []
   readonly #broker: Broker
   #checkedAtMs = Number.NEGATIVE_INFINITY
   #before: ReadonlyMap<TopicId, EndOffsetSample> = new Map()
@@ -37,7 +37,7 @@ export class HotPartitionDetector {
     const nowMs = this.#broker.monotonicMs()
     if (nowMs - this.#checkedAtMs < CHECK_INTERVAL_MS) return
     this.#checkedAtMs = nowMs
-    const findings: Finding[] = []
+    const findings: HealthFinding[] = []
     const ends = new Map<TopicId, EndOffsetSample>()
     for (const topic of this.#busyTopics()) {
       const statuses = await this.#broker.statuses(topic)
@@ -50,16 +50,16 @@ export class HotPartitionDetector {
   }
 
   #busyTopics(): TopicImage[] {
-    const { traffic, image } = this.#broker
+    const { throughput, image } = this.#broker
     const busy: TopicImage[] = []
-    for (const [name, { rates }] of traffic.topics()) {
+    for (const [name, { rates }] of throughput.topics()) {
       const topic = rates.producedRecords < RECORDS_PER_S_MIN ? null : image.topicNamed(name)
       if (topic !== null && topic.partitions.length >= PARTITIONS_MIN && busy.length < TOPICS_MAX) busy.push(topic)
     }
     return busy
   }
 
-  #compare({ id, name }: TopicImage, before: EndOffsetSample | undefined, now: EndOffsetSample): Finding[] {
+  #compare({ id, name }: TopicImage, before: EndOffsetSample | undefined, now: EndOffsetSample): HealthFinding[] {
     if (before === undefined) return []
     const grown = Array.from(now.byPartition, ([partition, end]) => {
       return { partition, records: Math.max(0, end - (before.byPartition.get(partition) ?? end)) }

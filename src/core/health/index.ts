@@ -1,5 +1,5 @@
 export type { HostMeasurements } from './broker-findings.ts'
-export { type FindingCode, type FindingKind, FINDING_CATALOGUE } from './catalogue.ts'
-export type { Finding } from './finding.ts'
+export { type HealthFindingCode, type HealthFindingDefinition, HEALTH_FINDING_CATALOGUE } from './catalogue.ts'
+export type { HealthFinding } from './finding.ts'
 export { HealthMonitor } from './health.ts'
-export { type TrendCode, TREND_CATALOGUE } from './trends.ts'
+export { type MetricAlertCode, METRIC_ALERT_CATALOGUE } from './trends.ts'

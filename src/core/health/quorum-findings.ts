@@ -4,14 +4,14 @@
 import { type ClusterImage, minInSyncReplicas } from '../cluster/index.ts'
 import { rackWithMajority, targetVoterCount } from '../control/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { type Finding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
 export async function collectQuorumFindings(
   broker: Pick<Broker, 'inSlices'>,
   image: ClusterImage,
   voterIds: readonly number[],
-): Promise<Finding[]> {
-  const findings: Finding[] = []
+): Promise<HealthFinding[]> {
+  const findings: HealthFinding[] = []
   const brokers = [...image.brokers()]
   const target = targetVoterCount(brokers)
   if (voterIds.length !== target) {
@@ -35,8 +35,8 @@ export async function collectQuorumFindings(
  * Reports partitions that would fall below their minimum ISR size if one rack were lost. Only racks that hold several
  * replicas of the partition count, so a low replication factor alone is not reported.
  */
-async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<Finding[]> {
-  const findings: Finding[] = []
+async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<HealthFinding[]> {
+  const findings: HealthFinding[] = []
   await broker.inSlices(image.topics(), (topic) => {
     if (findings.length === FINDINGS_PER_CODE_MAX) return
     const partitionsByRack = new Map<string, number[]>()

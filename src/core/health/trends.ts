@@ -1,9 +1,9 @@
 // Conditions that only show in metrics over time. The alert rules detect them; the health report does not. Each has a
 // runbook page, like a finding.
 
-import type { FindingKind } from './catalogue.ts'
+import type { HealthFindingDefinition } from './catalogue.ts'
 
-export const TREND_CATALOGUE = {
+export const METRIC_ALERT_CATALOGUE = {
   'two-controllers': {
     severity: 'critical',
     means:
@@ -77,6 +77,6 @@ export const TREND_CATALOGUE = {
     doNext: 'Run `naru cluster health` to check that the destination partitions accept writes.',
     prevent: 'Spread out delivery times. If very many records are due in the same second, some are delivered late.',
   },
-} as const satisfies Readonly<Record<string, FindingKind>>
+} as const satisfies Readonly<Record<string, HealthFindingDefinition>>
 
-export type TrendCode = keyof typeof TREND_CATALOGUE
+export type MetricAlertCode = keyof typeof METRIC_ALERT_CATALOGUE

@@ -20,26 +20,26 @@ import { StorageRefusal } from '../volume/index.ts'
 const SLICE_BYTES = 1024 * 1024
 
 /** A readable file or segment. A segment reopens its file if it was closed, and reports an error if it was deleted. */
-export type BatchFile = Pick<DiskFile, 'path' | 'readCold'>
+export type ReadableBatchFile = Pick<DiskFile, 'path' | 'readCold'>
 
 /**
  * The state of a scan: the next batch is expected at `position`, with base offset `offset` and a leader epoch of at
  * least `epoch`.
  */
-export interface ScanPosition {
+export interface SegmentScanPosition {
   readonly position: number
   readonly offset: number
   readonly epoch: number
 }
 
-export interface BatchWalkResult extends ScanPosition {
+export interface BatchWalkResult extends SegmentScanPosition {
   /** The error that stopped the scan, or null if all batches up to `end` are valid. */
   readonly fault: BatchValidationError | null
 }
 
 export async function walkBatches(
-  file: BatchFile,
-  track: ScanPosition,
+  file: ReadableBatchFile,
+  track: SegmentScanPosition,
   end: number,
   codec: Codec,
   visit: (bytes: Uint8Array, at: number, position: number) => void,
@@ -78,7 +78,7 @@ export async function walkBatches(
  * Returns true if the batch header at `position` is corrupt, so that its length cannot be trusted. Zeros do not count
  * as corruption, because a write may have extended the file without its data reaching the disk.
  */
-export async function isBatchHeaderCorrupt(file: BatchFile, position: number, end: number): Promise<boolean> {
+export async function isBatchHeaderCorrupt(file: ReadableBatchFile, position: number, end: number): Promise<boolean> {
   const header = new Uint8Array(Math.min(BATCH_HEADER_BYTES, end - position))
   const count = await file.readCold(header, position)
   return count === BATCH_HEADER_BYTES && batchBytesOf(header, 0) !== 0 && !isLeaderHeaderIntact(header, 0)
@@ -105,12 +105,12 @@ export function validateBatchContinuity(
  * look like a batch.
  */
 export async function findNextValidBatch(
-  file: BatchFile,
-  track: ScanPosition,
+  file: ReadableBatchFile,
+  track: SegmentScanPosition,
   end: number,
   offsetMax: number,
   codec: Codec,
-): Promise<ScanPosition | null> {
+): Promise<SegmentScanPosition | null> {
   let position = track.position
   // The buffer must hold the corrupt batch, a slice to search, one more batch and the header after it.
   const bufferBytes = 2 * limits.BATCH_BYTES_MAX + SLICE_BYTES + BATCH_HEADER_BYTES
@@ -144,9 +144,14 @@ export async function findNextValidBatch(
 }
 
 /** Counts the intact batches starting at `from`, including those after corrupt regions. */
-export async function countBatches(file: BatchFile, from: ScanPosition, end: number, codec: Codec): Promise<number> {
+export async function countBatches(
+  file: ReadableBatchFile,
+  from: SegmentScanPosition,
+  end: number,
+  codec: Codec,
+): Promise<number> {
   let batches = 0
-  let track: ScanPosition | null = from
+  let track: SegmentScanPosition | null = from
   while (track !== null) {
     const reached: BatchWalkResult = await walkBatches(file, track, end, codec, () => batches++)
     track =

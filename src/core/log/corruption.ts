@@ -1,7 +1,7 @@
 // Tracks log ranges that were durable but are no longer readable. Corrupt data is never truncated: it can be refetched
 // from another replica, and reads can continue after it.
 
-import type { Events } from '../ports/index.ts'
+import type { EventLogger } from '../ports/index.ts'
 
 export interface LogCorruption {
   /** The first unreadable offset. */
@@ -15,10 +15,10 @@ export interface LogCorruption {
 /** The known corrupt ranges of one log, ordered by offset. */
 export class LogCorruptionList {
   #list: LogCorruption[]
-  readonly #events: Events
+  readonly #events: EventLogger
   readonly #onNoted: () => void
 
-  constructor(found: readonly LogCorruption[], events: Events, onNoted: () => void) {
+  constructor(found: readonly LogCorruption[], events: EventLogger, onNoted: () => void) {
     this.#list = [...found]
     this.#events = events
     this.#onNoted = onNoted
@@ -45,7 +45,7 @@ export class LogCorruptionList {
   }
 
   /** Retains only the entries that match `isLeft`. Used to drop ranges that were truncated, trimmed or repaired. */
-  keep(isLeft: (damage: LogCorruption) => boolean): void {
+  retain(isLeft: (damage: LogCorruption) => boolean): void {
     this.#list = this.#list.filter(isLeft)
   }
 }

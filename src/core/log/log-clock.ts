@@ -14,7 +14,7 @@
 // Logs that are not ahead have no such file.
 
 import { readU32, readU64, writeU32, writeU64 } from '../base/index.ts'
-import { type Clock, type Codec, type Disk, DiskError, type Events } from '../ports/index.ts'
+import { type Clock, type Codec, type Disk, DiskError, type EventLogger } from '../ports/index.ts'
 
 /**
  * The log's clock runs ahead of the wall clock only if the latest append timestamp is at least this far in the future.
@@ -28,10 +28,10 @@ interface LogClockContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly disk: Disk
-  readonly events: Events
+  readonly events: EventLogger
 }
 
-export class LogClock {
+export class AppendTimeClock {
   readonly #context: LogClockContext
   readonly #folder: string
   #aheadMs = 0

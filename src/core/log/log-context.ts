@@ -1,6 +1,6 @@
 // The dependencies of a log and the listener for its events.
 
-import type { Clock, Codec, Disk, Events } from '../ports/index.ts'
+import type { Clock, Codec, Disk, EventLogger } from '../ports/index.ts'
 import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import type { RecentWritesCache } from './recent-writes.ts'
 
@@ -8,7 +8,7 @@ export interface LogContext {
   readonly disk: Disk
   readonly codec: Codec
   readonly clock: Clock
-  readonly events: Events
+  readonly events: EventLogger
   readonly commits: GroupCommit
   /** Receives the number of bytes written and any out-of-space errors. */
   readonly space?: DiskSpaceMonitor

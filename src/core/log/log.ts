@@ -9,7 +9,7 @@
 import { assert, SerialExecutor, type BorrowedBytesCallback, yieldToEventLoop } from '../base/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
-import { LogTail } from './append/log-tail.ts'
+import { LogAppender } from './append/log-tail.ts'
 import { appendReplicated, type ReplicatedAppendResult } from './append/replicated.ts'
 import { type CompactableLog, Compactor } from './compact/compactor.ts'
 import { computeRetentionStartOffset } from './compact/retention.ts'
@@ -17,7 +17,7 @@ import { swapSegments } from './compact/segment-swap.ts'
 import { type LogCorruption, LogCorruptionList } from './corruption.ts'
 import type { RecoveryCheckpoint, RecoveryCheckpointFields } from './recovery-checkpoint.ts'
 import type { LeaderEpochCache } from './epochs.ts'
-import { LogClock } from './log-clock.ts'
+import { AppendTimeClock } from './log-clock.ts'
 import type { LogConfig } from './log-config.ts'
 import { moveLogEndToNewSegment, emptyLogEndPosition, type LogEndPosition, buildCheckpointFields } from './log-point.ts'
 import type { LogContext, LogListener } from './log-context.ts'
@@ -38,14 +38,14 @@ export class Log implements CompactableLog, RepairableLog {
   #config: LogConfig
   readonly compactor: Compactor
   readonly repairer: LogRepair
-  readonly clock: LogClock
+  readonly clock: AppendTimeClock
   readonly #context: LogContext
   readonly #checkpoint: RecoveryCheckpoint
   readonly #epochs: LeaderEpochCache
   readonly #reader: LogReader
   readonly #damages: LogCorruptionList
-  readonly #cutNote: TruncationMarkerFile
-  readonly #tail: LogTail
+  readonly #truncationMarker: TruncationMarkerFile
+  readonly #tail: LogAppender
   #startOffset: number
   /** True while a higher start offset is written to the checkpoint but not yet synced. */
   #isRaisingStart = false
@@ -88,10 +88,10 @@ export class Log implements CompactableLog, RepairableLog {
     this.#epochs = recovered.epochs
     this.#startOffset = recovered.startOffset
     this.#damages = new LogCorruptionList(recovered.damages, context.events, () => listener.onDamaged?.())
-    this.#cutNote = recovered.truncationFlag
-    this.clock = new LogClock(context, folder, end.appendedAtMax)
+    this.#truncationMarker = recovered.truncationFlag
+    this.clock = new AppendTimeClock(context, folder, end.appendedAtMax)
     this.#reader = new LogReader(this, context)
-    this.#tail = new LogTail(this, context, listener, recovered, this.#reader)
+    this.#tail = new LogAppender(this, context, listener, recovered, this.#reader)
     this.compactor = new Compactor(this, context, this.#reader)
     this.repairer = new LogRepair(this, context)
   }
@@ -160,7 +160,7 @@ export class Log implements CompactableLog, RepairableLog {
 
   /** Removes corrupt ranges that `repairer.repair` has reported as intact. */
   clearDamage(repaired: readonly LogCorruption[]): void {
-    this.#damages.keep((damage) => !repaired.includes(damage))
+    this.#damages.retain((damage) => !repaired.includes(damage))
   }
 
   get isCompacted(): boolean {
@@ -180,12 +180,12 @@ export class Log implements CompactableLog, RepairableLog {
    * this log lacks.
    */
   get wasTruncatedByRecovery(): boolean {
-    return this.#cutNote.isSet
+    return this.#truncationMarker.isSet
   }
 
   /** Clears the truncation flag. Call this once no replica has records that this log lacks. */
   clearTruncationFlag(): void {
-    this.#cutNote.remove()
+    this.#truncationMarker.remove()
   }
 
   configure(config: LogConfig): void {
@@ -232,14 +232,14 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#reader.read(from, upTo, bytesMax)
   }
 
-  lend(
+  readBorrowed(
     from: number,
     upTo: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
   ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
     this.#tail.beforeRead(upTo)
-    return this.#reader.lend(from, upTo, bytesMax, use)
+    return this.#reader.readBorrowed(from, upTo, bytesMax, use)
   }
 
   scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {
@@ -466,7 +466,7 @@ export class Log implements CompactableLog, RepairableLog {
     this.#tail.restart(rest, point)
     this.#reader.clearCachedPositions()
     this.#startOffset = startOffset
-    this.#damages.keep((damage) => damage.offset < point.end && damage.offset >= startOffset)
+    this.#damages.retain((damage) => damage.offset < point.end && damage.offset >= startOffset)
   }
 
   async #raiseStart(offset: number): Promise<void> {
@@ -476,7 +476,7 @@ export class Log implements CompactableLog, RepairableLog {
     await this.#tail.settled(offset)
     const removesAllRecords = offset === this.endOffset && this.#tail.isSettled
     this.#startOffset = offset
-    const gone = this.segments.below(offset, removesAllRecords ? offset : Number.POSITIVE_INFINITY)
+    const removed = this.segments.below(offset, removesAllRecords ? offset : Number.POSITIVE_INFINITY)
     if (removesAllRecords) {
       this.#tail.writer.seal()
       this.#tail.startNewSegment()
@@ -486,12 +486,12 @@ export class Log implements CompactableLog, RepairableLog {
     this.#isRaisingStart = true
     await this.#context.commits.syncNow([this.#checkpoint.writeBothSlots(this.#checkpointFields())], [])
     this.#isRaisingStart = false
-    this.#tail.writer.forget(gone)
+    this.#tail.writer.forget(removed)
     this.#reader.clearCachedPositions()
-    this.#damages.keep((damage) => damage.nextReadableOffset > offset)
-    for (const segment of gone) {
+    this.#damages.retain((damage) => damage.nextReadableOffset > offset)
+    for (const segment of removed) {
       segment.remove()
-      if (gone.length > 1) await yieldToEventLoop(this.#context.clock)
+      if (removed.length > 1) await yieldToEventLoop(this.#context.clock)
     }
   }
 

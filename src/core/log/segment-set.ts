@@ -64,8 +64,8 @@ export class SegmentSet {
     )
   }
 
-  without(gone: ReadonlySet<Segment>): SegmentSet {
-    return new SegmentSet(this.list.filter((segment) => !gone.has(segment)))
+  without(removed: ReadonlySet<Segment>): SegmentSet {
+    return new SegmentSet(this.list.filter((segment) => !removed.has(segment)))
   }
 
   /** Returns the segments that are entirely below `startOffset`. `endOffset` is the log end offset. */

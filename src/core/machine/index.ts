@@ -1,6 +1,6 @@
-export type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal } from './state-log.ts'
+export type { StateLog, StateLogAppendResult, StateLogListener, StateLogRefusal } from './state-log.ts'
 export {
-  type Decision,
+  type StateMachineDecision,
   InapplicableRecordError,
   type StateMachine,
   NO_TIMERS,

@@ -7,7 +7,7 @@ export interface StateMachine<Command, Rec, Reply, View> {
    * Decides a command without changing the state. The resulting records are stored atomically, as one batch that starts
    * at `nextOffset`.
    */
-  decide(command: Command, now: number, nextOffset: number): Decision<Rec, Reply, Command>
+  decide(command: Command, now: number, nextOffset: number): StateMachineDecision<Rec, Reply, Command>
   /** Applies a record and returns the timers that it sets or clears. No other method may change the state. */
   apply(record: Rec, offset: number): readonly TimerChange<Command>[]
   /** Returns an immutable view of the current state. */
@@ -19,7 +19,7 @@ export interface StateMachine<Command, Rec, Reply, View> {
   snapshot(): Iterable<Rec>
 }
 
-export interface Decision<Rec, Reply, Command = never> {
+export interface StateMachineDecision<Rec, Reply, Command = never> {
   readonly records: readonly Rec[]
   readonly reply: Reply
   /**

@@ -8,7 +8,7 @@
 // The leader applies records when it appends them, so each decision sees all earlier ones. Every reply and read
 // therefore waits until all earlier appends are committed, so that no client sees state that could be lost. Replies
 // that depend on a lost append resolve to `lost`. A request that wrote nothing also waits for leadership to be
-// confirmed. Only a lazy decision (`Decision.isLazy`) replies before it is written.
+// confirmed. Only a lazy decision (`StateMachineDecision.isLazy`) replies before it is written.
 //
 // A follower applies committed records and makes no decisions. A new leader first applies its entire log.
 
@@ -18,7 +18,7 @@ import type { StateLog, StateLogListener, StateLogRefusal } from './state-log.ts
 import { totalRecordBytes, countRecordOffsets, fitsInOneBatch, StateLogWriter } from './state-log-writer.ts'
 import { MachineTimers } from './machine-timers.ts'
 import {
-  type Decision,
+  type StateMachineDecision,
   type StateMachine,
   type RecordCodec,
   type StoredRecord,
@@ -151,7 +151,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   submit(command: Command): Promise<SubmitResult<Reply>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
     const { clock, journal } = this.#options
-    let decision: Decision<Rec, Reply, Command>
+    let decision: StateMachineDecision<Rec, Reply, Command>
     let encoded: readonly StoredRecord[]
     try {
       decision = this.#machine.decide(command, clock.now(), this.#writer.endOffset)
@@ -183,7 +183,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   }
 
   /** Runs `query` on the current state and resolves once that state is committed. */
-  read<Answer>(query: (view: View) => Answer): Promise<SubmitResult<Answer>> {
+  read<Result>(query: (view: View) => Result): Promise<SubmitResult<Result>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
     return this.#replyWhenConfirmed(query(this.#machine.view()))
   }
@@ -378,14 +378,14 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   }
 
   /** Delays a reply that wrote nothing until all earlier appends are committed and leadership is confirmed. */
-  async #replyWhenConfirmed<Answer>(result: Answer): Promise<SubmitResult<Answer>> {
+  async #replyWhenConfirmed<Result>(result: Result): Promise<SubmitResult<Result>> {
     const confirmed = this.#options.journal.confirm()
     const parked = await this.#replyWhenCommitted(result, null)
     if (parked.kind === 'lost' || (confirmed !== null && !(await confirmed))) return { kind: 'lost', outcome: 'none' }
     return parked
   }
 
-  #replyWhenCommitted<Answer>(reply: Answer, view: View | null): Promise<SubmitResult<Answer>> {
+  #replyWhenCommitted<Result>(reply: Result, view: View | null): Promise<SubmitResult<Result>> {
     const end = this.#options.journal.endOffset
     if (this.#pendingReplies.count === 0 && this.#options.journal.committedEnd >= end) {
       this.#publish(view, end)

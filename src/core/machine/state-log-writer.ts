@@ -4,7 +4,7 @@
 
 import { limits } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import type { StateLog, StateLogAppended, StateLogRefusal } from './state-log.ts'
+import type { StateLog, StateLogAppendResult, StateLogRefusal } from './state-log.ts'
 import type { StoredRecord } from './machine.ts'
 
 /** Maximum time for which lazy records are buffered. */
@@ -42,7 +42,7 @@ export class StateLogWriter {
   }
 
   /** Writes the buffered records, followed by `records`. */
-  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     const bytes = totalRecordBytes(records)
     if (!this.#fitsInBatch(countRecordOffsets(records), bytes)) {
       const refusal = this.#writePostponed()
@@ -59,7 +59,7 @@ export class StateLogWriter {
   /**
    * Buffers `records` until the next append. Their offsets are already known, because this is the log's only writer.
    */
-  postpone(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+  postpone(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     const bytes = totalRecordBytes(records)
     if (!this.#fitsInBatch(countRecordOffsets(records), bytes)) {
       const refusal = this.#writePostponed()

@@ -22,7 +22,7 @@ export interface StateLog {
    */
   confirm(): Promise<boolean> | null
   /** Appends the records atomically, as one batch. */
-  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal
+  append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal
   /** Visits the records of the latest snapshot. Resolves to the snapshot's end offset, or 0 if there is no snapshot. */
   readSnapshot(visit: (record: StoredRecord) => void): Promise<number>
   /** Visits the records in [from, upTo) in order, including uncommitted ones. Rejects if some have been deleted. */
@@ -35,7 +35,7 @@ export interface StateLog {
   saveSnapshot(nextOffset: number, records: Iterable<StoredRecord>): Promise<'saved' | 'disk-full'>
 }
 
-export interface StateLogAppended {
+export interface StateLogAppendResult {
   kind: 'appended'
   baseOffset: number
 }

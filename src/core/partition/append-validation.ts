@@ -38,12 +38,12 @@ export function validateAppend(
   const { transactions } = state
   const { appendedAt } = offer
   if (isTransactionMarker(batch, 0)) return transactions.validateMarker(batch, 0, appendedAt)
-  const verdict = checkProducerSequence(state, batch, offer) ?? checkIdempotencyKey(state, batch)
-  if (isTransactional(batch, 0) && verdict?.kind !== 'duplicate') {
+  const result = checkProducerSequence(state, batch, offer) ?? checkIdempotencyKey(state, batch)
+  if (isTransactional(batch, 0) && result?.kind !== 'duplicate') {
     const refusal = transactions.validateBatch(producerIdOf(batch, 0), producerEpochOf(batch, 0), appendedAt)
     if (refusal !== null) return refusal
   }
-  return verdict ?? checkExpectedOffset(state, offer)
+  return result ?? checkExpectedOffset(state, offer)
 }
 
 function checkProducerSequence(
@@ -52,7 +52,7 @@ function checkProducerSequence(
   offer: AppendCheckContext,
 ): AppendSuccess | AppendRefusal | null {
   if (!hasProducerSequence(batch, 0)) return null
-  const verdict = state.producers.check(
+  const result = state.producers.check(
     producerIdOf(batch, 0),
     producerEpochOf(batch, 0),
     baseSequenceOf(batch, 0),
@@ -60,19 +60,19 @@ function checkProducerSequence(
     offer.appendedAt,
     offer.expiryMs,
   )
-  if (verdict.kind === 'next') return null
-  if (verdict.kind !== 'duplicate') return verdict
-  const { baseOffset, count, appendedAt } = verdict.first
+  if (result.kind === 'next') return null
+  if (result.kind !== 'duplicate') return result
+  const { baseOffset, count, appendedAt } = result.first
   return { kind: 'duplicate', baseOffset, lastOffset: baseOffset + count - 1, count, appendedAt }
 }
 
 function checkIdempotencyKey(state: ProducerState, batch: Uint8Array): AppendSuccess | AppendRefusal | null {
   const at = findIdempotencyEntry(batch, 0)
   if (at < 0) return null
-  const verdict = state.keys.check(readIdempotencyEntry(batch, at), lastOffsetDeltaOf(batch, 0) + 1)
-  if (verdict.kind === 'next') return null
-  if (verdict.kind !== 'duplicate') return verdict
-  const { baseOffset, lastOffset, count, appendedAt } = verdict.range
+  const result = state.keys.check(readIdempotencyEntry(batch, at), lastOffsetDeltaOf(batch, 0) + 1)
+  if (result.kind === 'next') return null
+  if (result.kind !== 'duplicate') return result
+  const { baseOffset, lastOffset, count, appendedAt } = result.range
   return { kind: 'duplicate', baseOffset, lastOffset, count, appendedAt }
 }
 

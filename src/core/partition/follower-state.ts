@@ -12,9 +12,9 @@
 
 import { isBugInjected, type SerialExecutor } from '../base/index.ts'
 import type { Log } from '../log/index.ts'
-import type { Events } from '../ports/index.ts'
+import type { EventLogger } from '../ports/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../record/index.ts'
-import type { ProducerStatePart } from './producers/state-parts.ts'
+import type { ProducerSnapshotChunk } from './producers/state-parts.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 
 /** The offset that a follower fetches next, and the leader epoch of the preceding record (-1 if there is none). */
@@ -34,7 +34,7 @@ export interface LeaderLogOffsets {
 }
 
 /** The end offset of `epoch`, or of the latest earlier epoch, in the leader's log. */
-export interface EpochEnd {
+export interface EpochEndOffset {
   readonly epoch: number
   readonly endOffset: number
 }
@@ -42,9 +42,9 @@ export interface EpochEnd {
 export interface FollowerStateDeps {
   readonly log: Log
   readonly keeper: ProducerStateManager
-  readonly events: Events
+  readonly events: EventLogger
   /** Serializes log truncations, including those started under an earlier role. */
-  readonly cuts: SerialExecutor
+  readonly truncations: SerialExecutor
   /** The leader epoch at which an operator last accepted data loss, or -1. */
   readonly lossAcceptedEpoch: number
   highWatermark(): number
@@ -55,7 +55,7 @@ export interface FollowerStateDeps {
   /** Called after the entire log was discarded and restarted at the leader's start offset. */
   onBegun(): void
   /** Called after a truncation or reset of the log. */
-  onCut(): void
+  onTruncated(): void
 }
 
 export class FollowerState {
@@ -176,7 +176,7 @@ export class FollowerState {
   }
 
   /** Truncates the log to the prefix that it shares with the leader. */
-  async truncate(leader: EpochEnd): Promise<void> {
+  async truncate(leader: EpochEndOffset): Promise<void> {
     const { log } = this.#context
     const highWatermark = this.#context.highWatermark()
     let offset = log.agreedEnd(leader)
@@ -208,7 +208,7 @@ export class FollowerState {
    * leader's start offset. The state is synced first, because without it this replica would not detect duplicates after
    * becoming leader. Returns `no-room` if the part could not be written and must be fetched again later.
    */
-  receiveStatePart(part: ProducerStatePart): 'asks-on' | 'no-room' | Promise<void> {
+  receiveStatePart(part: ProducerSnapshotChunk): 'asks-on' | 'no-room' | Promise<void> {
     const { startOffset, stateBytes, position, bytes } = part
     const had = this.#stateTransfer?.startOffset === startOffset ? this.#stateTransfer.bytes : 0
     this.#stateTransfer = null
@@ -258,13 +258,13 @@ export class FollowerState {
     events.error('leader-lacks-committed-records', { folder: log.folder, offset, highWatermark })
   }
 
-  #runTruncation(cut: () => Promise<unknown>, keptEnd: number): Promise<void> {
-    const { cuts, keeper } = this.#context
+  #runTruncation(truncate: () => Promise<unknown>, retainedEnd: number): Promise<void> {
+    const { truncations, keeper } = this.#context
     // Until the producer state is reloaded, a follower has no fetch position and a new leader rejects appends.
-    const cutting = keeper.cut(keptEnd, cut)
-    return cuts.run(async () => {
+    const cutting = keeper.truncate(retainedEnd, truncate)
+    return truncations.run(async () => {
       await cutting
-      this.#context.onCut()
+      this.#context.onTruncated()
     })
   }
 }

@@ -5,7 +5,11 @@
 import { limits, readU32 } from '../base/index.ts'
 import type { IdempotencyEntry } from '../record/index.ts'
 import { IdempotencyKeyIndex } from './key-index.ts'
-import { type IdempotencyRangeSnapshot, IdempotencyRangeRingBuffer, STORED_WORDS_PER_RANGE } from './range-ring.ts'
+import {
+  type IdempotencyRangeSnapshot,
+  IdempotencyRangeRingBuffer,
+  SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE,
+} from './range-ring.ts'
 
 export interface IdempotencyKeyRange {
   firstOrdinal: number
@@ -123,7 +127,7 @@ export class IdempotencyKeys {
   /** Restores one range from a snapshot. Ranges must be restored in the order of `capture`. */
   restore(words: ArrayLike<number>): void {
     const range = this.#ring.push()
-    for (let i = 0; i < STORED_WORDS_PER_RANGE; i++) this.#ring.set(range, i, words[i])
+    for (let i = 0; i < SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE; i++) this.#ring.set(range, i, words[i])
     this.#link(range)
     this.#evictOverLimit()
   }
@@ -142,7 +146,7 @@ export class IdempotencyKeys {
   #link(range: number): void {
     const ring = this.#ring
     const before = this.#index.find(ring.word(range, 0), ring.word(range, 1), ring.word(range, 2), ring.word(range, 3))
-    ring.set(range, STORED_WORDS_PER_RANGE, before < 0 ? 0 : range - before)
+    ring.set(range, SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE, before < 0 ? 0 : range - before)
     this.#index.set(range)
     this.#budget.ranges++
   }

@@ -28,7 +28,7 @@ export interface ReplicaLagLimits {
 }
 
 /** An ISR change that the leader requests from the controller. */
-export interface InSyncProposal {
+export interface IsrChangeProposal {
   readonly leaderEpoch: number
   readonly partitionEpoch: number
   readonly isr: readonly number[]
@@ -53,7 +53,7 @@ export interface FollowerLogOffsets {
  * The end offset and last leader epoch of a replica's log, used to compare replicas. `lastEpoch` is -1 for an empty
  * log.
  */
-export interface ComparableLogEnd {
+export interface ReplicaLogEnd {
   readonly lastEpoch: number
   readonly endOffset: number
 }
@@ -79,13 +79,13 @@ export function singleReplicaAssignment(nodeId: number, leaderEpoch: number): Le
   return { leaderEpoch, partitionEpoch: leaderEpoch, replicas: [nodeId], isr: [nodeId], minInSync: 1 }
 }
 
-export class InSyncSet {
+export class InSyncReplicaTracker {
   readonly #nodeId: number
   #assignment: LeaderAssignment
   /** The log end offset when this broker became leader. A replica must reach it before it can join the ISR. */
   readonly #epochStart: number
   readonly #followers = new Map<number, Follower>()
-  #proposed: InSyncProposal | null = null
+  #proposed: IsrChangeProposal | null = null
   /** Whether the current proposal must be sent again because its outcome is unknown. */
   #mustRepeat = false
 
@@ -150,7 +150,7 @@ export class InSyncSet {
   }
 
   /** Returns the end of a follower's log if it is not a prefix of the leader's, and null otherwise. */
-  divergentEndOf(nodeId: number): ComparableLogEnd | null {
+  divergentEndOf(nodeId: number): ReplicaLogEnd | null {
     const follower = this.#followers.get(nodeId)
     if (follower?.divergentEpoch === undefined) return null
     return { lastEpoch: follower.divergentEpoch, endOffset: follower.syncedEnd }
@@ -259,7 +259,7 @@ export class InSyncSet {
     { lagMsMax, lagMessagesMax }: ReplicaLagLimits,
     nowMs: number,
     mayJoin: (nodeId: number, brokerEpoch: number) => boolean,
-  ): InSyncProposal | null {
+  ): IsrChangeProposal | null {
     if (this.#proposed !== null) {
       if (!this.#mustRepeat) return null
       this.#mustRepeat = false
@@ -291,7 +291,7 @@ export class InSyncSet {
    * Records the outcome of a proposal. If it was refused, only the committed ISR counts. Otherwise the proposed ISR
    * also counts until the metadata or a retry resolves it.
    */
-  settle(proposal: InSyncProposal, outcome: IsrProposalOutcome): void {
+  settle(proposal: IsrChangeProposal, outcome: IsrProposalOutcome): void {
     if (proposal !== this.#proposed) return
     if (outcome === 'refused') this.#proposed = null
     else if (outcome === 'unknown') this.#mustRepeat = true

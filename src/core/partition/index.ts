@@ -6,15 +6,15 @@ export { type IdempotencyKeyState, IdempotencyKeyBudget } from './idempotency-ke
 export {
   singleReplicaAssignment,
   type LeaderAssignment,
-  type ComparableLogEnd,
-  type InSyncProposal,
+  type ReplicaLogEnd,
+  type IsrChangeProposal,
   type ReplicaLagLimits,
   type IsrProposalOutcome,
 } from './in-sync-set.ts'
 export { Partition } from './partition.ts'
 export type { HighWatermarkWithEpoch, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
 export type { FetchPositionCheck } from './partition-reads.ts'
-export { SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
-export type { ProducerStatePart, ProducerStateStream } from './producers/state-parts.ts'
+export { PRODUCER_SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
+export type { ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/state-parts.ts'
 export { maskHiddenBatches } from './transactions/visible-batches.ts'
 export type { OpenTransaction } from './transactions/transactions.ts'

@@ -9,17 +9,17 @@ import type {
   BorrowedLogReadResult,
   LogReadResult,
   RepairListener,
-  RepairSource,
+  RepairSourceReplica,
   LogVerificationStepResult,
   BatchVisitor,
 } from '../log/index.ts'
 import { isControlBatch } from '../record/index.ts'
-import type { EpochEnd, FetchPosition } from './follower-state.ts'
+import type { EpochEndOffset, FetchPosition } from './follower-state.ts'
 import { HighWatermark } from './high-watermark.ts'
 import type { PartitionConfig } from './housekeeping.ts'
 import type { IdempotencyKeyState } from './idempotency-keys.ts'
 import { findOffsetOfLastRecords } from './producers/last-records.ts'
-import type { ProducerStateStream } from './producers/state-parts.ts'
+import type { ProducerSnapshotStream } from './producers/state-parts.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 import { type HiddenBatchPredicate, maskHiddenBatches } from './transactions/visible-batches.ts'
 import type { OpenTransaction, PartitionTransactions } from './transactions/transactions.ts'
@@ -29,7 +29,7 @@ export type FetchPositionCheck =
   | { readonly kind: 'good' }
   /** The follower must reset its log, using the producer state at the leader's start offset. */
   | { readonly kind: 'below-start' }
-  | { readonly kind: 'diverged'; readonly end: EpochEnd }
+  | { readonly kind: 'diverged'; readonly end: EpochEndOffset }
 
 const GOOD: FetchPositionCheck = { kind: 'good' }
 const NO_BYTES = new Uint8Array(0)
@@ -104,12 +104,12 @@ export abstract class ReadablePartition {
     return this.log.damage
   }
 
-  /** Whether recovery truncated records that another replica may still have. See `Log.isCutShort`. */
-  get isCutShort(): boolean {
+  /** Whether recovery truncated records that another replica may still have. See `Log.wasTruncatedByRecovery`. */
+  get wasTruncatedByRecovery(): boolean {
     return this.log.wasTruncatedByRecovery
   }
 
-  forgetCut(): void {
+  clearRecoveryTruncation(): void {
     this.log.clearTruncationFlag()
   }
 
@@ -186,7 +186,7 @@ export abstract class ReadablePartition {
   }
 
   /** Repairs the known corruption from `sources`. Resolves to the ranges that are now intact, for `clearDamage`. */
-  async repair(sources: readonly RepairSource[], onRepaired: RepairListener): Promise<LogCorruption[]> {
+  async repair(sources: readonly RepairSourceReplica[], onRepaired: RepairListener): Promise<LogCorruption[]> {
     const intact: LogCorruption[] = []
     for (const damage of this.log.damages) {
       if (await this.log.repairer.repair(damage, sources, onRepaired)) intact.push(damage)
@@ -200,7 +200,7 @@ export abstract class ReadablePartition {
    * may have skipped the corrupt batches.
    */
   async clearDamage(repaired: readonly LogCorruption[]): Promise<void> {
-    await this.keeper.cut(this.log.endOffset, () => Promise.resolve())
+    await this.keeper.truncate(this.log.endOffset, () => Promise.resolve())
     this.log.clearDamage(repaired)
   }
 
@@ -223,15 +223,15 @@ export abstract class ReadablePartition {
     const read = this.log.read(from, end, bytesMax)
     const show = this.#createMask(from, isUncommitted, (bytes) => new Uint8Array(bytes))
     if (show === null) return read
-    const shown = (one: LogReadResult): LogReadResult =>
+    const maskHidden = (one: LogReadResult): LogReadResult =>
       one.kind === 'batches' ? { ...one, bytes: show(one.bytes) } : one
-    return read instanceof Promise ? read.then(shown) : shown(read)
+    return read instanceof Promise ? read.then(maskHidden) : maskHidden(read)
   }
 
   /**
    * Like `read`, but passes the bytes to `use`, which must not retain them. Does not call `use` if there is no data.
    */
-  lend(
+  readBorrowed(
     from: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
@@ -241,8 +241,10 @@ export abstract class ReadablePartition {
     if (from > this.log.endOffset) return { kind: 'beyond-end', endOffset: end }
     if (from >= end && from >= this.log.startOffset) return NOTHING
     const show = this.#createMask(from, isUncommitted, (bytes) => this.context.commits.filteredReadBuffer.take(bytes))
-    if (show === null) return this.log.lend(from, end, bytesMax, use)
-    return this.log.lend(from, end, bytesMax, (bytes, next): undefined => use(show(bytes) as typeof bytes, next))
+    if (show === null) return this.log.readBorrowed(from, end, bytesMax, use)
+    return this.log.readBorrowed(from, end, bytesMax, (bytes, next): undefined =>
+      use(show(bytes) as typeof bytes, next),
+    )
   }
 
   /**
@@ -290,7 +292,7 @@ export abstract class ReadablePartition {
    * Returns the producer state at the log start offset, for a follower that resets its log. Returns null during a
    * reload.
    */
-  stateAtStart(): ProducerStateStream | null {
+  stateAtStart(): ProducerSnapshotStream | null {
     return this.keeper.partsAtStart()
   }
 

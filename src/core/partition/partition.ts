@@ -18,7 +18,7 @@ import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
 import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './housekeeping.ts'
 import { IdempotencyKeyBudget } from './idempotency-keys.ts'
-import { type LeaderAssignment, type FollowerLogOffsets, InSyncSet } from './in-sync-set.ts'
+import { type LeaderAssignment, type FollowerLogOffsets, InSyncReplicaTracker } from './in-sync-set.ts'
 import { validateAppend } from './append-validation.ts'
 import type {
   HighWatermarkWithEpoch,
@@ -32,7 +32,8 @@ import { backUpDivergentLogTail } from './set-aside.ts'
 import { ProducerStateManager } from './producer-state-manager.ts'
 
 type Role =
-  { readonly kind: 'leader'; readonly inSync: InSyncSet } | { readonly kind: 'follower'; readonly of: FollowerState }
+  | { readonly kind: 'leader'; readonly inSync: InSyncReplicaTracker }
+  | { readonly kind: 'follower'; readonly of: FollowerState }
 
 export class Partition extends ReadablePartition implements LogListener {
   readonly #nodeId: number
@@ -140,7 +141,7 @@ export class Partition extends ReadablePartition implements LogListener {
   }
 
   /** The ISR state, or null if this replica is not the leader. */
-  get inSync(): InSyncSet | null {
+  get inSync(): InSyncReplicaTracker | null {
     return this.#role?.kind === 'leader' ? this.#role.inSync : null
   }
 
@@ -172,7 +173,7 @@ export class Partition extends ReadablePartition implements LogListener {
     if (assignment.leaderEpoch !== this.#leaderEpoch) return 'stale-epoch'
     const { endOffset, durableEnd } = this.log
     if (inSync === null) this.#synced = new HighWatermark(durableEnd)
-    const set = new InSyncSet(this.#nodeId, assignment, endOffset, this.context.clock.monotonic())
+    const set = new InSyncReplicaTracker(this.#nodeId, assignment, endOffset, this.context.clock.monotonic())
     this.#role = { kind: 'leader', inSync: set }
     if (set.isBelowMin) this.watermark.settleAll('too-few-in-sync')
     this.#advanceHighWatermark()
@@ -193,13 +194,13 @@ export class Partition extends ReadablePartition implements LogListener {
       log: this.log,
       keeper: this.keeper,
       events: this.context.events,
-      cuts: this.#truncations,
+      truncations: this.#truncations,
       highWatermark: () => this.highWatermark,
       lossAcceptedEpoch,
       setAside: (from) => backUpDivergentLogTail(this.context, this.log, from, leaderEpoch),
       onBegun: () => this.#onLogReset(),
       onCommittedLost: () => this.#onCommittedLost(),
-      onCut: () => this.#onTruncated(),
+      onTruncated: () => this.#onTruncated(),
     })
     this.#role = { kind: 'follower', of }
     this.abortWaiters()
@@ -279,10 +280,10 @@ export class Partition extends ReadablePartition implements LogListener {
     const { following } = this
     if (following === null) return 'this replica is not a follower'
     following.updateLeaderOffsets(ends)
-    const fault = following.append(bytes)
+    const error = following.append(bytes)
     if (NARU_INJECT_BUGS && isBugInjected('count-unsynced')) this.#onChange('synced')
     this.#advanceHighWatermark()
-    return fault
+    return error
   }
 
   /**
@@ -379,13 +380,13 @@ export class Partition extends ReadablePartition implements LogListener {
     const baseOffset = log.endOffset
     const appendedAt = log.clock.stampMs(log.appendedAtMax)
     const expiryMs = this.config.idempotencyMs
-    const verdict = validateAppend(state, batch, {
+    const result = validateAppend(state, batch, {
       baseOffset,
       appendedAt,
       expectOffset: offer.expectOffset ?? null,
       expiryMs,
     })
-    if (verdict !== null) return verdict
+    if (result !== null) return result
     if (offer.isRetiring === true) return { kind: 'retiring' }
     assignLeaderHeader(batch, 0, baseOffset, appendedAt, this.#leaderEpoch)
     log.append(batch)

@@ -10,10 +10,10 @@ import {
   captureProducerStateBelow,
   captureProducerState,
   producerSnapshotChecksum,
-  type ProducerStateCapture,
+  type ProducerStateSnapshot,
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
-import { type ProducerStatePart, ProducerStateStream } from './producers/state-parts.ts'
+import { type ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/state-parts.ts'
 import { ProducerSnapshotStore } from './snapshot-store.ts'
 import { PartitionTransactions } from './transactions/transactions.ts'
 
@@ -28,7 +28,7 @@ export class ProducerStateManager {
   #transactions = new PartitionTransactions()
   readonly #loads = new SerialExecutor()
   /** The state captured at a segment roll. It is saved once the batches that it covers are committed. */
-  #capture: ProducerStateCapture | null = null
+  #capture: ProducerStateSnapshot | null = null
   readonly #saves = new SerialExecutor()
   #bytesAtSnapshot = 0
   #appendedBytes = 0
@@ -102,18 +102,18 @@ export class ProducerStateManager {
   }
 
   /** Streams the state at the log start offset to a follower that resets its log. Returns null during a reload. */
-  partsAtStart(): ProducerStateStream | null {
+  partsAtStart(): ProducerSnapshotStream | null {
     const state = this.#state
     const { startOffset } = this.#log
     if (state === null) return null
-    return new ProducerStateStream(
+    return new ProducerSnapshotStream(
       captureProducerStateBelow(state, startOffset, this.#log.epochAt(startOffset - 1)),
       this.#context.codec,
     )
   }
 
   /** Writes the next part of the leader's producer state. Returns false if the write failed. */
-  writePart({ startOffset, position, bytes }: ProducerStatePart): boolean {
+  writePart({ startOffset, position, bytes }: ProducerSnapshotChunk): boolean {
     return this.#snapshots.writePart(startOffset, position, bytes)
   }
 
@@ -137,14 +137,14 @@ export class ProducerStateManager {
   }
 
   /**
-   * Runs `cut`, which truncates or resets the log, and then reloads the state. The state is unavailable in the
+   * Runs `truncate`, which truncates or resets the log, and then reloads the state. The state is unavailable in the
    * meantime. No other load runs concurrently, because it would read an inconsistent log.
    */
-  cut(keptEnd: number, cut: () => Promise<unknown>): Promise<void> {
-    this.drop(keptEnd)
+  truncate(retainedEnd: number, truncate: () => Promise<unknown>): Promise<void> {
+    this.drop(retainedEnd)
     return this.#loads.run(async () => {
-      this.drop(keptEnd)
-      await cut()
+      this.drop(retainedEnd)
+      await truncate()
       await this.#reload()
     })
   }

@@ -9,7 +9,7 @@ import { assert, Deque } from '../base/index.ts'
 
 const RANGE_WORDS = 13
 /** The number of words per range in a snapshot. The last word is recomputed on restore. */
-export const STORED_WORDS_PER_RANGE = 12
+export const SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE = 12
 const RANGES_PER_PAGE = 256
 const TWO_32 = 0x1_0000_0000
 
@@ -80,7 +80,7 @@ export function countRangesBelowOffset(capture: IdempotencyRangeSnapshot, offset
   let high = capture.count
   while (low < high) {
     const middle = (low + high) >>> 1
-    const { page, at } = locateSnapshotRange(capture, middle)
+    const { page, at } = locateIdempotencyRangeInSnapshot(capture, middle)
     if (page[at + 4] + page[at + 5] * TWO_32 < offset) low = middle + 1
     else high = middle
   }
@@ -88,7 +88,7 @@ export function countRangesBelowOffset(capture: IdempotencyRangeSnapshot, offset
 }
 
 /** The page and position of the `index`th captured range. */
-export function locateSnapshotRange(
+export function locateIdempotencyRangeInSnapshot(
   capture: IdempotencyRangeSnapshot,
   index: number,
 ): { page: Uint32Array; at: number } {

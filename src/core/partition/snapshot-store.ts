@@ -17,13 +17,13 @@ import {
   type SnapshotHeader,
   restoreSnapshot,
   snapshotBytes,
-  type ProducerStateCapture,
+  type ProducerStateSnapshot,
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
 
 const SNAPSHOTS_RETAINED = 2
 const BACKUP_SUFFIX = '.copy'
-const WRITTEN_PER_TURN_BYTES = 1024 * 1024
+const WRITE_BYTES_PER_TICK = 1024 * 1024
 const RESTORE_SLICE_MS = 5
 
 interface VerifiedSnapshot {
@@ -93,7 +93,7 @@ export class ProducerSnapshotStore {
   }
 
   /** Writes a snapshot. All captured batches must be durable in the log. With `durably`, the snapshot is synced too. */
-  async save(capture: ProducerStateCapture, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
+  async save(capture: ProducerStateSnapshot, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
     if (nextOffset > this.newestOffset) {
       if (!(await this.#write(capture)) && !(this.#freeSpace(log) && (await this.#write(capture)))) {
@@ -102,7 +102,7 @@ export class ProducerSnapshotStore {
       this.#offsets.push(nextOffset)
       this.newestBytes = snapshotBytes(capture)
     }
-    if (durably) await this.#makeDurable(this.newestOffset)
+    if (durably) await this.#sync(this.newestOffset)
     while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log))
       this.#files.remove(this.#offsets.shift()!)
     return 'saved'
@@ -135,12 +135,12 @@ export class ProducerSnapshotStore {
    */
   async adopt(offset: number): Promise<boolean> {
     if ((await this.#readVerified(this.#files.pathOf(offset), offset)) === null) return false
-    await this.#makeDurable(offset)
+    await this.#sync(offset)
     return true
   }
 
   /** Syncs the snapshot at `offset`, together with a backup copy if there is disk space for one. */
-  async #makeDurable(offset: number): Promise<void> {
+  async #sync(offset: number): Promise<void> {
     const { disk, commits } = this.#context
     const path = this.#files.pathOf(offset)
     const backupPath = this.#files.pathOf(offset, BACKUP_SUFFIX)
@@ -159,7 +159,7 @@ export class ProducerSnapshotStore {
     try {
       disk.remove(path)
       return await this.#files.write(path, async (append) => {
-        const slice = new Uint8Array(WRITTEN_PER_TURN_BYTES)
+        const slice = new Uint8Array(WRITE_BYTES_PER_TICK)
         for (let position = 0; ; position += slice.length) {
           const count = file.read(slice, position)
           append(slice.subarray(0, count))
@@ -185,19 +185,19 @@ export class ProducerSnapshotStore {
     return this.#offsets.length < count
   }
 
-  async #write(capture: ProducerStateCapture): Promise<boolean> {
+  async #write(capture: ProducerStateSnapshot): Promise<boolean> {
     const { codec, clock, events } = this.#context
     const path = this.#files.pathOf(capture.nextOffset)
     this.#files.remove(capture.nextOffset)
     try {
       const file = await this.#files.write(path, async (append) => {
         let writtenBytes = 0
-        let pauseAt = WRITTEN_PER_TURN_BYTES
+        let pauseAt = WRITE_BYTES_PER_TICK
         for (const chunk of encodeSnapshot(capture, codec)) {
           append(chunk)
           writtenBytes += chunk.length
           if (writtenBytes < pauseAt) continue
-          pauseAt += WRITTEN_PER_TURN_BYTES
+          pauseAt += WRITE_BYTES_PER_TICK
           await yieldToEventLoop(clock)
         }
       })

@@ -4,7 +4,7 @@
 // Objects are written atomically and read by range. Record objects are never overwritten; the few cluster metadata
 // objects are. Any call can be slow or fail, so client acknowledgements never wait for one.
 
-export interface Archive {
+export interface ArchiveStorage {
   /** The storage location for display, without credentials. */
   readonly address: string
   /**

@@ -22,7 +22,7 @@ const info = kindsOf('info')
 const warn = kindsOf('warn')
 const error = kindsOf('error')
 
-export const EVENTS = {
+export const LOG_EVENT_CATALOGUE = {
   // --- Startup and shutdown ---
   starting: info(
     'The broker locked its data directory and is starting. `settings` lists the non-default settings.',
@@ -515,21 +515,23 @@ export const EVENTS = {
   ),
 } as const satisfies Readonly<Record<string, EventKind>>
 
-export type EventName = keyof typeof EVENTS
+export type EventName = keyof typeof LOG_EVENT_CATALOGUE
 type EventValue = string | number | boolean | null
 export type EventFields = Readonly<Record<string, EventValue>>
 
 type EventNameAtLevel<Level extends EventLevel> = {
-  [Name in EventName]: (typeof EVENTS)[Name]['level'] extends Level ? Name : never
+  [Name in EventName]: (typeof LOG_EVENT_CATALOGUE)[Name]['level'] extends Level ? Name : never
 }[EventName]
 type Words<Text extends string> = Text extends `${infer One} ${infer Rest}` ? One | Words<Rest> : Text
-type FieldsOf<Name extends EventName> = Readonly<Record<Words<(typeof EVENTS)[Name]['fields']>, EventValue>>
+type FieldsOf<Name extends EventName> = Readonly<
+  Record<Words<(typeof LOG_EVENT_CATALOGUE)[Name]['fields']>, EventValue>
+>
 type LogEventFunction<Level extends EventLevel> = <Name extends EventNameAtLevel<Level>>(
   event: Name,
   fields?: FieldsOf<Name>,
 ) => void
 
-export interface Events {
+export interface EventLogger {
   readonly info: LogEventFunction<'info'>
   readonly warn: LogEventFunction<'warn'>
   readonly error: LogEventFunction<'error'>
@@ -538,7 +540,7 @@ export interface Events {
 /** Receives each logged event and writes it to the output. */
 export type EventSink = (level: EventLevel, event: string, fields: EventFields) => void
 
-export function createEventLogger(sink: EventSink): Events {
+export function createEventLogger(sink: EventSink): EventLogger {
   const at =
     (level: EventLevel) =>
     (event: string, fields: EventFields = {}): void =>

@@ -16,7 +16,7 @@ export interface Peer {
 export type PeerChannelName = 'control' | 'bulk'
 
 /** The message subjects. The array index is the subject's byte on the wire, so add new subjects at the end. */
-export const peerSubjects = [
+export const PEER_MESSAGE_SUBJECTS = [
   'raft',
   'snapshot',
   'forward',
@@ -26,7 +26,7 @@ export const peerSubjects = [
   'request',
   'repair',
 ] as const
-export type PeerSubject = (typeof peerSubjects)[number]
+export type PeerMessageSubject = (typeof PEER_MESSAGE_SUBJECTS)[number]
 
 /** Maximum size of a message on either channel. */
 export const PEER_MESSAGE_BYTES_MAX = 4 << 20
@@ -48,17 +48,17 @@ export interface PeerListener {
   onDown?(peer: Peer): void
 }
 
-export interface Peers {
+export interface PeerNetwork {
   /**
    * Sends the concatenation of `parts` as one message. The caller may reuse the buffers after the call. Returns false,
    * without sending, if the peer is not connected or the channel is full.
    */
-  send(to: number, channel: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean
+  send(to: number, channel: PeerChannelName, subject: PeerMessageSubject, parts: readonly Uint8Array[]): boolean
   /**
    * Registers the only listener for `subject`. It is called from the event loop, never from inside `send` or `listen`,
    * except for the initial `onUp` calls.
    */
-  listen(subject: PeerSubject, listener: PeerListener): void
+  listen(subject: PeerMessageSubject, listener: PeerListener): void
   /**
    * Resolves to true if the broker's address currently refuses connections, which means that its process is down.
    * Resolves to false if this cannot be determined.
@@ -66,5 +66,9 @@ export interface Peers {
   refusesConnections(nodeId: number): Promise<boolean>
 }
 
-/** The `Peers` implementation for a standalone broker. */
-export const NO_PEERS: Peers = { send: () => false, listen: () => {}, refusesConnections: () => Promise.resolve(false) }
+/** The `PeerNetwork` implementation for a standalone broker. */
+export const NO_PEER_NETWORK: PeerNetwork = {
+  send: () => false,
+  listen: () => {},
+  refusesConnections: () => Promise.resolve(false),
+}

@@ -8,8 +8,8 @@ import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
 import { batchBytesOf } from '../record/index.ts'
 import {
   type PartitionAppendResult,
-  mergePartitionResults,
-  type PartitionResult,
+  mergePartitionProduceResults,
+  type PartitionProduceResult,
   type ProduceRefusal,
 } from '../contracts/index.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
@@ -47,11 +47,16 @@ export class AppendQueue {
   #appended: Promise<void> | null = null
   #isAppending = false
 
-  constructor(host: ProduceSessionDependencies, request: ProduceRequest, topic: TopicImage, lanes: PartitionBuffer[]) {
+  constructor(
+    host: ProduceSessionDependencies,
+    request: ProduceRequest,
+    topic: TopicImage,
+    buffers: PartitionBuffer[],
+  ) {
     this.#host = host
     this.#request = request
     this.#topic = topic
-    this.#buffers = lanes
+    this.#buffers = buffers
     this.#expectOffset = request.expectOffset
   }
 
@@ -82,9 +87,9 @@ export class AppendQueue {
    * to append, which occurs if an earlier attempt has already stored them.
    */
   checkPartitions(): void {
-    for (const lane of this.#buffers) {
-      if (lane.builder.recordCount === 0 && lane.batches === null) continue
-      const refusal = this.#host.appendRefusal(lane.writer)
+    for (const buffer of this.#buffers) {
+      if (buffer.builder.recordCount === 0 && buffer.batches === null) continue
+      const refusal = this.#host.appendRefusal(buffer.writer)
       if (refusal !== null) {
         this.refuse(refusal, 0)
         return
@@ -103,32 +108,32 @@ export class AppendQueue {
 
   /** Appends the finished batches of all partition buffers. */
   start(): void {
-    for (const lane of this.#buffers) {
-      while (lane.batches !== null && lane.batches.length > 0) {
+    for (const buffer of this.#buffers) {
+      while (buffer.batches !== null && buffer.batches.length > 0) {
         if (this.#isAppending) return
-        const refusal = this.refusal ?? this.#host.appendRefusal(lane.writer)
+        const refusal = this.refusal ?? this.#host.appendRefusal(buffer.writer)
         if (refusal !== null) {
-          this.refuse(refusal, lane.firstRecords![0])
-          lane.batches.length = 0
-          lane.firstRecords!.length = 0
+          this.refuse(refusal, buffer.firstRecords![0])
+          buffer.batches.length = 0
+          buffer.firstRecords!.length = 0
           break
         }
-        const batch = lane.batches[0]
-        const appended = lane.writer.append(batch, this.#expectOffset)
+        const batch = buffer.batches[0]
+        const appended = buffer.writer.append(batch, this.#expectOffset)
         if (appended instanceof Promise) {
-          if (this.#forward(lane, batch, appended)) continue
+          if (this.#forward(buffer, batch, appended)) continue
           return
         }
         if (appended.kind === 'sequence-gap' && appended.isAhead) {
           this.#isAppending = true
-          this.#appended = this.#appendAfterGap(lane, batch).then(() => {
+          this.#appended = this.#appendAfterGap(buffer, batch).then(() => {
             this.#isAppending = false
             this.start()
             return this.#isAppending ? this.#appended! : undefined
           })
           return
         }
-        this.#handleLocalResult(lane, batch, appended)
+        this.#handleLocalResult(buffer, batch, appended)
       }
     }
   }
@@ -167,16 +172,16 @@ export class AppendQueue {
    * Tracks a batch that is in flight to its leader. Returns true if the next batch can be sent immediately. Returns
    * false if the next expected offset depends on this batch's result.
    */
-  #forward(lane: PartitionBuffer, batch: Uint8Array, offering: Promise<PartitionAppendResult>): boolean {
-    const firstRecord = lane.firstRecords!.shift()!
-    lane.batches!.shift()
+  #forward(buffer: PartitionBuffer, batch: Uint8Array, offering: Promise<PartitionAppendResult>): boolean {
+    const firstRecord = buffer.firstRecords!.shift()!
+    buffer.batches!.shift()
     const bytes = batchBytesOf(batch, 0)
     this.#backlogBytes += bytes
     const unsettled: PendingCommit = { firstRecord, at: 0, forget: () => {} }
     this.#addPending(unsettled)
     const offered = offering.then((result) => {
       this.#backlogBytes -= bytes
-      this.#handleRemoteResult(lane, firstRecord, result)
+      this.#handleRemoteResult(buffer, firstRecord, result)
       this.#removePending(unsettled)
     })
     if (this.#expectOffset === null) return true
@@ -189,49 +194,49 @@ export class AppendQueue {
     return false
   }
 
-  #handleRemoteResult(lane: PartitionBuffer, firstRecord: number, offered: PartitionAppendResult): void {
+  #handleRemoteResult(buffer: PartitionBuffer, firstRecord: number, offered: PartitionAppendResult): void {
     if (offered.kind !== 'kept') {
-      this.refuse(appendResultToRefusal(offered, this.#topic, lane.writer.partition), firstRecord)
+      this.refuse(appendResultToRefusal(offered, this.#topic, buffer.writer.partition), firstRecord)
       return
     }
     this.hasAppended = true
     const { baseOffset, lastOffset, count, appendedAt } = offered
     if (this.#expectOffset !== null) this.#expectOffset = lastOffset + 1
     this.#recordStored(
-      lane,
-      { partition: lane.writer.partition, baseOffset, lastOffset, count, appendedAt },
+      buffer,
+      { partition: buffer.writer.partition, baseOffset, lastOffset, count, appendedAt },
       firstRecord,
     )
   }
 
-  async #appendAfterGap(lane: PartitionBuffer, batch: Uint8Array): Promise<void> {
-    this.#handleLocalResult(lane, batch, await appendInSequence(this.#host, lane.writer, batch, this.#expectOffset))
+  async #appendAfterGap(buffer: PartitionBuffer, batch: Uint8Array): Promise<void> {
+    this.#handleLocalResult(buffer, batch, await appendInSequence(this.#host, buffer.writer, batch, this.#expectOffset))
   }
 
-  #handleLocalResult(lane: PartitionBuffer, batch: Uint8Array, appended: PartitionAppendResult): void {
-    const firstRecord = lane.firstRecords!.shift()!
-    lane.batches!.shift()
+  #handleLocalResult(buffer: PartitionBuffer, batch: Uint8Array, appended: PartitionAppendResult): void {
+    const firstRecord = buffer.firstRecords!.shift()!
+    buffer.batches!.shift()
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
-      this.refuse(appendResultToRefusal(appended, this.#topic, lane.writer.partition), firstRecord)
+      this.refuse(appendResultToRefusal(appended, this.#topic, buffer.writer.partition), firstRecord)
       const unsettled: PendingCommit = { firstRecord, at: 0, forget: () => {} }
       this.#addPending(unsettled)
-      void lane.writer.settled().then(() => this.#removePending(unsettled))
+      void buffer.writer.settled().then(() => this.#removePending(unsettled))
       return
     }
     this.hasAppended = true
     const { baseOffset, lastOffset, count, appendedAt } = appended
     if (this.#expectOffset !== null) this.#expectOffset = lastOffset + 1
-    const result = { partition: lane.writer.partition, baseOffset, lastOffset, count, appendedAt }
+    const result = { partition: buffer.writer.partition, baseOffset, lastOffset, count, appendedAt }
     const { acks } = this
-    if (lane.writer.isAcknowledged(lastOffset, acks)) {
-      this.#recordStored(lane, result, firstRecord)
+    if (buffer.writer.isAcknowledged(lastOffset, acks)) {
+      this.#recordStored(buffer, result, firstRecord)
       return
     }
     if (acks === '0') return
-    const wait = new CommitWait(this, lane, result, firstRecord, batchBytesOf(batch, 0))
+    const wait = new CommitWait(this, buffer, result, firstRecord, batchBytesOf(batch, 0))
     this.#backlogBytes += wait.bytes
     this.#addPending(wait)
-    lane.writer.notifyWhenAcknowledged(wait, acks)
+    buffer.writer.notifyWhenAcknowledged(wait, acks)
   }
 
   get acks(): ProduceRequest['acks'] {
@@ -247,9 +252,9 @@ export class AppendQueue {
     this.#removePending(wait)
   }
 
-  #recordStored(lane: PartitionBuffer, result: PartitionResult, firstRecord: number): void {
+  #recordStored(buffer: PartitionBuffer, result: PartitionProduceResult, firstRecord: number): void {
     this.storedCount += result.count
-    lane.result = lane.result === null ? result : mergePartitionResults(lane.result, result)
+    buffer.result = buffer.result === null ? result : mergePartitionProduceResults(buffer.result, result)
     this.onBatch?.({ ...result, firstRecord })
   }
 
@@ -278,15 +283,21 @@ export class AppendQueue {
 /** An appended batch that is waiting for its commit. Every request allocates one, so it avoids closures. */
 class CommitWait implements CommitWaiter, PendingCommit {
   readonly buffer: PartitionBuffer
-  readonly result: PartitionResult
+  readonly result: PartitionProduceResult
   readonly firstRecord: number
   readonly bytes: number
   at = 0
   readonly #queue: AppendQueue
 
-  constructor(queue: AppendQueue, lane: PartitionBuffer, result: PartitionResult, firstRecord: number, bytes: number) {
+  constructor(
+    queue: AppendQueue,
+    buffer: PartitionBuffer,
+    result: PartitionProduceResult,
+    firstRecord: number,
+    bytes: number,
+  ) {
     this.#queue = queue
-    this.buffer = lane
+    this.buffer = buffer
     this.result = result
     this.firstRecord = firstRecord
     this.bytes = bytes

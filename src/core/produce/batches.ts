@@ -18,12 +18,12 @@ import type { TopicImage } from '../cluster/index.ts'
 import {
   type PartitionWriter,
   type PartitionAppendResult,
-  mergePartitionResults,
-  type PartitionResult,
+  mergePartitionProduceResults,
+  type PartitionProduceResult,
   type ProduceRefusal,
   toProduceRefusal,
 } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import { validateTtlSupport } from './record-refusal.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 
@@ -40,15 +40,15 @@ const YIELD_AFTER_BYTES = 2 * 1024 * 1024
 export async function validateBatches(
   bytes: Uint8Array,
   { codec, featureLevel }: Pick<ProduceSessionDependencies, 'codec' | 'featureLevel'>,
-  { topic, config }: TopicRoute,
+  { topic, config }: TopicRoutingTable,
   transaction: TransactionIdentity | null,
-  turn: () => Promise<void>,
+  yieldToEventLoop: () => Promise<void>,
 ): Promise<ProduceRefusal | null> {
   const reader = config.cleanup === 'delete' ? null : new RecordReader()
   let batch = 0
   let numbered = 0
   let recordCount = 0
-  let turnBytes = 0
+  let bytesSinceYield = 0
   for (let at = 0; at < bytes.length; batch++) {
     const { fault, records } = await validateClientBatchAsync(
       bytes,
@@ -70,11 +70,11 @@ export async function validateBatches(
     }
     recordCount += recordCountOf(bytes, at)
     if (producerIdOf(bytes, at) !== NO_PRODUCER) numbered++
-    turnBytes += recordsBytesOf(bytes, at)
+    bytesSinceYield += recordsBytesOf(bytes, at)
     at += batchBytesOf(bytes, at)
-    if (turnBytes < YIELD_AFTER_BYTES || at >= bytes.length) continue
-    turnBytes = 0
-    await turn()
+    if (bytesSinceYield < YIELD_AFTER_BYTES || at >= bytes.length) continue
+    bytesSinceYield = 0
+    await yieldToEventLoop()
   }
   const batchesMax = limits.PRODUCER_BATCHES_KEPT
   if (numbered > batchesMax) return { kind: 'too-many-batches', batches: numbered, batchesMax }
@@ -82,14 +82,14 @@ export async function validateBatches(
 }
 
 interface Append {
-  result: PartitionResult
+  result: PartitionProduceResult
   firstRecord: number
   outcome: 'late' | CommitOutcome
 }
 
 export async function appendBatches(
   host: ProduceSessionDependencies,
-  route: TopicRoute,
+  route: TopicRoutingTable,
   writer: PartitionWriter,
   request: ProduceRequest,
   bytes: Uint8Array,
@@ -126,27 +126,27 @@ export async function appendBatches(
 
 /** The batches of one request that are waiting for their commit. */
 class PendingCommits {
-  readonly #place: PartitionWriter
+  readonly #writer: PartitionWriter
   readonly #acks: ProduceRequest['acks']
   readonly #waiters = new Set<CommitWaiter>()
   #onSettled: (() => void) | null = null
 
   constructor(writer: PartitionWriter, acks: ProduceRequest['acks']) {
-    this.#place = writer
+    this.#writer = writer
     this.#acks = acks
   }
 
   add(append: Append, lastOffset: number): void {
     const waiter: CommitWaiter = {
       lastOffset,
-      settle: (fate) => {
-        append.outcome = fate
+      settle: (outcome) => {
+        append.outcome = outcome
         this.#waiters.delete(waiter)
         if (this.#waiters.size === 0) this.#onSettled?.()
       },
     }
     this.#waiters.add(waiter)
-    this.#place.notifyWhenAcknowledged(waiter, this.#acks)
+    this.#writer.notifyWhenAcknowledged(waiter, this.#acks)
   }
 
   /** Resolves when all batches have an outcome, or after `timeoutMs`. */
@@ -158,23 +158,23 @@ class PendingCommits {
   }
 
   forget(): void {
-    for (const waiter of this.#waiters) this.#place.forget(waiter, this.#acks)
+    for (const waiter of this.#waiters) this.#writer.forget(waiter, this.#acks)
   }
 }
 
 function outcomeOf(
-  route: TopicRoute,
+  route: TopicRoutingTable,
   writer: PartitionWriter,
   { acks, timeoutMs }: ProduceRequest,
   appends: readonly Append[],
   { refused, recordCount }: { refused: ProduceRefusal | null; recordCount: number },
 ): ProduceOutcome {
-  let result: PartitionResult | null = null
+  let result: PartitionProduceResult | null = null
   let refusal = refused
   let firstUnaccepted = recordCount
   for (const append of appends.toReversed()) {
     if (append.outcome === 'committed' || acks === '0') {
-      result = result === null ? append.result : mergePartitionResults(append.result, result)
+      result = result === null ? append.result : mergePartitionProduceResults(append.result, result)
       continue
     }
     refusal =

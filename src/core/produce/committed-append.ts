@@ -17,11 +17,11 @@ export async function awaitCommittedAppend(
     return offered
   }
   const { baseOffset, lastOffset, count, appendedAt } = offered
-  const kept: PartitionAppendResult = { kind: 'kept', baseOffset, lastOffset, count, appendedAt }
-  if (writer.isAcknowledged(lastOffset, 'all')) return kept
+  const stored: PartitionAppendResult = { kind: 'kept', baseOffset, lastOffset, count, appendedAt }
+  if (writer.isAcknowledged(lastOffset, 'all')) return stored
   return new Promise((resolve) => {
     const settle: Parameters<PartitionWriter['notifyWhenAcknowledged']>[0]['settle'] = (outcome) =>
-      resolve(outcome === 'committed' ? kept : { kind: 'refused', refusal: writer.refusalOf(outcome) })
+      resolve(outcome === 'committed' ? stored : { kind: 'refused', refusal: writer.refusalOf(outcome) })
     writer.notifyWhenAcknowledged({ lastOffset, settle }, 'all')
   })
 }

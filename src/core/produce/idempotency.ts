@@ -3,7 +3,7 @@
 
 import { readU32, type TopicId } from '../base/index.ts'
 import type { IdempotencyKeyState } from '../partition/index.ts'
-import type { PartitionResult, ProduceRefusal, IdempotencyKeyPartitionRecords } from '../contracts/index.ts'
+import type { PartitionProduceResult, ProduceRefusal, IdempotencyKeyPartitionRecords } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 
 /**
@@ -20,11 +20,11 @@ export async function findRecordsByIdempotencyKey(
     const parts: IdempotencyKeyPartitionRecords[] = []
     const commits: Promise<ProduceRefusal | null>[] = []
     for (const replica of replicas) {
-      const held = replica.findStoredKey(keyHash)
-      if (held === null) continue
-      const firstAppendedMs = replica.wallMsOf(held.ranges[0].appendedAt)
-      parts.push({ partition: replica.partition, held, firstAppendedMs })
-      const commit = replica.whenCommitted(held.ranges.at(-1)!.lastOffset)
+      const stored = replica.findStoredKey(keyHash)
+      if (stored === null) continue
+      const firstAppendedMs = replica.wallMsOf(stored.ranges[0].appendedAt)
+      parts.push({ partition: replica.partition, held: stored, firstAppendedMs })
+      const commit = replica.whenCommitted(stored.ranges.at(-1)!.lastOffset)
       if (commit === 'committed') continue
       // `disk-full` is not an error here. The records were rolled back, so the next iteration no longer finds them.
       commits.push(
@@ -60,9 +60,9 @@ export class PreviousProduceAttempt {
     this.hasStoredRecords = parts.length > 0
   }
 
-  holds(partition: number, ordinal: number): boolean {
-    const held = this.#byPartition.get(partition)
-    return held !== undefined && ordinal < held.nextOrdinal
+  includesRecord(partition: number, ordinal: number): boolean {
+    const stored = this.#byPartition.get(partition)
+    return stored !== undefined && ordinal < stored.nextOrdinal
   }
 
   /**
@@ -70,34 +70,34 @@ export class PreviousProduceAttempt {
    * records up to and including that one. Otherwise returns null.
    */
   digestAt(partition: number, ordinal: number): bigint | null {
-    const held = this.#byPartition.get(partition)
-    if (held === undefined) return null
-    for (const range of held.ranges) if (range.firstOrdinal + range.count === ordinal + 1) return range.digest
+    const stored = this.#byPartition.get(partition)
+    if (stored === undefined) return null
+    for (const range of stored.ranges) if (range.firstOrdinal + range.count === ordinal + 1) return range.digest
     return null
   }
 
   /** Whether the retry includes all stored records. `reached` is the retry's record count for each partition. */
   isCoveredBy(reached: ReadonlyMap<number, number>): boolean {
-    for (const [partition, held] of this.#byPartition)
-      if ((reached.get(partition) ?? 0) < held.nextOrdinal) return false
+    for (const [partition, stored] of this.#byPartition)
+      if ((reached.get(partition) ?? 0) < stored.nextOrdinal) return false
     return true
   }
 
-  resultOf(partition: number): PartitionResult | null {
-    const held = this.#byPartition.get(partition)
-    return held === undefined ? null : resultOf(partition, held)
+  resultOf(partition: number): PartitionProduceResult | null {
+    const stored = this.#byPartition.get(partition)
+    return stored === undefined ? null : resultOf(partition, stored)
   }
 
-  results(): PartitionResult[] {
-    return [...this.#byPartition].map(([partition, held]) => resultOf(partition, held))
+  results(): PartitionProduceResult[] {
+    return [...this.#byPartition].map(([partition, stored]) => resultOf(partition, stored))
   }
 }
 
-function resultOf(partition: number, held: IdempotencyKeyState): PartitionResult {
-  const first = held.ranges[0]
-  const last = held.ranges.at(-1)!
+function resultOf(partition: number, stored: IdempotencyKeyState): PartitionProduceResult {
+  const first = stored.ranges[0]
+  const last = stored.ranges.at(-1)!
   let count = 0
-  for (const range of held.ranges) count += range.count
+  for (const range of stored.ranges) count += range.count
   return { partition, baseOffset: first.baseOffset, lastOffset: last.lastOffset, count, appendedAt: last.appendedAt }
 }
 

@@ -5,8 +5,8 @@
 
 import { SHARED_HEADERS_FEATURE_LEVEL } from '../cluster/index.ts'
 import { type BatchBuilder, type RecordFieldSpans, hashSlotOfKey } from '../record/index.ts'
-import type { PartitionResult, PartitionWriter } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { PartitionProduceResult, PartitionWriter } from '../contracts/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { PreviousProduceAttempt } from './idempotency.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
 import type { ProduceSessionDependencies, ProduceRequest } from './request.ts'
@@ -16,7 +16,7 @@ const IDEMPOTENT_BLOCK_RECORDS = 1_000
 export class PartitionBuffer {
   batches: Uint8Array[] | null = null
   firstRecords: number[] | null = null
-  result: PartitionResult | null = null
+  result: PartitionProduceResult | null = null
   /** Index within the request of the open batch's first record. */
   firstRecord = 0
   /**
@@ -41,7 +41,7 @@ export class PartitionBuffers {
   readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
   readonly #previousAttempt: PreviousProduceAttempt | null
-  #route: TopicRoute
+  #route: TopicRoutingTable
   readonly #byPartition: (PartitionBuffer | undefined)[] = []
   /** Caches the buffer of the latest record, because most requests use only one. */
   #latest: PartitionBuffer | null = null
@@ -51,16 +51,16 @@ export class PartitionBuffers {
   constructor(
     host: ProduceSessionDependencies,
     request: ProduceRequest,
-    route: TopicRoute,
-    held: PreviousProduceAttempt | null,
+    route: TopicRoutingTable,
+    previousAttempt: PreviousProduceAttempt | null,
   ) {
     this.#host = host
     this.#request = request
     this.#route = route
-    this.#previousAttempt = held
+    this.#previousAttempt = previousAttempt
   }
 
-  get route(): TopicRoute {
+  get route(): TopicRoutingTable {
     return this.#route
   }
 
@@ -114,7 +114,7 @@ export class PartitionBuffers {
   /** Releases the builders and the partition writers when the request ends. */
   end(): void {
     this.releaseBuilders()
-    for (const { writer: place } of this.list) place.end()
+    for (const { writer } of this.list) writer.end()
   }
 
   /**
@@ -134,12 +134,12 @@ export class PartitionBuffers {
       return null
     }
     const { transaction = null } = this.#request
-    const place =
+    const writer =
       transaction === null
         ? found
         : new TransactionalPartitionWriter(this.#host, this.#route.topic.id, found, transaction)
     const { headers = null } = this.#host.featureLevel < SHARED_HEADERS_FEATURE_LEVEL ? {} : this.#request
-    const buffer = new PartitionBuffer(place, this.#host.builders.take(headers))
+    const buffer = new PartitionBuffer(writer, this.#host.builders.take(headers))
     if (this.#request.idempotency !== null) buffer.digest = this.#request.idempotency.bodySeed
     this.list.push(buffer)
     this.#byPartition[partition] = buffer

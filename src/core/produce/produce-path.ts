@@ -24,7 +24,7 @@ import {
   type IdempotencyKeyRequest,
   type RemoteIdempotencyKeys,
 } from '../remote/index.ts'
-import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import { TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
 import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLocks } from './idempotency.ts'
@@ -43,7 +43,7 @@ interface ProducePathContext {
   readonly autoCreates: boolean
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   /** Dependencies for forwarding batches to partitions that other brokers lead. */
   readonly pipes: RemoteAppendStreamContext
   readonly keys: RemoteIdempotencyKeys
@@ -75,13 +75,13 @@ export class ProduceService implements ProduceSessionDependencies {
   open(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const route = this.#context.routes.dataRouteOf(request.topic)
-    if (!(route instanceof TopicRoute)) return this.#openAfterLoadOrCreate(request, route)
+    if (!(route instanceof TopicRoutingTable)) return this.#openAfterLoadOrCreate(request, route)
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
     return this.#openOn(route, request, wasTopicCreatedFor(request))
   }
 
   #openOn(
-    route: TopicRoute,
+    route: TopicRoutingTable,
     request: ProduceRequest,
     created: boolean,
   ): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
@@ -108,7 +108,7 @@ export class ProduceService implements ProduceSessionDependencies {
   }
 
   #openGranted(
-    route: TopicRoute,
+    route: TopicRoutingTable,
     request: ProduceRequest,
     created: boolean,
   ): ProduceSession | Promise<ProduceSession | ProduceRefusal> {
@@ -126,7 +126,7 @@ export class ProduceService implements ProduceSessionDependencies {
   ): Promise<ProduceOutcome | ProduceRefusal> {
     if (!this.#context.isReady()) return { kind: 'closing' }
     const route = await this.#context.routes.openedRouteOf(request.topic)
-    if (!(route instanceof TopicRoute)) return route
+    if (!(route instanceof TopicRoutingTable)) return route
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
     const found = route.replica(request.partition) ?? this.openRemoteWriter(route, request.partition, request)
     if (found === null) return route.missingPartitionRefusal(request.partition)
@@ -166,7 +166,7 @@ export class ProduceService implements ProduceSessionDependencies {
   ): Promise<ProduceSession | ProduceRefusal> {
     if (refusal.kind === 'loading') {
       const route = await this.#context.routes.openedRouteOf(request.topic)
-      return route instanceof TopicRoute ? this.#openOn(route, request, wasTopicCreatedFor(request)) : route
+      return route instanceof TopicRoutingTable ? this.#openOn(route, request, wasTopicCreatedFor(request)) : route
     }
     if (refusal.kind !== 'unknown-topic' || !this.#context.autoCreates) return refusal
     if (request.partition !== null) return refusal
@@ -189,12 +189,12 @@ export class ProduceService implements ProduceSessionDependencies {
       return { kind: 'not-leader', topic: request.topic, leader: null }
     }
     const route = this.#context.routes.dataRouteOf(request.topic)
-    if (!(route instanceof TopicRoute)) return this.#context.isReady() ? route : { kind: 'closing' }
+    if (!(route instanceof TopicRoutingTable)) return this.#context.isReady() ? route : { kind: 'closing' }
     return this.#openOn(route, request, reply.kind === 'created')
   }
 
   async #sessionUnderKey(
-    first: TopicRoute,
+    first: TopicRoutingTable,
     request: ProduceRequest & { idempotency: IdempotencyKeyInfo },
     created: boolean,
   ): Promise<ProduceSession | ProduceRefusal> {
@@ -216,19 +216,22 @@ export class ProduceService implements ProduceSessionDependencies {
       const route = this.#context.isReady()
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
-      const held = route instanceof TopicRoute ? await this.#findPreviousAttempt(route, keyRequest) : route
+      const previousAttempt =
+        route instanceof TopicRoutingTable ? await this.#findPreviousAttempt(route, keyRequest) : route
       if (
-        route instanceof TopicRoute &&
-        held instanceof PreviousProduceAttempt &&
+        route instanceof TopicRoutingTable &&
+        previousAttempt instanceof PreviousProduceAttempt &&
         hasSamePartitionCount(route, topic)
       ) {
-        const lost = held.hasStoredRecords ? await this.#checkTransactionOutcome(request.transaction ?? null) : null
+        const lost = previousAttempt.hasStoredRecords
+          ? await this.#checkTransactionOutcome(request.transaction ?? null)
+          : null
         if (lost !== null) return lost
-        session = this.#sessionOn(route, request, created, held)
+        session = this.#sessionOn(route, request, created, previousAttempt)
         session.onEnd = release
         return session
       }
-      if ('kind' in held) return held
+      if ('kind' in previousAttempt) return previousAttempt
     } finally {
       if (session === null) release()
     }
@@ -242,7 +245,7 @@ export class ProduceService implements ProduceSessionDependencies {
   }
 
   /** Locks the idempotency key at the leader of the lowest partition, which all requests with this key use. */
-  #lockKey(route: TopicRoute, keyRequest: IdempotencyKeyRequest): Promise<(() => void) | ProduceRefusal> {
+  #lockKey(route: TopicRoutingTable, keyRequest: IdempotencyKeyRequest): Promise<(() => void) | ProduceRefusal> {
     const { topic } = route
     const lowest = topic.partitions[0]?.partition ?? 0
     if (!route.hasRemotePartitions || route.replica(lowest) !== null)
@@ -252,7 +255,7 @@ export class ProduceService implements ProduceSessionDependencies {
 
   /** Collects the records stored under the key from all partition leaders. */
   async #findPreviousAttempt(
-    route: TopicRoute,
+    route: TopicRoutingTable,
     keyRequest: IdempotencyKeyRequest,
   ): Promise<PreviousProduceAttempt | ProduceRefusal> {
     const { topic } = route
@@ -266,21 +269,21 @@ export class ProduceService implements ProduceSessionDependencies {
   }
 
   #sessionOn(
-    route: TopicRoute,
+    route: TopicRoutingTable,
     request: ProduceRequest,
     created: boolean,
-    held: PreviousProduceAttempt | null,
+    previousAttempt: PreviousProduceAttempt | null,
   ): ProduceSession {
-    const isRepeat = held !== null && held.hasStoredRecords
-    const routed = isRepeat ? route.asOf(held.partitionCount, held.firstAppendedAt) : route
+    const isRepeat = previousAttempt !== null && previousAttempt.hasStoredRecords
+    const routed = isRepeat ? route.asOf(previousAttempt.partitionCount, previousAttempt.firstAppendedAt) : route
     const { compression } = route.config
     const built: BatchCompression = compression === 'gzip' || compression === 'zstd' ? compression : 'none'
-    return new ProduceSession(this, request, routed, created, built, held)
+    return new ProduceSession(this, request, routed, created, built, previousAttempt)
   }
 
   // --- ProduceHost ---
 
-  route(topicId: TopicId): TopicRoute | null {
+  route(topicId: TopicId): TopicRoutingTable | null {
     return this.#context.routes.dataRoute(topicId)
   }
 
@@ -300,7 +303,7 @@ export class ProduceService implements ProduceSessionDependencies {
     return this.#stickyCounter++
   }
 
-  openRemoteWriter({ topic }: TopicRoute, partition: number, request: ProduceRequest): PartitionWriter | null {
+  openRemoteWriter({ topic }: TopicRoutingTable, partition: number, request: ProduceRequest): PartitionWriter | null {
     const { routes, pipes } = this.#context
     const isRemote = routes.forwardsPerPartition && topic.partitions.some((one) => one.partition === partition)
     return isRemote ? new RemoteAppendStream(pipes, topic, partition, request) : null
@@ -342,8 +345,8 @@ function wasTopicCreatedFor({ isTopicNew }: ProduceRequest): boolean {
 }
 
 /** Whether the route has the same topic id and partition count as when the key's lock was requested. */
-function hasSamePartitionCount(route: TopicRoute | RoutingRefusal, { id, nextPartition }: TopicImage): boolean {
-  return route instanceof TopicRoute && route.topic.id === id && route.topic.nextPartition === nextPartition
+function hasSamePartitionCount(route: TopicRoutingTable | RoutingRefusal, { id, nextPartition }: TopicImage): boolean {
+  return route instanceof TopicRoutingTable && route.topic.id === id && route.topic.nextPartition === nextPartition
 }
 
 /**

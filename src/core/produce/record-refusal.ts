@@ -3,7 +3,7 @@
 import { TTL_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { RecordFieldSpans } from '../record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 
 type RecordRefusal = Extract<ProduceRefusal, { record: number }>
 
@@ -12,7 +12,7 @@ type RecordRefusal = Extract<ProduceRefusal, { record: number }>
  * request. See `ProduceRequest` for `isCopy`.
  */
 export function validateRecordForTopic(
-  { topic: { name: topic }, config: { recordBytesMax: bytesMax, cleanup } }: TopicRoute,
+  { topic: { name: topic }, config: { recordBytesMax: bytesMax, cleanup } }: TopicRoutingTable,
   record: RecordFieldSpans,
   index: number,
   featureLevel: number,
@@ -27,7 +27,7 @@ export function validateRecordForTopic(
 /** Returns an error if the topic or the cluster does not support records with a TTL. */
 export function validateTtlSupport(
   topic: string,
-  cleanup: TopicRoute['config']['cleanup'],
+  cleanup: TopicRoutingTable['config']['cleanup'],
   record: number,
   featureLevel: number,
 ): RecordRefusal | null {

@@ -5,12 +5,12 @@ import type { TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import type {
   WakeReason,
-  PartitionResult,
+  PartitionProduceResult,
   ProduceRefusal,
   PartitionWriter,
   TransactionHandle,
 } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { BatchBuilderPool } from './builder-pool.ts'
 
 export interface ProduceRequest {
@@ -63,13 +63,13 @@ export interface ProduceOutcome {
   replayed: boolean
   /** Number of records stored by this request or by an earlier one with the same Idempotency-Key. */
   count: number
-  partitions: PartitionResult[]
+  partitions: PartitionProduceResult[]
   refusal: ProduceRefusal | null
   /** Index within the request of the first record that was not stored. Null if there was no error. */
   firstUnaccepted: number | null
 }
 
-export interface AppendedBatch extends PartitionResult {
+export interface AppendedBatch extends PartitionProduceResult {
   /** Index within the request of the batch's first record. */
   firstRecord: number
 }
@@ -82,11 +82,11 @@ export interface ProduceSessionDependencies {
   readonly featureLevel: number
   readonly builders: BatchBuilderPool
   /** Returns the topic's current route, or null if the topic was deleted. */
-  route(topicId: TopicId): TopicRoute | null
+  route(topicId: TopicId): TopicRoutingTable | null
   /** Returns a counter that increases with each sticky batch, to spread keyless records across partitions. */
   nextSticky(): number
   /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */
-  openRemoteWriter(route: TopicRoute, partition: number, request: ProduceRequest): PartitionWriter | null
+  openRemoteWriter(route: TopicRoutingTable, partition: number, request: ProduceRequest): PartitionWriter | null
   /**
    * Adds a partition to a transaction. Resolves to null once the partition is guaranteed to receive the transaction
    * marker, after which records may be appended.

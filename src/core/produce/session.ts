@@ -7,9 +7,9 @@
 
 import { assert } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { BatchCompression, BatchFields, RecordFieldSpans } from '../record/index.ts'
-import { mergePartitionResults, type PartitionResult, type ProduceRefusal } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { BatchCompression, BatchHeaderOptions, RecordFieldSpans } from '../record/index.ts'
+import { mergePartitionProduceResults, type PartitionProduceResult, type ProduceRefusal } from '../contracts/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import { AppendQueue } from './append-queue.ts'
 import type { PreviousProduceAttempt } from './idempotency.ts'
 import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
@@ -37,10 +37,10 @@ export class ProduceSession {
   constructor(
     host: ProduceSessionDependencies,
     request: ProduceRequest,
-    route: TopicRoute,
+    route: TopicRoutingTable,
     created: boolean,
     compression: BatchCompression,
-    held: PreviousProduceAttempt | null,
+    previousAttempt: PreviousProduceAttempt | null,
   ) {
     assert(request.producer === null || !request.streaming, 'batches of a stream depend on time, numbers must not')
     this.#host = host
@@ -48,9 +48,9 @@ export class ProduceSession {
     this.topic = route.topic
     this.created = created
     this.#compression = compression
-    this.#previousAttempt = held
+    this.#previousAttempt = previousAttempt
     this.#nowMs = host.nowMs()
-    this.#buffers = new PartitionBuffers(host, request, route, held)
+    this.#buffers = new PartitionBuffers(host, request, route, previousAttempt)
     this.#queue = new AppendQueue(host, request, route.topic, this.#buffers.list)
   }
 
@@ -61,7 +61,7 @@ export class ProduceSession {
 
   /** The partitions to which the records added so far were routed. */
   get partitions(): number[] {
-    return this.#buffers.list.map(({ writer: place }) => place.partition)
+    return this.#buffers.list.map(({ writer }) => writer.partition)
   }
 
   /** Sets a callback that runs for each committed batch, in append order within a partition. */
@@ -161,29 +161,30 @@ export class ProduceSession {
 
   #outcome(): ProduceOutcome {
     const { refusal, storedCount, hasAppended, firstUnaccepted } = this.#queue
-    const partitions: PartitionResult[] = []
+    const partitions: PartitionProduceResult[] = []
     let count = storedCount
-    const held = this.#previousAttempt
+    const previousAttempt = this.#previousAttempt
     for (const buffer of this.#buffers.list) {
-      const first = held?.resultOf(buffer.writer.partition) ?? null
+      const first = previousAttempt?.resultOf(buffer.writer.partition) ?? null
       const result =
         first !== null && buffer.result !== null
-          ? mergePartitionResults(first, buffer.result)
+          ? mergePartitionProduceResults(first, buffer.result)
           : (buffer.result ?? first)
       if (result !== null) partitions.push(result)
       if (first !== null) count += first.count
     }
     if (partitions.length > 1) partitions.sort((a, b) => a.partition - b.partition)
     // A buffered request is rejected entirely if the error occurred before its first append.
-    const firstNotKept = this.#request.streaming || hasAppended ? Math.min(firstUnaccepted, this.recordCount) : 0
+    const firstNotStored = this.#request.streaming || hasAppended ? Math.min(firstUnaccepted, this.recordCount) : 0
     return {
       topic: this.topic,
       created: this.created,
-      replayed: held !== null && held.hasStoredRecords && this.#freshCount === 0 && refusal === null,
+      replayed:
+        previousAttempt !== null && previousAttempt.hasStoredRecords && this.#freshCount === 0 && refusal === null,
       count,
       partitions,
       refusal,
-      firstUnaccepted: refusal === null ? null : firstNotKept,
+      firstUnaccepted: refusal === null ? null : firstNotStored,
     }
   }
 
@@ -204,7 +205,7 @@ export class ProduceSession {
   #finishBatch(buffer: PartitionBuffer): void {
     const { idempotency, producer } = this.#request
     const count = buffer.builder.recordCount
-    const fields: BatchFields = { compression: this.#compression }
+    const fields: BatchHeaderOptions = { compression: this.#compression }
     if (producer !== null) {
       fields.producerId = producer.id
       fields.producerEpoch = producer.epoch
@@ -234,7 +235,7 @@ export class ProduceSession {
 
   /** Updates the digest, and returns true if an earlier attempt has already stored this record. */
   #isAlreadyStored(
-    held: PreviousProduceAttempt,
+    previousAttempt: PreviousProduceAttempt,
     buffer: PartitionBuffer,
     source: Uint8Array,
     start: number,
@@ -242,28 +243,28 @@ export class ProduceSession {
   ): boolean {
     const digest = this.#host.codec.xxHash64(source.subarray(start, end), buffer.digest)
     const ordinal = buffer.ordinal++
-    if (!held.holds(buffer.writer.partition, ordinal)) {
+    if (!previousAttempt.includesRecord(buffer.writer.partition, ordinal)) {
       // Do not update the buffer's digest yet. If the record does not fit, the open batch is finished first, and the
       // digest of that batch must not include this record.
       this.#pendingDigest = digest
       return false
     }
     buffer.digest = digest
-    const expected = held.digestAt(buffer.writer.partition, ordinal)
-    if (expected !== null && expected !== digest) this.#refuseConflict(held)
+    const expected = previousAttempt.digestAt(buffer.writer.partition, ordinal)
+    if (expected !== null && expected !== digest) this.#refuseConflict(previousAttempt)
     return true
   }
 
   /** Reports a key conflict if the retry has fewer records than the earlier attempt stored. */
   #checkRetryLength(): void {
-    const held = this.#previousAttempt
-    if (held === null || !held.hasStoredRecords) return
+    const previousAttempt = this.#previousAttempt
+    if (previousAttempt === null || !previousAttempt.hasStoredRecords) return
     const reached = new Map<number, number>()
     for (const buffer of this.#buffers.list) reached.set(buffer.writer.partition, buffer.ordinal)
-    if (!held.isCoveredBy(reached)) this.#refuseConflict(held)
+    if (!previousAttempt.isCoveredBy(reached)) this.#refuseConflict(previousAttempt)
   }
 
-  #refuseConflict(held: PreviousProduceAttempt): void {
-    this.#queue.refuse({ kind: 'key-conflict', first: held.results() }, 0)
+  #refuseConflict(previousAttempt: PreviousProduceAttempt): void {
+    this.#queue.refuse({ kind: 'key-conflict', first: previousAttempt.results() }, 0)
   }
 }

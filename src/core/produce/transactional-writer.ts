@@ -64,8 +64,8 @@ export class TransactionalPartitionWriter implements PartitionWriter {
     return Promise.resolve()
   }
 
-  refusalOf(fate: Parameters<PartitionWriter['refusalOf']>[0]): ProduceRefusal {
-    return this.#writer.refusalOf(fate)
+  refusalOf(outcome: Parameters<PartitionWriter['refusalOf']>[0]): ProduceRefusal {
+    return this.#writer.refusalOf(outcome)
   }
 
   end(): void {

@@ -4,16 +4,16 @@
 
 import { isBugInjected } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Events } from '../ports/index.ts'
+import type { Clock, EventLogger } from '../ports/index.ts'
 import type { DeadLetterGroup, QueueState } from './machine/queue.ts'
-import type { QueueName } from './machine/commands.ts'
-import type { QueueFeedCoordinator } from './queue-feed.ts'
+import type { QueueId } from './machine/commands.ts'
+import type { QueueDispatcherCoordinator } from './queue-feed.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext {
   readonly timers: Timers
   readonly clock: Clock
-  readonly events: Events
+  readonly events: EventLogger
 }
 
 /** Maximum number of groups of dead records that are copied concurrently. */
@@ -26,7 +26,7 @@ const BACKOFF_MS_MIN = 10
 const BACKOFF_MS_MAX = 1_000
 
 export class DeadLetterWriter {
-  readonly #coordinator: QueueFeedCoordinator
+  readonly #coordinator: QueueDispatcherCoordinator
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
   /**
@@ -34,27 +34,27 @@ export class DeadLetterWriter {
    */
   readonly #copying = new Map<string, boolean>()
 
-  constructor(coordinator: QueueFeedCoordinator, context: DeadLetterWriterContext) {
+  constructor(coordinator: QueueDispatcherCoordinator, context: DeadLetterWriterContext) {
     this.#coordinator = coordinator
     this.#context = context
     this.#copier = new RecordCopier(context)
   }
 
   /** Starts copying a queue's dead records. Called when records of the queue have died. */
-  copy(key: string, name: QueueName): void {
+  copy(key: string, name: QueueId): void {
     const isCopying = this.#copying.has(key)
     this.#copying.set(key, isCopying)
     if (isCopying) return
     void this.#copyAll(name)
       .catch((error: unknown) => this.#context.events.error('dead-letters-failed', { queue: key, why: String(error) }))
       .finally(() => {
-        const isAgain = this.#copying.get(key) === true
+        const needsAnotherPass = this.#copying.get(key) === true
         this.#copying.delete(key)
-        if (isAgain) this.copy(key, name)
+        if (needsAnotherPass) this.copy(key, name)
       })
   }
 
-  async #copyAll(name: QueueName): Promise<void> {
+  async #copyAll(name: QueueId): Promise<void> {
     for (let backoffMs = BACKOFF_MS_MIN; ;) {
       const queue = this.#coordinator.queue(name)
       const topic = queue?.record?.settings.deadLetter ?? null
@@ -84,8 +84,8 @@ export class DeadLetterWriter {
         copied[i][kind].map((offset) => ({ partition, offset, lease })),
       )
       if (receipts.length === 0) continue
-      const areThere = kind === 'copied'
-      const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, areThere })
+      const wereCopied = kind === 'copied'
+      const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, wereCopied })
       // A full disk fails immediately, so retrying without a backoff would block the event loop.
       if (noted.kind !== 'copies-kept') return false
     }
@@ -97,7 +97,7 @@ export class DeadLetterWriter {
     const { partition, records } = death
     const route = this.#context.fetchPath.route(topicId)
     if (route === null) return RETRY_LATER
-    const again = NARU_INJECT_BUGS && isBugInjected('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
+    const keySuffix = NARU_INJECT_BUGS && isBugInjected('copy-without-key') ? `/${this.#context.timers.nowMs()}` : ''
     const nowMs = this.#context.clock.now()
     const offsets = [...records.keys()]
     const result = await this.#copier.copy({
@@ -105,11 +105,11 @@ export class DeadLetterWriter {
       partition,
       offsets,
       isKept: true,
-      key: `dead/${topicId}/${name}/${partition}/${death.name}${again}`,
+      key: `dead/${topicId}/${name}/${partition}/${death.name}${keySuffix}`,
       copyOf: ({ offset }) => {
         const { attempts, reason } = records.get(offset)!
-        const place = { topic: route.topic.name, partition, offset, queue: name }
-        return { topic, headers: headersOf(place, attempts, reason, nowMs) }
+        const position = { topic: route.topic.name, partition, offset, queue: name }
+        return { topic, headers: headersOf(position, attempts, reason, nowMs) }
       },
     })
     if (result.kind === 'later') return RETRY_LATER

@@ -3,27 +3,27 @@
 // minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the topic has `deleteDone` disabled.
 
 import type { TopicId } from '../base/index.ts'
-import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
-import type { QueueName, QueueRefusal } from './machine/commands.ts'
+import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
+import type { QueueId, QueueRefusal } from './machine/commands.ts'
 import {
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
   MinOffsetTracker,
-  type RequiredOffsets,
-  type RequiredOffsetsRequest,
+  type MinRequiredOffsets,
+  type MinRequiredOffsetsRequest,
 } from '../coordinator/index.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
 
 /** The coordinators of one internal topic, which report the offsets that their consumers still require. */
-export interface RequiredOffsetSources {
+export interface MinRequiredOffsetProviders {
   coordinated(): Iterable<{ readonly partition: number; readonly remoteCoordinator: NotCoordinatorRefusal | null }>
-  neededHere(ask: RequiredOffsetsRequest): Promise<RequiredOffsets | CoordinatorRefusal>
+  localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal>
 }
 
 export interface RecordTrimmerContext {
-  readonly groups: RequiredOffsetSources
-  readonly queues: RequiredOffsetSources
-  readonly askOther: QueueCommandSender
+  readonly groups: MinRequiredOffsetProviders
+  readonly queues: MinRequiredOffsetProviders
+  readonly callRemoteCoordinator: QueueCommandSender
   readonly timers: Timers
   /** Trims a partition below `beforeOffset`. Resolves to false if that is currently not possible. */
   readonly trim: (topicId: TopicId, partition: number, beforeOffset: number) => Promise<boolean>
@@ -33,7 +33,7 @@ const TRIM_AFTER_MS = 5_000
 /** Recheck interval for a topic that is blocked by a consumer group or an unresponsive coordinator. */
 const RECHECK_INTERVAL_MS = 30_000
 
-export class AcknowledgedRecordTrimmer implements Expirable {
+export class AcknowledgedRecordTrimmer implements TimerListener {
   readonly #context: RecordTrimmerContext
   readonly #topics = new Set<TopicId>()
   /** Topics that must be rechecked even if their queues make no progress. */
@@ -69,7 +69,7 @@ export class AcknowledgedRecordTrimmer implements Expirable {
    * conflict.
    */
   async checkDeleteDoneConflict(
-    { topicId, queue }: QueueName,
+    { topicId, queue }: QueueId,
     deleteDone: boolean,
   ): Promise<QueueRefusal | CoordinatorRefusal | null> {
     const all = await this.#collectRequiredOffsets(topicId, 'queues')
@@ -120,18 +120,18 @@ export class AcknowledgedRecordTrimmer implements Expirable {
 
   async #collectRequiredOffsets(
     topicId: TopicId,
-    by: RequiredOffsetsRequest['by'],
-  ): Promise<RequiredOffsets | CoordinatorRefusal> {
-    const { askOther } = this.#context
-    const asked = this.#context[by]
-    const responses = [...asked.coordinated()].map(({ partition: coordinator, remoteCoordinator }) => {
-      const ask = { by, coordinator, topicId }
+    by: MinRequiredOffsetsRequest['by'],
+  ): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    const { callRemoteCoordinator } = this.#context
+    const provider = this.#context[by]
+    const responses = [...provider.coordinated()].map(({ partition: coordinator, remoteCoordinator }) => {
+      const request = { by, coordinator, topicId }
       return remoteCoordinator === null
-        ? asked.neededHere(ask)
-        : askOther(remoteCoordinator, { kind: 'needed-offsets', ...ask })
+        ? provider.localMinRequiredOffsets(request)
+        : callRemoteCoordinator(remoteCoordinator, { kind: 'needed-offsets', ...request })
     })
     const lowest = new MinOffsetTracker()
-    const queues: RequiredOffsets['queues'][number][] = []
+    const queues: MinRequiredOffsets['queues'][number][] = []
     for (const response of await Promise.all(responses)) {
       if (response.kind !== 'needed') return response
       for (const { partition, offset } of response.offsets) lowest.add(partition, offset)

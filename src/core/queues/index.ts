@@ -1,20 +1,20 @@
 export type {
   AppendTimeRange,
-  PartitionDelivery,
+  LeasedPartitionRecords,
   QueueDelivery,
   DescribedQueue,
-  QueuesRefusal,
+  QueueServiceRefusal,
   QueueReceiveRequest,
 } from './requests.ts'
 export type {
   UnacknowledgedState,
   QueueCommand,
-  QueueName,
+  QueueId,
   QueueReply,
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
-export { buildLeaseName } from './machine/lease-name.ts'
+export { buildLeaseId } from './machine/lease-name.ts'
 export { QueueMachine } from './machine/queue-machine.ts'
 export { queueRecordCodec } from './machine/records.ts'
 export type { QueueSettings } from './machine/settings.ts'

@@ -7,7 +7,7 @@ import type { Random } from '../ports/index.ts'
 /** Length of a name. Each character carries 5 random bits. */
 const LEASE_NAME_CHARS = 16
 
-export function newLeaseName(random: Random): string {
+export function generateLeaseId(random: Random): string {
   const bytes = new Uint8Array(LEASE_NAME_CHARS)
   random.fill(bytes)
   return toBase32Letters(bytes)

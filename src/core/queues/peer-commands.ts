@@ -4,19 +4,19 @@ import { schema } from '../base/index.ts'
 import type {
   RemoteCoordinatorCall,
   PeerProtocol,
-  RequiredOffsets,
-  RequiredOffsetsRequest,
+  MinRequiredOffsets,
+  MinRequiredOffsetsRequest,
 } from '../coordinator/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 import { QUEUE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isCount, isTopicIdField, oneOf } = schema
 
-type QueuePeerCommand = { readonly kind: 'needed-offsets' } & RequiredOffsetsRequest
+type QueuePeerCommand = { readonly kind: 'needed-offsets' } & MinRequiredOffsetsRequest
 
 export type QueueCommandSender = RemoteCoordinatorCall<
   QueuePeerCommand,
-  { 'needed-offsets': RequiredOffsets | CoordinatorRefusal }
+  { 'needed-offsets': MinRequiredOffsets | CoordinatorRefusal }
 >
 
 export const QUEUE_PROTOCOL: PeerProtocol<QueuePeerCommand> = {

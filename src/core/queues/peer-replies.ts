@@ -1,12 +1,12 @@
 // Checks for the replies to the commands in `peer-commands.ts`.
 
 import { limits, schema } from '../base/index.ts'
-import type { ReplySchemasByKind, RequiredOffsets } from '../coordinator/index.ts'
+import type { ReplySchemasByKind, MinRequiredOffsets } from '../coordinator/index.ts'
 import { isPeerText } from '../remote/index.ts'
 
 const { isBoolean, isCount, isPartitionNumber, listOf, objectWith } = schema
 
-export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<RequiredOffsets> = {
+export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<MinRequiredOffsets> = {
   needed: {
     offsets: listOf(objectWith({ partition: isPartitionNumber, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
     queues: listOf(objectWith({ queue: isPeerText, deletesDone: isBoolean }), limits.QUEUES_MAX),

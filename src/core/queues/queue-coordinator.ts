@@ -4,10 +4,10 @@
 
 import { limits } from '../base/index.ts'
 import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
-import type { Expirable, TimerHandle } from '../timers/index.ts'
-import type { Events } from '../ports/index.ts'
+import type { TimerListener, TimerHandle } from '../timers/index.ts'
+import type { EventLogger } from '../ports/index.ts'
 import type { QueueState } from './machine/queue.ts'
-import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
+import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
 import { type QueueRecord, queueRecordCodec } from './machine/records.ts'
 import {
@@ -15,28 +15,28 @@ import {
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
   MinOffsetTracker,
-  type RequiredOffsets,
+  type MinRequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
-import type { Replica, TopicRoute } from '../replicas/index.ts'
+import type { Replica, TopicRoutingTable } from '../replicas/index.ts'
 import type {
   QueueDelivery,
   UnacknowledgedPartitionRecords,
   UnacknowledgedRecordStatus,
   QueuePeekRequest,
-  QueueAddress,
-  QueuesRefusal,
+  QualifiedQueueName,
+  QueueServiceRefusal,
   QueueReceiveRequest,
 } from './requests.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
 import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import { type QueueFeedCoordinator, QueueFeed, type QueueFeedContext } from './queue-feed.ts'
+import { type QueueDispatcherCoordinator, QueueDispatcher, type QueueDispatcherContext } from './queue-feed.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
-export interface QueueCoordinatorContext extends QueueFeedContext, DeadLetterWriterContext, QueueMachineOptions {
-  readonly events: Events
+export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, QueueMachineOptions {
+  readonly events: EventLogger
   readonly pen: StateBatchEncoder
   readonly trimmer: AcknowledgedRecordTrimmer
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
@@ -49,14 +49,14 @@ const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
 const IDLE_FEED_CHECK_MS = 30_000
 
-export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
+export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListener {
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
   /** The most recently loaded state machine. */
   #machine: QueueMachine | null = null
-  readonly #feeds = new Map<string, QueueFeed>()
+  readonly #feeds = new Map<string, QueueDispatcher>()
   readonly #deadLetters: DeadLetterWriter
-  readonly #goneRecords: TrimmedRecordSweeper
+  readonly #trimmedRecordSweeper: TrimmedRecordSweeper
   #idleTimer: TimerHandle | null = null
   #isRefreshing = false
   /** Whether topics have changed since the current refresh started. */
@@ -65,7 +65,7 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
   constructor(replica: Replica, context: QueueCoordinatorContext) {
     this.#context = context
     this.#deadLetters = new DeadLetterWriter(this, context)
-    this.#goneRecords = new TrimmedRecordSweeper(this, context, () => this.views())
+    this.#trimmedRecordSweeper = new TrimmedRecordSweeper(this, context, () => this.views())
     const { clock, timers, events, pen, notCoordinator, hasLease } = context
     this.#coordinator = new Coordinator({
       topic: QUEUES_TOPIC,
@@ -107,61 +107,61 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
    * Returns the lowest unacknowledged offset in each partition of a topic across its queues. Dead records count,
    * because they can be redriven.
    */
-  async needed({ id, partitions }: TopicImage): Promise<RequiredOffsets | CoordinatorRefusal> {
+  async needed({ id, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })
     if (listed.kind !== 'listed') return listed as CoordinatorRefusal
     const lowest = new MinOffsetTracker()
     for (const { places } of listed.views) {
-      const begun = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
+      const begun = new Map(places.map((position) => [position.partition, position.firstHeld ?? position.nextOffset]))
       for (const { partition } of partitions) lowest.add(partition, begun.get(partition) ?? 0)
     }
     const queues = listed.views.map(({ queue, settings }) => ({ queue, deletesDone: settings.deleteDone }))
     return { kind: 'needed', offsets: lowest.all(), queues }
   }
 
-  queue(name: QueueName): QueueState | null {
+  queue(name: QueueId): QueueState | null {
     return this.#coordinator.hasEnded ? null : (this.#machine?.queue(name) ?? null)
   }
 
   /** Resolves when records are available and their leases are committed, or when the receiver's deadline passes. */
-  receive(name: QueueName, ask: QueueReceiveRequest): Promise<QueueDelivery | QueuesRefusal> {
+  receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
-    if (feed === undefined) this.#feeds.set(key, (feed = new QueueFeed(name, this, this.#context)))
+    if (feed === undefined) this.#feeds.set(key, (feed = new QueueDispatcher(name, this, this.#context)))
     const { timers } = this.#context
     this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
-    return feed.receive(ask)
+    return feed.receive(request)
   }
 
   /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
   async peek(
-    route: TopicRoute,
-    name: QueueName,
-    ask: Omit<QueuePeekRequest, keyof QueueAddress>,
+    route: TopicRoutingTable,
+    name: QueueId,
+    request: Omit<QueuePeekRequest, keyof QualifiedQueueName>,
   ): Promise<UnacknowledgedPartitionRecords[]> {
     const { fetchPath } = this.#context
     const parts: UnacknowledgedPartitionRecords[] = []
-    let { recordsMax } = ask
+    let { recordsMax } = request
     // Always allow at least one record.
-    let bytesMax = Math.max(1, ask.bytesMax)
+    let bytesMax = Math.max(1, request.bytesMax)
     const endOf = await this.#timerExpiryLookup(name)
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
       const { partition } = at
-      const offsets = at.offsetsIn(ask.state, recordsMax)
+      const offsets = at.offsetsIn(request.state, recordsMax)
       while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
         const bounds = { recordsMax, bytesMax, takesExpired: true }
-        const cut = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
-        if (cut === null) break
-        recordsMax -= cut.offsets.length
-        bytesMax -= cut.bytes
-        const behind = offsets.findIndex((offset) => offset >= cut.nextOffset)
+        const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
+        if (slicer === null) break
+        recordsMax -= slicer.offsets.length
+        bytesMax -= slicer.bytes
+        const behind = offsets.findIndex((offset) => offset >= slicer.nextOffset)
         offsets.splice(0, behind < 0 ? offsets.length : behind)
-        const held = new Map<number, UnacknowledgedRecordStatus>()
-        for (const offset of cut.offsets) {
+        const unacknowledged = new Map<number, UnacknowledgedRecordStatus>()
+        for (const offset of slicer.offsets) {
           const known = at.at(offset)
-          if (known?.state === ask.state) held.set(offset, { ...known, until: endOf(known.timer) })
+          if (known?.state === request.state) unacknowledged.set(offset, { ...known, until: endOf(known.timer) })
         }
-        parts.push({ partition, held, batches: cut.batches })
+        parts.push({ partition, held: unacknowledged, batches: slicer.batches })
       }
     }
     return parts
@@ -171,7 +171,7 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
    * Returns the wall-clock time at which the earliest lease or backoff in these partitions ends, or null if there is
    * none.
    */
-  async earliestTimerExpiry(name: QueueName, partitions: readonly number[]): Promise<number | null> {
+  async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
     const endOf = await this.#timerExpiryLookup(name)
     let first = Infinity
     for (const [timer, blocks] of this.queue(name)?.timers ?? []) {
@@ -182,7 +182,7 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
     return first === Infinity ? null : first
   }
 
-  async #timerExpiryLookup(name: QueueName): Promise<(timer: string | null) => number | null> {
+  async #timerExpiryLookup(name: QueueId): Promise<(timer: string | null) => number | null> {
     const times = await this.#coordinator.timerTimes()
     const queue = this.queue(name)
     return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))
@@ -193,8 +193,8 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
    * seen `limit` deliverable ones.
    */
   async findUndeliverable(
-    route: TopicRoute,
-    name: QueueName,
+    route: TopicRoutingTable,
+    name: QueueId,
     { limit, from, until }: DeadRecordRange,
   ): Promise<SettleDeadRecordsCommand['gone']> {
     const findUndeliverable = new Map<number, ReadonlySet<number>>()
@@ -207,11 +207,11 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
       findUndeliverable.set(partition, missing)
       while (offsets.length > 0 && left > 0) {
         const bounds = { recordsMax: left, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
-        const cut = await readRecordsAtOffsets(this.#context.fetchPath, route, partition, offsets, bounds)
-        if (cut === null) break
-        const found = new Set(cut.offsets)
-        for (const offset of offsets) if (offset < cut.nextOffset && !found.has(offset)) missing.add(offset)
-        offsets = offsets.filter((offset) => offset >= cut.nextOffset)
+        const slicer = await readRecordsAtOffsets(this.#context.fetchPath, route, partition, offsets, bounds)
+        if (slicer === null) break
+        const found = new Set(slicer.offsets)
+        for (const offset of offsets) if (offset < slicer.nextOffset && !found.has(offset)) missing.add(offset)
+        offsets = offsets.filter((offset) => offset >= slicer.nextOffset)
         left -= found.size
       }
     }
@@ -258,7 +258,7 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
     for (const [key, name] of this.#machine.takeDied()) {
       this.#deadLetters.copy(key, name)
     }
-    this.#goneRecords.watch()
+    this.#trimmedRecordSweeper.watch()
     for (const { topicId } of this.#machine.takeProgressed()) this.#context.trimmer.progressed(topicId)
   }
 
@@ -269,7 +269,7 @@ export class QueueCoordinator implements QueueFeedCoordinator, Expirable {
   /** Stops accepting commands. Resolves when every appended record is committed or lost. */
   async close(): Promise<void> {
     if (this.#idleTimer !== null) this.#context.timers.cancel(this.#idleTimer)
-    this.#goneRecords.close()
+    this.#trimmedRecordSweeper.close()
     await this.#coordinator.close()
     this.#wakeAll()
     for (const feed of this.#feeds.values()) feed.close()

@@ -3,7 +3,7 @@
 
 import { type FetchSessionDependencies, OldestUnreadTimestampCache } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 import type { QueueView } from './machine/commands.ts'
 import type { DescribedQueue, QueuePartitionDescription } from './requests.ts'
 
@@ -16,12 +16,12 @@ const NO_UNACKNOWLEDGED_RECORDS = {
 }
 
 export class QueueDescriber {
-  readonly #routes: TopicRoutes
+  readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies
   /** Caches append times for metrics, which request the same offsets repeatedly. */
   readonly #times: OldestUnreadTimestampCache
 
-  constructor(routes: TopicRoutes, fetchPath: FetchSessionDependencies) {
+  constructor(routes: TopicRouter, fetchPath: FetchSessionDependencies) {
     this.#routes = routes
     this.#fetchPath = fetchPath
     this.#times = new OldestUnreadTimestampCache(fetchPath)
@@ -54,14 +54,14 @@ export class QueueDescriber {
   /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */
   async #withBacklog(view: QueueView): Promise<CountedQueue> {
     const topic = this.#routes.image.topicById(view.topicId)
-    const known = new Map(view.places.map((place) => [place.partition, place]))
-    const places = (topic?.partitions ?? []).map(async ({ partition }): Promise<QueuePartitionDescription> => {
-      const place = known.get(partition) ?? { partition, nextOffset: 0, ...NO_UNACKNOWLEDGED_RECORDS }
+    const known = new Map(view.places.map((position) => [position.partition, position]))
+    const positions = (topic?.partitions ?? []).map(async ({ partition }): Promise<QueuePartitionDescription> => {
+      const position = known.get(partition) ?? { partition, nextOffset: 0, ...NO_UNACKNOWLEDGED_RECORDS }
       const end = await fetchOffsetBounds(this.#fetchPath, view.topicId, partition)
-      if ('kind' in end) return { ...place, backlog: null }
-      return { ...place, backlog: Math.max(0, end.visibleEnd - Math.max(place.nextOffset, end.logStartOffset)) }
+      if ('kind' in end) return { ...position, backlog: null }
+      return { ...position, backlog: Math.max(0, end.visibleEnd - Math.max(position.nextOffset, end.logStartOffset)) }
     })
-    return { ...view, places: await Promise.all(places) }
+    return { ...view, places: await Promise.all(positions) }
   }
 
   /** Adds to each queue the append time of its oldest record that is neither acknowledged nor dead. */

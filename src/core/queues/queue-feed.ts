@@ -4,52 +4,52 @@
 
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Random } from '../ports/index.ts'
-import { buildLeaseName } from './machine/lease-name.ts'
+import { buildLeaseId } from './machine/lease-name.ts'
 import type { QueueState } from './machine/queue.ts'
-import type { QueueCommand, QueueName, QueueReply } from './machine/commands.ts'
+import type { QueueCommand, QueueId, QueueReply } from './machine/commands.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
-import { WaitList } from '../contracts/index.ts'
-import type { PartitionDelivery, QueueDelivery, QueuesRefusal, QueueReceiveRequest } from './requests.ts'
-import { newLeaseName } from './lease-name.ts'
-import { type LeaseCandidates, QueueSource, type QueueSourceContext } from './queue-source.ts'
+import { FetchWaitList } from '../contracts/index.ts'
+import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from './requests.ts'
+import { generateLeaseId } from './lease-name.ts'
+import { type LeaseCandidates, QueueRecordPrefetcher, type QueueRecordPrefetcherContext } from './queue-source.ts'
 
-export interface QueueFeedContext extends QueueSourceContext {
+export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
   readonly clock: Clock
   readonly random: Random
 }
 
 /** The coordinator operations that a queue feed depends on. */
-export interface QueueFeedCoordinator {
+export interface QueueDispatcherCoordinator {
   /** Returns the applied state of a queue, or null if it does not exist. */
-  queue(name: QueueName): QueueState | null
+  queue(name: QueueId): QueueState | null
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal>
 }
 
 const RECEIVERS_PER_ROUND = 64
 /** Retry interval for ready records that could not be read. */
 const READ_RETRY_INTERVAL_MS = 1_000
-const NO_PARTS: readonly PartitionDelivery[] = []
+const NO_PARTS: readonly LeasedPartitionRecords[] = []
 
 /** A receive request that waits first for records and then for its leases to commit. */
 interface Receiver {
   readonly ask: QueueReceiveRequest
-  readonly respond: (respond: QueueDelivery | QueuesRefusal) => void
+  readonly respond: (respond: QueueDelivery | QueueServiceRefusal) => void
   /** Whether the request has been completed or its client has disconnected. */
   isFinished: boolean
 }
 
-export class QueueFeed {
-  readonly #name: QueueName
-  readonly #context: QueueFeedContext
-  readonly #coordinator: QueueFeedCoordinator
+export class QueueDispatcher {
+  readonly #name: QueueId
+  readonly #context: QueueDispatcherContext
+  readonly #coordinator: QueueDispatcherCoordinator
   #receivers: Receiver[] = []
-  readonly #waitList = new WaitList()
-  #source: QueueSource | null = null
+  readonly #waitList = new FetchWaitList()
+  #source: QueueRecordPrefetcher | null = null
   #isRunning = false
 
-  constructor(name: QueueName, coordinator: QueueFeedCoordinator, context: QueueFeedContext) {
+  constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: QueueDispatcherContext) {
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context
@@ -60,7 +60,7 @@ export class QueueFeed {
     return !this.#isRunning
   }
 
-  receive(ask: QueueReceiveRequest): Promise<QueueDelivery | QueuesRefusal> {
+  receive(ask: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
     return new Promise((resolve) => {
       const receiver: Receiver = { ask, respond: resolve, isFinished: false }
       this.#receivers.push(receiver)
@@ -102,37 +102,37 @@ export class QueueFeed {
     this.#isRunning = false
   }
 
-  #respond(receiver: Receiver, answer: QueueDelivery | QueuesRefusal): void {
+  #respond(receiver: Receiver, response: QueueDelivery | QueueServiceRefusal): void {
     receiver.isFinished = true
-    receiver.respond(answer)
+    receiver.respond(response)
   }
 
-  #rejectAll(refusal: QueuesRefusal): void {
+  #rejectAll(refusal: QueueServiceRefusal): void {
     for (const receiver of this.#receivers.splice(0)) this.#respond(receiver, refusal)
   }
 
   // --- delivery rounds -----------------------------------------------------------------------------------------------
 
   /** Runs one round. Resolves to an error if no receiver can be served, or otherwise to null. */
-  async #round(): Promise<QueuesRefusal | null> {
+  async #round(): Promise<QueueServiceRefusal | null> {
     const queue = this.#coordinator.queue(this.#name)
     if (queue === null) {
       // `describe` waits for the coordinator to load. It then finds the queue, or reports that it is unknown or
       // coordinated by another broker.
       const known = await this.#coordinator.submit({ kind: 'describe', ...this.#name })
-      return known.kind === 'described' ? null : (known as QueuesRefusal)
+      return known.kind === 'described' ? null : (known as QueueServiceRefusal)
     }
     const { settings } = queue.record!
     // A recreated or reloaded queue may have different positions, so reopen the source.
     if (this.#source?.queue !== queue) this.close()
-    const source = this.#source ?? (await QueueSource.open(queue, this.#context, this.#waitList))
-    if (!(source instanceof QueueSource)) return { kind: 'unreadable', refusal: source }
+    const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
+    if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
     this.#source = source
     const receivers = this.#receivers.splice(0, RECEIVERS_PER_ROUND)
     let recordsMax = 0
     for (const { ask } of receivers) recordsMax += ask.recordsMax
     source.syncWithQueue(queue, settings, recordsMax)
-    const leasing: Promise<QueuesRefusal | null>[] = []
+    const leasing: Promise<QueueServiceRefusal | null>[] = []
     for (const [i, receiver] of receivers.entries()) {
       const found = await this.#findFor(receiver, queue, source)
       if (found.length === 0) {
@@ -147,7 +147,11 @@ export class QueueFeed {
     return refusals.find((refusal) => refusal !== null) ?? null
   }
 
-  async #findFor({ ask }: Receiver, queue: QueueState, source: QueueSource): Promise<readonly LeaseCandidates[]> {
+  async #findFor(
+    { ask }: Receiver,
+    queue: QueueState,
+    source: QueueRecordPrefetcher,
+  ): Promise<readonly LeaseCandidates[]> {
     const all: LeaseCandidates[] = []
     let { recordsMax } = ask
     // Always allow at least one record.
@@ -170,19 +174,19 @@ export class QueueFeed {
     queue: QueueState,
     settings: QueueSettings,
     all: readonly LeaseCandidates[],
-  ): Promise<QueuesRefusal | null> {
+  ): Promise<QueueServiceRefusal | null> {
     const { isDone, leaseMs = settings.leaseMs } = receiver.ask
-    const parts: PartitionDelivery[] = []
-    let refusal: QueuesRefusal | null = null
-    const leasing = all.map(async ({ partition, recordsMax, again, gone, expired, next, batches }) => {
-      const lease = buildLeaseName(queue, partition, newLeaseName(this.#context.random))
+    const parts: LeasedPartitionRecords[] = []
+    let refusal: QueueServiceRefusal | null = null
+    const leasing = all.map(async ({ partition, recordsMax, redeliveries, gone, expired, next, batches }) => {
+      const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
       const leasedUntil = this.#context.clock.now() + leaseMs
-      const taking = { partition, lease, leaseMs, isDone, recordsMax, again, gone, expired, next }
+      const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next }
       const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
       // The source's position no longer matches the state machine, so it must be reopened.
       if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
       if (reply.kind !== 'taken') {
-        if (reply.kind !== 'moved') refusal ??= reply as QueuesRefusal
+        if (reply.kind !== 'moved') refusal ??= reply as QueueServiceRefusal
         return
       }
       if (reply.records.length === 0) return
@@ -197,7 +201,7 @@ export class QueueFeed {
     return refusal
   }
 
-  async #releaseLeases(parts: readonly PartitionDelivery[]): Promise<void> {
+  async #releaseLeases(parts: readonly LeasedPartitionRecords[]): Promise<void> {
     for (const { partition, lease, attempts } of parts) {
       const receipts = [...attempts.keys()].map((offset) => ({ partition, offset, lease }))
       const settling = { timer: lease, receipts, settlement: { kind: 'release' } } as const
@@ -206,7 +210,7 @@ export class QueueFeed {
   }
 
   /** Sends empty responses to receivers whose deadline has passed, then waits until records may be available. */
-  async #park(source: QueueSource): Promise<QueuesRefusal | null> {
+  async #park(source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
     const { problem } = source
     if (problem !== null) {
       this.close()
@@ -222,14 +226,14 @@ export class QueueFeed {
     return (await source.wait(deadlineMs)) === 'closing' ? { kind: 'closing' } : null
   }
 
-  #delivery(parts: readonly PartitionDelivery[]): QueueDelivery {
+  #delivery(parts: readonly LeasedPartitionRecords[]): QueueDelivery {
     const queue = this.#coordinator.queue(this.#name)
     const source = this.#source
     let ready = queue === null || source === null ? 0 : source.backlogOf(queue)
     let waiting = 0
-    for (const { held } of queue?.partitions.values() ?? []) {
-      ready += held.ready
-      waiting += held.waiting
+    for (const { unacknowledgedCounts } of queue?.partitions.values() ?? []) {
+      ready += unacknowledgedCounts.ready
+      waiting += unacknowledgedCounts.waiting
     }
     return { kind: 'delivery', parts, full: [...(source?.full ?? [])], ready, waiting }
   }

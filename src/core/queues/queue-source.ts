@@ -4,16 +4,16 @@
 //
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
-import type { Budget } from '../base/index.ts'
+import type { WeightedSemaphore } from '../base/index.ts'
 import type { NextDeliverableRecords } from './machine/commands.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
-import type { FetchPosition, WaitList, FetchRefusal } from '../contracts/index.ts'
+import type { FetchPosition, FetchWaitList, FetchRefusal } from '../contracts/index.ts'
 import { type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import {
   type RecordSlice,
   type RecordSlicer,
-  type RecordSelection,
+  type RecordSliceOptions,
   readIntoRecordSlicer,
   readRecordsAtOffsets,
   fetchRequestAtOffset,
@@ -27,7 +27,7 @@ export interface LeaseCandidates {
   readonly batches: readonly Uint8Array[]
   readonly count: number
   readonly bytes: number
-  readonly again: readonly number[]
+  readonly redeliveries: readonly number[]
   /** Offsets that are ready for redelivery but no longer exist in the topic. */
   readonly gone: readonly number[]
   /** Offsets whose TTL has expired, if the queue treats expired records as dead. */
@@ -45,13 +45,13 @@ const READS_PER_YIELD = 4
 const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
 
-export interface QueueSourceContext {
+export interface QueueRecordPrefetcherContext {
   readonly fetchPath: FetchSessionDependencies
   /** Budget for bytes that were read but not delivered, shared by all queues of this broker. */
-  readonly readAhead: Budget
+  readonly readAhead: WeightedSemaphore
 }
 
-export class QueueSource {
+export class QueueRecordPrefetcher {
   /** The queue state from whose positions this source was opened. */
   readonly queue: QueueState
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
@@ -62,7 +62,7 @@ export class QueueSource {
   readonly #expectedOffsets: Map<number, number>
   /** The unconsumed remainder of the last read at each position. */
   readonly #buffers = new Map<FetchPosition, RecordSlicer>()
-  readonly #readAhead: Budget
+  readonly #readAhead: WeightedSemaphore
   /** For each partition, the offsets that are ready for redelivery and have not been proposed yet. */
   readonly #ready = new Map<number, number[]>()
   #tags: ReadonlySet<string> | null = null
@@ -73,7 +73,7 @@ export class QueueSource {
 
   private constructor(
     queue: QueueState,
-    { fetchPath, readAhead }: QueueSourceContext,
+    { fetchPath, readAhead }: QueueRecordPrefetcherContext,
     session: FetchSession,
     expectedOffsets: Map<number, number>,
   ) {
@@ -87,9 +87,9 @@ export class QueueSource {
   /** Opens a source at the queue's positions. The caller wakes `waitList` for events other than new records. */
   static async open(
     queue: QueueState,
-    context: QueueSourceContext,
-    waitList: WaitList,
-  ): Promise<QueueSource | FetchRefusal> {
+    context: QueueRecordPrefetcherContext,
+    waitList: FetchWaitList,
+  ): Promise<QueueRecordPrefetcher | FetchRefusal> {
     const { fetchPath: host } = context
     const { topicId } = queue.name
     const route = host.route(topicId)
@@ -100,7 +100,7 @@ export class QueueSource {
       const offset = queue.partitions.get(partition)?.nextOffset ?? 0
       const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, offset))
       if (!('reader' in position)) {
-        for (const { reader: place } of positions) place.leave()
+        for (const { reader } of positions) reader.leave()
         return position
       }
       expectedOffsets.set(partition, offset)
@@ -108,7 +108,7 @@ export class QueueSource {
     }
     const session = new FetchSession(host, positions, [route], true, waitList)
     session.includesExpired = true
-    return new QueueSource(queue, context, session, expectedOffsets)
+    return new QueueRecordPrefetcher(queue, context, session, expectedOffsets)
   }
 
   /**
@@ -120,8 +120,9 @@ export class QueueSource {
     this.#takesExpired = deadLetterExpired
     this.#tags = tags.length === 0 ? null : new Set(tags)
     this.#ready.clear()
-    for (const { partition, held } of queue.partitions.values()) {
-      if (held.ready > 0) this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax))
+    for (const { partition, unacknowledgedCounts } of queue.partitions.values()) {
+      if (unacknowledgedCounts.ready > 0)
+        this.#ready.set(partition, queue.readyIn(queue.partition(partition), recordsMax))
     }
     this.full.clear()
     for (const position of this.#session.positions) {
@@ -152,10 +153,10 @@ export class QueueSource {
   /** Counts the unread offsets in the partitions that are not full. */
   backlogOf(queue: QueueState): number {
     let count = 0
-    for (const { reader: place, isUncommitted } of this.#session.positions) {
-      if (this.full.has(place.partition)) continue
-      const from = queue.partitions.get(place.partition)?.nextOffset ?? 0
-      count += Math.max(0, place.readableEnd(isUncommitted) - Math.max(from, place.startOffset))
+    for (const { reader, isUncommitted } of this.#session.positions) {
+      if (this.full.has(reader.partition)) continue
+      const from = queue.partitions.get(reader.partition)?.nextOffset ?? 0
+      count += Math.max(0, reader.readableEnd(isUncommitted) - Math.max(from, reader.startOffset))
     }
     return count
   }
@@ -193,19 +194,19 @@ export class QueueSource {
 
   // --- unread records ------------------------------------------------------------------------------------------------
 
-  async #findNext(wanted: RecordSelection, recordsMax: number): Promise<LeaseCandidates | null> {
+  async #findNext(wanted: RecordSliceOptions, recordsMax: number): Promise<LeaseCandidates | null> {
     const session = this.#session
     let reads = 0
     for (let position = session.ready(); position !== null || session.skipUnreadable(); position = session.ready()) {
       if (position === null) continue
-      const cut = await this.#bufferAt(position)
-      if (cut === null) continue
+      const slicer = await this.#bufferAt(position)
+      if (slicer === null) continue
       const { partition } = position.reader
       const from = this.#expectedOffsets.get(partition) ?? 0
-      const part = await cut.take(wanted)
-      session.advance(position, cut)
-      if (cut.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
-      const { nextOffset } = cut
+      const part = await slicer.take(wanted)
+      session.advance(position, slicer)
+      if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
+      const { nextOffset } = slicer
       if (part.offsets.length === 0 && nextOffset < from + SKIPPED_OFFSETS_MAX) {
         if (++reads % READS_PER_YIELD === 0) await session.yieldToEventLoop()
         continue
@@ -213,35 +214,35 @@ export class QueueSource {
       this.#expectedOffsets.set(partition, nextOffset)
       const { offsets, keyHashes } = part
       const next = { from, nextOffset, offsets, keyHashes }
-      return foundOf(partition, part, { recordsMax, again: [], gone: [], next })
+      return foundOf(partition, part, { recordsMax, redeliveries: [], gone: [], next })
     }
     return null
   }
 
   /** Returns the buffered remainder of the last read, or performs a new read. */
   async #bufferAt(position: FetchPosition): Promise<RecordSlicer | null> {
-    const { reader: place, offset } = position
+    const { reader, offset } = position
     const left = this.#buffers.get(position)
     // Discard the buffer if its records were trimmed. The age limit bounds how long records removed by compaction are
     // still delivered.
     const isFresh = left !== undefined && this.#host.monotonicMs() - left.readAtMs < READ_AHEAD_AGE_MS_MAX
-    if (isFresh && left.nextOffset === offset && offset >= place.startOffset) {
+    if (isFresh && left.nextOffset === offset && offset >= reader.startOffset) {
       this.#session.rotatePartition()
       return left
     }
     this.#releaseBuffer(position)
-    const cut = await readIntoRecordSlicer(this.#host, this.#session, position)
-    if (cut === null) return null
-    this.#buffers.set(position, cut)
-    this.#readAhead.take(cut.sizeBytes)
-    return cut
+    const slicer = await readIntoRecordSlicer(this.#host, this.#session, position)
+    if (slicer === null) return null
+    this.#buffers.set(position, slicer)
+    this.#readAhead.take(slicer.sizeBytes)
+    return slicer
   }
 
   #releaseBuffer(position: FetchPosition): void {
-    const cut = this.#buffers.get(position)
-    if (cut === undefined) return
+    const slicer = this.#buffers.get(position)
+    if (slicer === undefined) return
     this.#buffers.delete(position)
-    this.#readAhead.release(cut.sizeBytes)
+    this.#readAhead.release(slicer.sizeBytes)
   }
 
   // --- redeliveries --------------------------------------------------------------------------------------------------
@@ -254,24 +255,24 @@ export class QueueSource {
     queue: QueueState,
     partition: number,
     offsets: number[],
-    bounds: Pick<RecordSelection, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
+    bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
   ): Promise<LeaseCandidates | null> {
     const route = this.#host.route(queue.name.topicId)
     if (route?.has(partition) !== true || offsets.length === 0) return null
-    const cut = await readRecordsAtOffsets(this.#host, route, partition, offsets, bounds)
-    if (cut === null) return null
-    const behind = offsets.findIndex((offset) => offset >= cut.nextOffset)
-    const passed = offsets.splice(0, behind < 0 ? offsets.length : behind)
-    const again = new Set(cut.offsets)
-    const gone = passed.filter((offset) => !again.has(offset))
-    return foundOf(partition, cut, { recordsMax: bounds.recordsMax, again: cut.offsets, gone, next: null })
+    const slicer = await readRecordsAtOffsets(this.#host, route, partition, offsets, bounds)
+    if (slicer === null) return null
+    const behind = offsets.findIndex((offset) => offset >= slicer.nextOffset)
+    const skipped = offsets.splice(0, behind < 0 ? offsets.length : behind)
+    const redeliveries = new Set(slicer.offsets)
+    const gone = skipped.filter((offset) => !redeliveries.has(offset))
+    return foundOf(partition, slicer, { recordsMax: bounds.recordsMax, redeliveries: slicer.offsets, gone, next: null })
   }
 }
 
 function foundOf(
   partition: number,
   { batches, offsets, expired, bytes }: RecordSlice,
-  rest: Pick<LeaseCandidates, 'recordsMax' | 'again' | 'gone' | 'next'>,
+  rest: Pick<LeaseCandidates, 'recordsMax' | 'redeliveries' | 'gone' | 'next'>,
 ): LeaseCandidates {
   return { partition, batches, count: offsets.length - expired.length, bytes, expired, ...rest }
 }

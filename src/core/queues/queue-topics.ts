@@ -2,9 +2,9 @@
 // per-topic state.
 
 import type { QueueTopicLookup } from './machine/queue-machine.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 
-export function createQueueTopicLookup(routes: TopicRoutes): QueueTopicLookup {
+export function createQueueTopicLookup(routes: TopicRouter): QueueTopicLookup {
   return {
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     isRemoved(topicId, partition) {

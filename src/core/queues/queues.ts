@@ -5,7 +5,7 @@
 // A call for a queue that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
 // edge is responsible for forwarding the request.
 
-import { Budget, isInternalName, isValidResourceName, limits } from '../base/index.ts'
+import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../base/index.ts'
 import {
   ORDERED_QUEUES_FEATURE_LEVEL,
   QUEUES_FEATURE_LEVEL,
@@ -13,8 +13,8 @@ import {
   TTL_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Codec, Events, Random } from '../ports/index.ts'
-import type { QueueCommand, QueueName, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
+import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
+import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import {
   type CoordinatedService,
@@ -22,13 +22,13 @@ import {
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
-  type RequiredOffsets,
-  queryRequiredOffsets,
-  type RequiredOffsetsRequest,
+  type MinRequiredOffsets,
+  queryMinRequiredOffsets,
+  type MinRequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
 import type { FetchService, FetchSessionDependencies } from '../fetch/index.ts'
-import { TopicRoute, type TopicRoutes } from '../replicas/index.ts'
+import { TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import type { ProduceService } from '../produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { TransactionService } from '../transactions/index.ts'
@@ -39,15 +39,15 @@ import {
   type UnacknowledgedPartitionRecords,
   type QueuePeekRequest,
   type PutQueueRequest,
-  type QueueAddress,
-  type QueueStart,
-  type QueuesRefusal,
+  type QualifiedQueueName,
+  type QueueStartPosition,
+  type QueueServiceRefusal,
   type QueueReceiveRequest,
   type QueueSettleRequest,
   queueUpgradeRefusal,
 } from './requests.ts'
-import { type RequiredOffsetSources, AcknowledgedRecordTrimmer } from './done-trimmer.ts'
-import { newLeaseName } from './lease-name.ts'
+import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './done-trimmer.ts'
+import { generateLeaseId } from './lease-name.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
 import { QueueDescriber } from './queue-describer.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
@@ -60,11 +60,11 @@ export interface QueueServiceOptions extends CoordinatorRegistryContext {
   readonly schedules: ScheduleService
   readonly createTopic: (name: string) => Promise<unknown>
   readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
-  readonly groups: RequiredOffsetSources
-  readonly askOther: QueueCommandSender
+  readonly groups: MinRequiredOffsetProviders
+  readonly callRemoteCoordinator: QueueCommandSender
   readonly clock: Clock
   readonly codec: Codec
-  readonly events: Events
+  readonly events: EventLogger
   readonly timers: Timers
   readonly random: Random
   /** Whether this broker holds the lease that allows it to respond as a leader. */
@@ -74,7 +74,7 @@ export interface QueueServiceOptions extends CoordinatorRegistryContext {
 type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind }>
 
 export class QueueService implements CoordinatedService {
-  readonly #routes: TopicRoutes
+  readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
   readonly #timers: Timers
@@ -92,7 +92,7 @@ export class QueueService implements CoordinatedService {
     this.#trimmer = new AcknowledgedRecordTrimmer({
       queues: this,
       groups: options.groups,
-      askOther: options.askOther,
+      callRemoteCoordinator: options.callRemoteCoordinator,
       timers: options.timers,
       trim: async (topicId, partition, beforeOffset) => {
         const topic = routes.image.topicById(topicId)
@@ -103,7 +103,7 @@ export class QueueService implements CoordinatedService {
       ...options,
       trimmer: this.#trimmer,
       pen: new StateBatchEncoder(codec, clock),
-      readAhead: new Budget('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
+      readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
       topics: createQueueTopicLookup(routes),
       queueCount: () => this.#queueCount(),
       notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
@@ -142,7 +142,7 @@ export class QueueService implements CoordinatedService {
    * Returns a `not-coordinator` error if another broker coordinates the queue. Returns null if this broker does, or if
    * the topic or `__queues` does not exist.
    */
-  remoteCoordinator(address: QueueAddress): NotCoordinatorRefusal | null {
+  remoteCoordinator(address: QualifiedQueueName): NotCoordinatorRefusal | null {
     const name = this.#nameOf(address)
     return 'kind' in name ? null : this.#coordinators.remoteCoordinator(queueKey(name))
   }
@@ -161,12 +161,12 @@ export class QueueService implements CoordinatedService {
    * Returns the offsets of a topic that are still required by the queues in one locally coordinated partition of
    * `__queues`.
    */
-  neededHere(request: RequiredOffsetsRequest): Promise<RequiredOffsets | CoordinatorRefusal> {
-    return queryRequiredOffsets(this.#coordinators, this.#routes, request)
+  localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
+    return queryMinRequiredOffsets(this.#coordinators, this.#routes, request)
   }
 
   /** Creates `__queues` if it does not exist. Resolves to null on success. */
-  async ensureTopic(): Promise<QueuesRefusal | null> {
+  async ensureTopic(): Promise<QueueServiceRefusal | null> {
     const { featureLevel } = this.#routes.image
     return featureLevel < QUEUES_FEATURE_LEVEL
       ? queueUpgradeRefusal(featureLevel, QUEUES_FEATURE_LEVEL)
@@ -178,7 +178,7 @@ export class QueueService implements CoordinatedService {
   /** Creates a queue, or updates the given settings of an existing one. */
   async put(
     request: PutQueueRequest,
-  ): Promise<{ readonly isNew: boolean; readonly queue: DescribedQueue } | QueuesRefusal> {
+  ): Promise<{ readonly isNew: boolean; readonly queue: DescribedQueue } | QueueServiceRefusal> {
     const name = this.#nameOf(request)
     if ('kind' in name) return name
     if (!isValidResourceName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
@@ -211,16 +211,16 @@ export class QueueService implements CoordinatedService {
           await this.#submit(name, { ...put, settings: { deleteDone: previousDeleteDone } })
         return differing
       }
-      if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply as QueuesRefusal
+      if (reply.kind !== 'deleting' && reply.kind !== 'deleted') return reply as QueueServiceRefusal
     }
   }
 
   /** Checks the settings against the feature level and the topic's other queues. Returns null if they are valid. */
   async #validateSettings(
-    name: QueueName,
+    name: QueueId,
     { order, deleteDone, deadLetterExpired }: PutQueueRequest['settings'],
     previousDeleteDone: boolean | null,
-  ): Promise<QueuesRefusal | null> {
+  ): Promise<QueueServiceRefusal | null> {
     const { featureLevel } = this.#routes.image
     if (deadLetterExpired === true && featureLevel < TTL_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, TTL_FEATURE_LEVEL)
@@ -233,19 +233,19 @@ export class QueueService implements CoordinatedService {
     return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
   }
 
-  async describe(address: QueueAddress): Promise<DescribedQueue | QueuesRefusal> {
+  async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
     const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }), 'described')
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
   }
 
   /** Lists the queues of a topic that this broker coordinates, sorted by name. */
-  async list(topic: string): Promise<readonly DescribedQueue[] | QueuesRefusal> {
+  async list(topic: string): Promise<readonly DescribedQueue[] | QueueServiceRefusal> {
     const name = this.#nameOf({ topic, queue: '' })
     if ('kind' in name) return name
     const queues: DescribedQueue[] = []
     for (const coordinator of this.#coordinators.all()) {
       const reply = await coordinator.submit({ kind: 'list', topicId: name.topicId })
-      if (reply.kind !== 'listed') return reply as QueuesRefusal
+      if (reply.kind !== 'listed') return reply as QueueServiceRefusal
       for (const view of reply.views) queues.push(await this.#describer.describe(view))
     }
     return queues.sort((a, b) => (a.queue < b.queue ? -1 : 1))
@@ -265,7 +265,7 @@ export class QueueService implements CoordinatedService {
    * Returns the time at which the earliest lease or backoff in these partitions ends. Returns null if there is none or
    * the queue is not coordinated locally.
    */
-  async earliestTimerExpiry(name: QueueName, partitions: readonly number[]): Promise<number | null> {
+  async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
     return (await this.#coordinators.localCoordinator(queueKey(name))?.earliestTimerExpiry(name, partitions)) ?? null
   }
 
@@ -275,7 +275,7 @@ export class QueueService implements CoordinatedService {
   }
 
   /** Deletes a queue, after waiting for its dead records to be copied to the dead-letter topic. */
-  async delete(address: QueueAddress): Promise<{ kind: 'deleted' } | QueuesRefusal> {
+  async delete(address: QualifiedQueueName): Promise<{ kind: 'deleted' } | QueueServiceRefusal> {
     const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
     for (;;) {
       const reply = await this.#request(address, (name) => ({ kind: 'delete-queue', ...name }), 'deleted', 'deleting')
@@ -287,7 +287,10 @@ export class QueueService implements CoordinatedService {
   // --- records -------------------------------------------------------------------------------------------------------
 
   /** Leases records to a receiver. Resolves when the leases are committed or the wait times out. */
-  async receive(address: QueueAddress, request: QueueReceiveRequest): Promise<QueueDelivery | QueuesRefusal> {
+  async receive(
+    address: QualifiedQueueName,
+    request: QueueReceiveRequest,
+  ): Promise<QueueDelivery | QueueServiceRefusal> {
     const name = this.#nameOf(address)
     if ('kind' in name) return name
     const coordinator = await this.#coordinators.of(queueKey(name), false)
@@ -298,7 +301,7 @@ export class QueueService implements CoordinatedService {
   /** Reads unacknowledged records without leasing them. */
   async peek(
     request: QueuePeekRequest,
-  ): Promise<{ readonly parts: readonly UnacknowledgedPartitionRecords[] } | QueuesRefusal> {
+  ): Promise<{ readonly parts: readonly UnacknowledgedPartitionRecords[] } | QueueServiceRefusal> {
     const described = await this.#request(request, (name) => ({ kind: 'describe', ...name }), 'described')
     if (described.kind !== 'described') return described
     const { view } = described
@@ -312,11 +315,11 @@ export class QueueService implements CoordinatedService {
   /**
    * Settles receipts. Resolves to the indexes of those whose lease no longer holds the record. All others were settled.
    */
-  async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueuesRefusal> {
+  async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const lost: number[] = []
     for (let at = 0; at < receipts.length;) {
-      const settling = { timer: newLeaseName(this.#random), receipts: receipts.slice(at), settlement }
+      const settling = { timer: generateLeaseId(this.#random), receipts: receipts.slice(at), settlement }
       const reply = await this.#request(request, (name) => ({ kind: 'settle', ...name, ...settling }), 'settled')
       if (reply.kind !== 'settled') return reply
       for (const i of reply.lost) lost.push(at + i)
@@ -330,11 +333,11 @@ export class QueueService implements CoordinatedService {
    * to the number settled and whether more remain.
    */
   async settleDead(
-    address: QueueAddress,
+    address: QualifiedQueueName,
     kind: 'redrive' | 'discard-dead',
     limit: number,
     range: AppendTimeRange = {},
-  ): Promise<{ readonly count: number; readonly isMore: boolean } | QueuesRefusal> {
+  ): Promise<{ readonly count: number; readonly isMore: boolean } | QueueServiceRefusal> {
     const from = range.from === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, range.from)
     if ('kind' in from) return from
     const until = range.until === undefined ? null : await this.#offsetsAt(address, range.until)
@@ -344,8 +347,12 @@ export class QueueService implements CoordinatedService {
     let count = 0
     for (;;) {
       const left = { limit: countMax - count, from, until }
-      const gone = kind === 'redrive' ? await this.#findUndeliverable(address, left) : NONE_GONE
-      const reply = await this.#request(address, (name) => ({ kind, ...name, ...left, gone }), 'dead-settled')
+      const missingOffsets = kind === 'redrive' ? await this.#findUndeliverable(address, left) : NO_MISSING_OFFSETS
+      const reply = await this.#request(
+        address,
+        (name) => ({ kind, ...name, ...left, gone: missingOffsets }),
+        'dead-settled',
+      )
       if (reply.kind !== 'dead-settled') return reply
       count += reply.count
       const { isMore, uncopied } = reply
@@ -367,14 +374,17 @@ export class QueueService implements CoordinatedService {
   }
 
   /** Finds the dead records in a redrive range that can no longer be delivered. */
-  async #findUndeliverable(address: QueueAddress, range: DeadRecordRange): Promise<SettleDeadRecordsCommand['gone']> {
+  async #findUndeliverable(
+    address: QualifiedQueueName,
+    range: DeadRecordRange,
+  ): Promise<SettleDeadRecordsCommand['gone']> {
     const name = this.#nameOf(address)
-    if ('kind' in name) return NONE_GONE
+    if ('kind' in name) return NO_MISSING_OFFSETS
     const coordinator = await this.#coordinators.of(queueKey(name), false)
     const route = this.#fetchPath.route(name.topicId)
     return coordinator instanceof QueueCoordinator && route !== null
       ? coordinator.findUndeliverable(route, name, range)
-      : NONE_GONE
+      : NO_MISSING_OFFSETS
   }
 
   // --- coordinators --------------------------------------------------------------------------------------------------
@@ -385,7 +395,7 @@ export class QueueService implements CoordinatedService {
     return count
   }
 
-  #nameOf({ topic, queue }: QueueAddress): QueueName | QueuesRefusal {
+  #nameOf({ topic, queue }: QualifiedQueueName): QueueId | QueueServiceRefusal {
     if (isInternalName(topic)) return { kind: 'unreadable', refusal: { kind: 'internal-topic', topic } }
     const image = this.#routes.image.topicNamed(topic)
     if (image !== null) return { topicId: image.id, queue }
@@ -394,15 +404,15 @@ export class QueueService implements CoordinatedService {
 
   /** Submits a command and narrows the result to the expected reply kinds or an error. */
   async #request<Kind extends QueueReply['kind']>(
-    address: QueueAddress,
-    commandFor: (name: QueueName) => QueueCommand,
+    address: QualifiedQueueName,
+    commandFor: (name: QueueId) => QueueCommand,
     ..._kinds: readonly Kind[]
-  ): Promise<ReplyOf<Kind> | QueuesRefusal> {
+  ): Promise<ReplyOf<Kind> | QueueServiceRefusal> {
     const name = this.#nameOf(address)
-    return 'kind' in name ? name : ((await this.#submit(name, commandFor(name))) as ReplyOf<Kind> | QueuesRefusal)
+    return 'kind' in name ? name : ((await this.#submit(name, commandFor(name))) as ReplyOf<Kind> | QueueServiceRefusal)
   }
 
-  async #submit(name: QueueName, command: QueueCommand): Promise<QueueReply | QueuesRefusal> {
+  async #submit(name: QueueId, command: QueueCommand): Promise<QueueReply | QueueServiceRefusal> {
     const coordinator = await this.#coordinators.of(queueKey(name), command.kind === 'put-queue')
     if (coordinator === null) return { kind: 'unknown-queue', ...name }
     return coordinator instanceof QueueCoordinator ? coordinator.submit(command) : coordinator
@@ -411,16 +421,21 @@ export class QueueService implements CoordinatedService {
   // --- positions -----------------------------------------------------------------------------------------------------
 
   /** Resolves the start offsets of a new queue. Returns an empty list if it starts at the first record. */
-  async #startsOf(request: PutQueueRequest): Promise<{ partition: number; nextOffset: number }[] | QueuesRefusal> {
+  async #startsOf(
+    request: PutQueueRequest,
+  ): Promise<{ partition: number; nextOffset: number }[] | QueueServiceRefusal> {
     if (request.from.kind === 'earliest') return []
     const offsets = await this.#offsetsAt(request, request.from)
     return 'kind' in offsets ? offsets : Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
   }
 
   /** Resolves a start position to an offset in each partition. */
-  async #offsetsAt({ topic }: QueueAddress, start: QueueStart): Promise<Map<number, number> | QueuesRefusal> {
+  async #offsetsAt(
+    { topic }: QualifiedQueueName,
+    start: QueueStartPosition,
+  ): Promise<Map<number, number> | QueueServiceRefusal> {
     const route = this.#routes.dataRouteOf(topic)
-    if (!(route instanceof TopicRoute)) return { kind: 'unreadable', refusal: route }
+    if (!(route instanceof TopicRoutingTable)) return { kind: 'unreadable', refusal: route }
     const offsets = new Map<number, number>()
     for (const { partition } of route.topic.partitions) {
       const request = { topics: [topic], partition, start, until: null, clamp: true }
@@ -438,4 +453,4 @@ const DEAD_LETTER_WAIT_MS = 10_000
 const DEAD_LETTER_POLL_INTERVAL_MS = 20
 
 const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
-const NONE_GONE: SettleDeadRecordsCommand['gone'] = new Map()
+const NO_MISSING_OFFSETS: SettleDeadRecordsCommand['gone'] = new Map()

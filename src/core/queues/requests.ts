@@ -15,7 +15,7 @@ import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
 /** All errors that a queue request can return. The edge maps each to a problem response in one table. */
-export type QueuesRefusal =
+export type QueueServiceRefusal =
   | QueueRefusal
   | CoordinatorRefusal
   /** The topic does not exist or is currently unreadable. */
@@ -23,31 +23,31 @@ export type QueuesRefusal =
   /** The cluster's feature level is too low for queues or for the requested queue feature. */
   | { readonly kind: 'queues-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
-export function queueUpgradeRefusal(featureLevel: number, needed: number): QueuesRefusal {
+export function queueUpgradeRefusal(featureLevel: number, needed: number): QueueServiceRefusal {
   return { kind: 'queues-need-upgrade', featureLevel, needed }
 }
 
 /** Identifies a queue by topic name and queue name. */
-export interface QueueAddress {
+export interface QualifiedQueueName {
   readonly topic: string
   readonly queue: string
 }
 
 /** A position that is resolved in every partition of the topic. An explicit offset applies to each partition. */
-export type QueueStart = Exclude<FetchStart, { kind: 'cursor' }>
+export type QueueStartPosition = Exclude<FetchStart, { kind: 'cursor' }>
 
 /** Selects the records appended from `from` up to but excluding `until`. Both bounds are optional. */
 export interface AppendTimeRange {
-  readonly from?: QueueStart
-  readonly until?: QueueStart
+  readonly from?: QueueStartPosition
+  readonly until?: QueueStartPosition
 }
 
-export interface PutQueueRequest extends QueueAddress {
+export interface PutQueueRequest extends QualifiedQueueName {
   readonly settings: Partial<QueueSettings>
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
   /** The start position to use if the queue is new. */
-  readonly from: QueueStart
+  readonly from: QueueStartPosition
 }
 
 export interface QueueReceiveRequest {
@@ -67,7 +67,7 @@ export interface QueueReceiveRequest {
 }
 
 /** Records of one partition that are delivered under one lease. */
-export interface PartitionDelivery {
+export interface LeasedPartitionRecords {
   readonly partition: number
   readonly lease: string
   /** Expiry time of the lease, by the coordinator's clock. */
@@ -80,7 +80,7 @@ export interface PartitionDelivery {
 
 export interface QueueDelivery {
   readonly kind: 'delivery'
-  readonly parts: readonly PartitionDelivery[]
+  readonly parts: readonly LeasedPartitionRecords[]
   /** Partitions that deliver no new records because they have reached the limit of leased, waiting and dead records. */
   readonly full: readonly number[]
   /**
@@ -91,7 +91,7 @@ export interface QueueDelivery {
   readonly waiting: number
 }
 
-export interface QueuePeekRequest extends QueueAddress {
+export interface QueuePeekRequest extends QualifiedQueueName {
   readonly state: UnacknowledgedState
   readonly recordsMax: number
   readonly bytesMax: number
@@ -110,7 +110,7 @@ export interface UnacknowledgedPartitionRecords {
   readonly batches: readonly Uint8Array[]
 }
 
-export interface QueueSettleRequest extends QueueAddress {
+export interface QueueSettleRequest extends QualifiedQueueName {
   readonly receipts: readonly DeliveryReceipt[]
   readonly settlement: QueueSettlement
 }

@@ -2,11 +2,11 @@
 // longer be retried or redriven, and would otherwise block later records with the same key and count toward the limit
 // of unacknowledged records.
 
-import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
+import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
 import type { QueuePartitionPosition, QueueView } from './machine/commands.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
-import type { QueueFeedCoordinator } from './queue-feed.ts'
+import type { QueueDispatcherCoordinator } from './queue-feed.ts'
 
 export interface TrimmedRecordSweeperContext {
   readonly fetchPath: FetchSessionDependencies
@@ -17,8 +17,8 @@ const SWEEP_INTERVAL_MS = 10_000
 /** The states to sweep. Leased records are left for their receiver to settle. */
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
-export class TrimmedRecordSweeper implements Expirable {
-  readonly #coordinator: QueueFeedCoordinator
+export class TrimmedRecordSweeper implements TimerListener {
+  readonly #coordinator: QueueDispatcherCoordinator
   readonly #context: TrimmedRecordSweeperContext
   readonly #views: () => readonly QueueView[]
   #timer: TimerHandle | null = null
@@ -26,7 +26,7 @@ export class TrimmedRecordSweeper implements Expirable {
 
   /** `views` returns the views of the coordinator's queues. */
   constructor(
-    coordinator: QueueFeedCoordinator,
+    coordinator: QueueDispatcherCoordinator,
     context: TrimmedRecordSweeperContext,
     views: () => readonly QueueView[],
   ) {
@@ -61,7 +61,7 @@ export class TrimmedRecordSweeper implements Expirable {
   }
 
   async #forget({ topicId, queue, places }: QueueView): Promise<void> {
-    const gone = new Map<number, ReadonlySet<number>>()
+    const missingOffsets = new Map<number, ReadonlySet<number>>()
     for (const { partition, held } of places) {
       const end = !hasSweepableRecords(held)
         ? null
@@ -71,14 +71,22 @@ export class TrimmedRecordSweeper implements Expirable {
       const offsets = SWEPT_STATES.flatMap((state) => {
         return at?.offsetsIn(state, Infinity, (offset) => offset < end.logStartOffset) ?? []
       })
-      if (offsets.length > 0) gone.set(partition, new Set(offsets))
+      if (offsets.length > 0) missingOffsets.set(partition, new Set(offsets))
     }
-    if (gone.size === 0) return
+    if (missingOffsets.size === 0) return
     // With a limit of 0, this command redrives nothing and only removes the trimmed records.
-    await this.#coordinator.submit({ kind: 'redrive', topicId, queue, limit: 0, from: new Map(), until: null, gone })
+    await this.#coordinator.submit({
+      kind: 'redrive',
+      topicId,
+      queue,
+      limit: 0,
+      from: new Map(),
+      until: null,
+      gone: missingOffsets,
+    })
   }
 }
 
-function hasSweepableRecords(held: QueuePartitionPosition['held']): boolean {
-  return SWEPT_STATES.some((state) => held[state] > 0)
+function hasSweepableRecords(counts: QueuePartitionPosition['held']): boolean {
+  return SWEPT_STATES.some((state) => counts[state] > 0)
 }

@@ -4,7 +4,7 @@ import type { LogContext } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { lastIndexOf, type ReplicaId } from '../raft/index.ts'
 import { RecordReader } from '../record/index.ts'
-import { RaftFolder } from './raft-folder.ts'
+import { DiskRaftStore } from './raft-folder.ts'
 import { copyStoredRecord } from './raft-records.ts'
 import { removeRollbackFiles } from './rollback-files.ts'
 import { StartupRefusedError } from './startup-checks.ts'
@@ -15,9 +15,9 @@ export class OfflineMetadata {
   readonly #folder: string
   readonly #replica: ReplicaId
   readonly #context: LogContext
-  readonly #store: RaftFolder
+  readonly #store: DiskRaftStore
 
-  private constructor(folder: string, replica: ReplicaId, context: LogContext, store: RaftFolder) {
+  private constructor(folder: string, replica: ReplicaId, context: LogContext, store: DiskRaftStore) {
     this.#folder = folder
     this.#replica = replica
     this.#context = context
@@ -26,7 +26,7 @@ export class OfflineMetadata {
 
   /** Rejects with `StartupRefusedError` if the metadata is missing or corrupt. */
   static async open(folder: string, replica: ReplicaId, context: LogContext): Promise<OfflineMetadata> {
-    const store = await RaftFolder.open({ folder, replica, forms: [], isUsed: true }, context)
+    const store = await DiskRaftStore.open({ folder, replica, forms: [], isUsed: true }, context)
     return new OfflineMetadata(folder, replica, context, store)
   }
 

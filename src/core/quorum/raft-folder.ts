@@ -63,7 +63,7 @@ type PendingWrite =
   | { readonly kind: 'append'; readonly seq: number; readonly entries: readonly RaftEntry[] }
   | { readonly kind: 'install'; readonly seq: number; readonly head: RaftSnapshotMetadata }
 
-export interface RaftFolderOptions {
+export interface DiskRaftStoreOptions {
   readonly folder: string
   readonly replica: ReplicaId
   /** The initial voters of a new folder: the replica itself, or none if it joins an existing cluster. */
@@ -72,7 +72,7 @@ export interface RaftFolderOptions {
   readonly isUsed: boolean
 }
 
-export class RaftFolder implements RaftStore, LogListener {
+export class DiskRaftStore implements RaftStore, LogListener {
   readonly #context: LogContext
   readonly #log: Log
   readonly #voteFile: VoteFile
@@ -108,7 +108,7 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 
   /** Opens or initializes the folder. Rejects with `StartupRefusedError` if its state is missing or corrupt. */
-  static async open(options: RaftFolderOptions, context: LogContext): Promise<RaftFolder> {
+  static async open(options: DiskRaftStoreOptions, context: LogContext): Promise<DiskRaftStore> {
     const { folder, replica, forms, isUsed } = options
     const relay = new ListenerRelay()
     const log = await Log.open(folder, CONFIG, context, relay)
@@ -124,7 +124,7 @@ export class RaftFolder implements RaftStore, LogListener {
       throw unusableFolderError(`this data directory has been used, but its metadata in ${folder} is gone`)
     await openVoteFile(voteFile, log, isFresh, forms.length > 0)
     await alignLogWithSnapshot(log, snapshots, folder)
-    const raftFolder = new RaftFolder(context, log, voteFile, snapshots)
+    const raftFolder = new DiskRaftStore(context, log, voteFile, snapshots)
     await raftFolder.#scan(folder)
     relay.next = raftFolder
     if (log.endOffset === FIRST_RAFT_INDEX && forms.length > 0) await raftFolder.#bootstrap(forms, voteFile)
@@ -350,15 +350,15 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 
   /**
-   * Saves a snapshot and trims the log. Calls `onMade` after the snapshot is durable and before the trim, so that Raft
-   * never requests deleted entries.
+   * Saves a snapshot and trims the log. Calls `onCreated` after the snapshot is durable and before the trim, so that
+   * Raft never requests deleted entries.
    */
   saveSnapshot(
     head: RaftSnapshotMetadata,
     records: Iterable<StoredRecord>,
-    onMade: () => void,
+    onCreated: () => void,
   ): Promise<'saved' | 'disk-full'> {
-    const saving = this.#save(head, records, onMade)
+    const saving = this.#save(head, records, onCreated)
     this.#saving = saving.catch(() => {})
     return saving
   }
@@ -366,19 +366,19 @@ export class RaftFolder implements RaftStore, LogListener {
   async #save(
     head: RaftSnapshotMetadata,
     records: Iterable<StoredRecord>,
-    onMade: () => void,
+    onCreated: () => void,
   ): Promise<'saved' | 'disk-full'> {
-    const made = await this.#snapshots.create(head, records)
-    if (made !== 'made') return made === 'disk-full' ? made : 'saved'
+    const created = await this.#snapshots.create(head, records)
+    if (created !== 'made') return created === 'disk-full' ? created : 'saved'
     // A newer snapshot may have been installed while this one was being renamed.
     if (this.#snapshot !== null && this.#snapshot.index > head.index) return 'saved'
     this.#snapshot = head
-    onMade()
-    const keptFrom = this.#snapshots.oldest!.index + 1
-    if (keptFrom <= this.#index.first || this.#snapshots.oldest === head) return 'saved'
-    this.#index.forgetBefore(keptFrom)
-    this.#memberships = this.#memberships.filter(({ index }) => index >= keptFrom)
-    await this.#log.trim(keptFrom)
+    onCreated()
+    const retainedFrom = this.#snapshots.oldest!.index + 1
+    if (retainedFrom <= this.#index.first || this.#snapshots.oldest === head) return 'saved'
+    this.#index.forgetBefore(retainedFrom)
+    this.#memberships = this.#memberships.filter(({ index }) => index >= retainedFrom)
+    await this.#log.trim(retainedFrom)
     return 'saved'
   }
 
@@ -464,7 +464,7 @@ export class RaftFolder implements RaftStore, LogListener {
   }
 }
 
-/** Forwards log events. The log needs a listener when it is opened, before the `RaftFolder` exists. */
+/** Forwards log events. The log needs a listener when it is opened, before the `DiskRaftStore` exists. */
 class ListenerRelay implements LogListener {
   next: LogListener | null = null
 

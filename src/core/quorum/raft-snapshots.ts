@@ -25,7 +25,7 @@ import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 const WRITING_SUFFIX = '.new'
 const RECEIVING_SUFFIX = '.received'
 /** The number of records written before yielding to the event loop. */
-const RECORDS_PER_TURN = 1_000
+const RECORDS_PER_TICK = 1_000
 /** Number of snapshots kept on disk. The second newest is a fallback in case the newest is unreadable. */
 const SNAPSHOTS_RETAINED = 2
 
@@ -216,7 +216,7 @@ export class RaftSnapshots {
         let some: StoredRecord[] = []
         for (const record of records) {
           some.push(record)
-          if (some.length < RECORDS_PER_TURN) continue
+          if (some.length < RECORDS_PER_TICK) continue
           append(encodeRecordsBatch(some, builder, { index, term, nowMs: 0 }))
           some = []
           await yieldToEventLoop(clock)

@@ -5,8 +5,14 @@
 
 import { assert, TimeSlicer, yieldToEventLoop } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
-import type { StateLog, StateLogAppended, StateLogListener, StateLogRefusal, StoredRecord } from '../machine/index.ts'
-import { NO_PEERS, type Peers, type Random } from '../ports/index.ts'
+import type {
+  StateLog,
+  StateLogAppendResult,
+  StateLogListener,
+  StateLogRefusal,
+  StoredRecord,
+} from '../machine/index.ts'
+import { NO_PEER_NETWORK, type PeerNetwork, type Random } from '../ports/index.ts'
 import {
   defaultRaftOptions,
   type RaftDriverListener,
@@ -18,9 +24,9 @@ import {
   type RaftSoftState,
 } from '../raft/index.ts'
 import { BatchBuilder, RecordReader } from '../record/index.ts'
-import { RaftFolder } from './raft-folder.ts'
+import { DiskRaftStore } from './raft-folder.ts'
 import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
-import { RollbackFiles } from './rollback-files.ts'
+import { DiskRollbackEvidenceStore } from './rollback-files.ts'
 import { unusableFolderError, StartupRefusedError } from './startup-checks.ts'
 
 /** The duration of one Raft tick. */
@@ -38,7 +44,7 @@ export interface RaftStateLogOptions {
   readonly isUsed: boolean
   readonly context: LogContext
   readonly random: Random
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly halt: (why: string, error: unknown) => void
   /** Overrides the Raft options, so that tests can use shorter timeouts. */
   readonly options?: RaftOptions
@@ -46,7 +52,7 @@ export interface RaftStateLogOptions {
 
 export class RaftStateLog implements StateLog, RaftDriverListener {
   readonly driver: RaftDriver
-  readonly #store: RaftFolder
+  readonly #store: DiskRaftStore
   readonly #context: LogContext
   readonly #builder: BatchBuilder
   #listener: StateLogListener | null = null
@@ -60,10 +66,10 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   #firstLeadership: { resolve: () => void; reject: (error: unknown) => void } | null = null
   /** Called with the new leader whenever the leader changes. */
   onLeader: ((leader: ReplicaId) => void) | null = null
-  /** Resolves a pending `handOver` when this leadership ends. */
+  /** Resolves a pending `transferLeadership` when this leadership ends. */
   #onLeadershipEnd: (() => void) | null = null
 
-  private constructor(setup: RaftStateLogOptions, store: RaftFolder, rollback: RollbackFiles) {
+  private constructor(setup: RaftStateLogOptions, store: DiskRaftStore, rollback: DiskRollbackEvidenceStore) {
     const { replica, context, random, peers, halt, options = defaultRaftOptions } = setup
     this.#store = store
     this.#context = context
@@ -89,13 +95,17 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
    */
   static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup
-    const store = await RaftFolder.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
+    const store = await DiskRaftStore.open({ folder, replica, forms: joins ? [] : [replica], isUsed }, context)
     // A replica saves a term in its vote file before it accepts an entry of that term. If the log has a later term, the
     // vote file must have been replaced with an older copy.
     if (store.vote().term < (store.term(store.lastIndex()) ?? 0))
       throw unusableFolderError(`the vote file in ${folder} is older than the log`)
-    const rollback = new RollbackFiles(folder, context, peers === NO_PEERS || store.lastIndex() === 0)
-    if (peers !== NO_PEERS) await rollback.syncOrigin()
+    const rollback = new DiskRollbackEvidenceStore(
+      folder,
+      context,
+      peers === NO_PEER_NETWORK || store.lastIndex() === 0,
+    )
+    if (peers !== NO_PEER_NETWORK) await rollback.syncOrigin()
     const journal = new RaftStateLog(setup, store, rollback)
     const leads = new Promise<void>((resolve, reject) => (journal.#firstLeadership = { resolve, reject }))
     journal.driver.start(journal)
@@ -148,7 +158,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
    * Appends the records of one decision as one entry. The leader-assigned header is set here, because Raft replicates
    * the bytes unchanged.
    */
-  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     const raft = this.driver.raft
     if (!this.#isLeading || raft === null) return { kind: this.isDiskFull ? 'disk-full' : 'not-leading' }
     const { clock } = this.#context
@@ -204,16 +214,16 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
     // The state is outdated: a snapshot was installed, or the state is being reloaded after a full disk.
     if (raft === null || term === null || raft.appliedIndex < index) return Promise.resolve('saved')
     const head = { index, term, voters: raft.votersAt(index) }
-    return this.#store.saveSnapshot(head, records, () => this.driver.snapshotMade(index))
+    return this.#store.saveSnapshot(head, records, () => this.driver.onSnapshotCreated(index))
   }
 
   /**
    * Transfers leadership to another voter before a shutdown. Resolves when this replica has stepped down, or after a
    * timeout.
    */
-  async handOver(): Promise<void> {
+  async transferLeadership(): Promise<void> {
     const { clock } = this.#context
-    if (!this.#isLeading || !this.driver.handOver()) return
+    if (!this.#isLeading || !this.driver.transferLeadership()) return
     await new Promise<void>((resolve) => {
       const cancel = clock.wakeAt(clock.monotonic() + LEADER_TRANSFER_TIMEOUT_MS, resolve)
       this.#onLeadershipEnd = () => {

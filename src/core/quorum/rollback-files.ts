@@ -18,7 +18,7 @@ import {
   nodeIdOf,
   type RaftLogPosition,
   type ReplicaId,
-  type RollbackStore,
+  type RollbackEvidenceStore,
 } from '../raft/index.ts'
 
 const ORIGIN = 'origin'
@@ -33,7 +33,7 @@ const WITNESSED_MAX = 64
 
 type Context = Pick<LogContext, 'disk' | 'codec'>
 
-export class RollbackFiles implements RollbackStore {
+export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
   readonly #folder: string
   readonly #context: Context
   readonly #witnessed = new Map<ReplicaId, RaftLogPosition>()

@@ -6,13 +6,13 @@ import { assert, SerialExecutor } from '../base/index.ts'
 import type { LogContext } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import {
-  STATE_COPY_BYTES,
-  STATE_COPY_POSITIONS,
-  decodeStateFile,
+  VOTE_STATE_COPY_BYTES,
+  VOTE_STATE_COPY_POSITIONS,
+  decodeVoteStateFile,
   encodeVoteState,
   type ReplicaId,
-  STATE_FILE_BYTES,
-  type StateFileContents,
+  VOTE_STATE_FILE_BYTES,
+  type VoteStateFileContents,
   type VoteState,
 } from '../raft/index.ts'
 
@@ -39,13 +39,13 @@ export class VoteFile {
   }
 
   /** Reads the file and rewrites a corrupt or outdated copy before it resolves. */
-  async read(): Promise<StateFileContents> {
+  async read(): Promise<VoteStateFileContents> {
     const path = `${this.#folder}/${NAME}`
     const { disk, codec, events, commits } = this.#context
     if (!disk.exists(path)) return { kind: 'absent' }
     this.#file = disk.open(path, 'write')
     const { bytes, refused } = this.#readCopies(this.#file)
-    const found = decodeStateFile(bytes, codec)
+    const found = decodeVoteStateFile(bytes, codec)
     if (found.kind !== 'found') return found
     this.#sequence = found.state.sequence
     this.#vote = found.state.vote
@@ -64,11 +64,11 @@ export class VoteFile {
 
   /** Reads each copy separately, because one may be in an unreadable sector. Throws if both reads fail. */
   #readCopies(file: DiskFile): { bytes: Uint8Array; refused: DiskError | null } {
-    const bytes = new Uint8Array(STATE_FILE_BYTES)
+    const bytes = new Uint8Array(VOTE_STATE_FILE_BYTES)
     let refused: DiskError | null = null
-    for (const position of STATE_COPY_POSITIONS) {
+    for (const position of VOTE_STATE_COPY_POSITIONS) {
       try {
-        file.read(bytes.subarray(position, position + STATE_COPY_BYTES), position)
+        file.read(bytes.subarray(position, position + VOTE_STATE_COPY_BYTES), position)
       } catch (error) {
         if (refused !== null || !(error instanceof DiskError)) throw error
         refused = error
@@ -123,7 +123,7 @@ export class VoteFile {
     const { replica } = this
     this.#file.write(
       encodeVoteState({ replica, sequence: this.#sequence, vote }, this.#context.codec),
-      STATE_COPY_POSITIONS[copy],
+      VOTE_STATE_COPY_POSITIONS[copy],
     )
   }
 }

@@ -1,5 +1,5 @@
-// Drives the Raft state machine. It executes each `Ready` in order and reports the results: the vote and the log go to
-// a store, messages go to peers, and time arrives as ticks. One listener receives the committed end offset and reads
+// Drives the Raft state machine. It executes each `RaftReady` in order and reports the results: the vote and the log go
+// to a store, messages go to peers, and time arrives as ticks. One listener receives the committed end offset and reads
 // the entries itself, so loading and following use the same code path.
 //
 // If the disk is full, all writes not yet reported as stored are lost. None of them was acknowledged, so the replica
@@ -11,10 +11,10 @@ import { assert } from '../base/index.ts'
 import {
   type Clock,
   type Codec,
-  type Events,
+  type EventLogger,
   type Peer,
   InvalidPeerMessageError,
-  type Peers,
+  type PeerNetwork,
   type Random,
 } from '../ports/index.ts'
 import { type RaftEntry, lastIndexOf } from './log/entry.ts'
@@ -23,29 +23,29 @@ import type { RaftMessage } from './messages/message.ts'
 import type { MembershipChange } from './membership.ts'
 import type { RaftOptions } from './replica/options.ts'
 import { Raft } from './replica/raft.ts'
-import type { Ready, RaftSoftState } from './ready.ts'
+import type { RaftReady, RaftSoftState } from './ready.ts'
 import { SnapshotTransfer } from './replica/snapshot-transfer.ts'
 import { nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
 import type { RaftSnapshotMetadata } from './driver/storage.ts'
-import type { RaftStore, RaftStoreListener, RollbackStore } from './driver/store.ts'
+import type { RaftStore, RaftStoreListener, RollbackEvidenceStore } from './driver/store.ts'
 
 export interface RaftDriverDeps {
   readonly id: ReplicaId
   readonly store: RaftStore
-  readonly rollback: RollbackStore
+  readonly rollback: RollbackEvidenceStore
   readonly options: RaftOptions
   readonly tickMs: number
   readonly random: Random
   readonly clock: Clock
   readonly codec: Codec
-  readonly events: Events
-  readonly peers: Peers
+  readonly events: EventLogger
+  readonly peers: PeerNetwork
   readonly halt: (why: string, error: unknown) => void
 }
 
 /** Receives driver events. It is called from the event loop, never from within a call to the driver. */
 export interface RaftDriverListener {
-  onSoftState(standing: RaftSoftState): void
+  onSoftState(softState: RaftSoftState): void
   /** All entries below `end` are committed and locally durable. */
   onCommitted(end: number): void
   /** An installed snapshot has replaced the log. All entries up to its head are committed. */
@@ -192,7 +192,7 @@ export class RaftDriver implements RaftStoreListener {
    * Transfers leadership to the most up-to-date connected voter, which avoids an election timeout. Returns false if no
    * transfer started.
    */
-  handOver(): boolean {
+  transferLeadership(): boolean {
     const raft = this.#raft
     if (raft?.role !== 'leader') return false
     let best: ReplicaId | null = null
@@ -231,9 +231,9 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   /** Reports that the storage has a snapshot up to `index`. */
-  snapshotMade(index: number): void {
+  onSnapshotCreated(index: number): void {
     // If the Raft state machine was recreated after a full disk, it may not have applied the log up to `index` yet.
-    if (this.#raft !== null && index <= this.#raft.appliedIndex) this.#raft.snapshotMade(index)
+    if (this.#raft !== null && index <= this.#raft.appliedIndex) this.#raft.onSnapshotCreated(index)
   }
 
   async close(): Promise<void> {
@@ -303,8 +303,8 @@ export class RaftDriver implements RaftStoreListener {
     }
     const raft = this.#raft
     if (raft === null || message.to !== this.#dependencies.id) return
-    const fault = raft.validateMessage(message)
-    if (fault !== null) throw new InvalidPeerMessageError(`${message.kind}: ${fault}`)
+    const error = raft.validateMessage(message)
+    if (error !== null) throw new InvalidPeerMessageError(`${message.kind}: ${error}`)
     if (message.kind === 'witness') this.#dependencies.rollback.witness(message.from, message.stored)
     const isWanted =
       message.kind === 'install' &&
@@ -390,7 +390,8 @@ export class RaftDriver implements RaftStoreListener {
     )
   }
 
-  // --- processing `Ready` --------------------------------------------------------------------------------------------
+  // --- processing `RaftReady`
+  // --------------------------------------------------------------------------------------------
 
   #pumpSoon(): void {
     if (this.#isPumpDue) return
@@ -418,7 +419,7 @@ export class RaftDriver implements RaftStoreListener {
     this.#setTick()
   }
 
-  #processReady(raft: Raft, ready: Ready): void {
+  #processReady(raft: Raft, ready: RaftReady): void {
     const { store } = this.#dependencies
     const listener = this.#listener!
     this.#noteRollback()
@@ -451,7 +452,7 @@ export class RaftDriver implements RaftStoreListener {
     for (const id of ready.droppedReads) this.#resolveRead(id, false)
   }
 
-  #saveVote(raft: Raft, vote: NonNullable<Ready['vote']>): void {
+  #saveVote(raft: Raft, vote: NonNullable<RaftReady['vote']>): void {
     this.#dependencies.store.saveVote(vote).then(
       () => {
         if (raft !== this.#raft) return

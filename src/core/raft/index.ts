@@ -1,13 +1,13 @@
 export { type RaftDriverListener, RaftDriver } from './driver.ts'
 export { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from './replica-id.ts'
 export {
-  STATE_COPY_BYTES,
-  STATE_COPY_POSITIONS,
-  decodeStateFile,
+  VOTE_STATE_COPY_BYTES,
+  VOTE_STATE_COPY_POSITIONS,
+  decodeVoteStateFile,
   encodeVoteState,
   type PersistedVoteState,
-  STATE_FILE_BYTES,
-  type StateFileContents,
+  VOTE_STATE_FILE_BYTES,
+  type VoteStateFileContents,
 } from './driver/state-file.ts'
 export {
   isPositionBefore,
@@ -16,7 +16,7 @@ export {
   type RaftSnapshotMetadata,
   type VoteState,
 } from './driver/storage.ts'
-export type { RaftStore, RaftStoreListener, RollbackStore, SnapshotChunk } from './driver/store.ts'
+export type { RaftStore, RaftStoreListener, RollbackEvidenceStore, SnapshotChunk } from './driver/store.ts'
 export {
   encodeRaftEntry,
   encodeControlBatch,
@@ -32,4 +32,4 @@ export { voterSetDistance, type RaftMembership } from './membership.ts'
 export { defaultRaftOptions, type RaftOptions } from './replica/options.ts'
 export { majorityQuorumSize } from './replica/quorum.ts'
 export { Raft } from './replica/raft.ts'
-export type { Ready, RaftSoftState, RaftWrite } from './ready.ts'
+export type { RaftReady, RaftSoftState, RaftWrite } from './ready.ts'

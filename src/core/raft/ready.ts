@@ -1,9 +1,9 @@
-// The work that the Raft state machine requests from its driver. The driver processes the fields of a `Ready` in order
-// and reports back with `voteSaved`, `stored` and `applied`. It may take the next `Ready` before reporting.
+// The work that the Raft state machine requests from its driver. The driver processes the fields of a `RaftReady` in
+// order and reports back with `voteSaved`, `stored` and `applied`. It may take the next `RaftReady` before reporting.
 //
 // The state machine enforces the durability order, not the driver. It releases no message or write while a vote is
 // being saved. It acknowledges entries only after `stored`, and counts its own log and vote only once they are reported
-// durable. Every message in a `Ready` can therefore be sent immediately.
+// durable. Every message in a `RaftReady` can therefore be sent immediately.
 
 import type { ReplicaId } from './replica-id.ts'
 import type { RaftSnapshotMetadata, VoteState } from './driver/storage.ts'
@@ -24,7 +24,7 @@ export type RaftWrite =
   /** Installs the received snapshot and resets the log to start after it. */
   | { readonly kind: 'install'; readonly seq: number; readonly head: RaftSnapshotMetadata }
 
-export interface Ready {
+export interface RaftReady {
   /** Set if the role, term or leader changed. Uncommitted proposals of an ended leadership have an unknown outcome. */
   readonly softState: RaftSoftState | null
   /** The term and vote to sync to both copies of the state file. Call `voteSaved` afterwards. */

@@ -19,7 +19,7 @@ import { isWithinInflationLimits } from './batch/decompression.ts'
 
 export type BatchCompression = 'none' | 'gzip' | 'zstd'
 
-export interface BatchFields {
+export interface BatchHeaderOptions {
   compression?: BatchCompression
   producerId?: number
   producerEpoch?: number
@@ -105,7 +105,7 @@ export class BatchBuilder {
    * Returns the batch in a new buffer and resets the builder. The body checksum is set, but the leader's header fields
    * are not.
    */
-  finish(fields: BatchFields = {}): Uint8Array {
+  finish(fields: BatchHeaderOptions = {}): Uint8Array {
     let codecId: number = BatchCodec.none
     let records: Uint8Array = this.#records
     let storedBytes = this.#recordsBytes
@@ -150,7 +150,7 @@ export class BatchBuilder {
     return bytes <= this.#batchBytesMax
   }
 
-  #writeHeader(batch: Uint8Array, codecId: number, metaBytes: number, fields: BatchFields): void {
+  #writeHeader(batch: Uint8Array, codecId: number, metaBytes: number, fields: BatchHeaderOptions): void {
     writeU32(batch, 28, batch.length)
     batch[32] = BATCH_MAGIC
     batch[33] = codecId

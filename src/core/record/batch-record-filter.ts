@@ -25,12 +25,12 @@ const NO_BYTES = new Uint8Array(0)
 
 /** Filters the records of one batch at a time. An instance can be reused for any number of batches. */
 export class BatchRecordFilter {
-  keptCount = 0
+  retainedCount = 0
   droppedCount = 0
   /** The time from which the batch's tombstones may be removed, or null if it is not set. */
   deleteHorizon: number | null = null
   readonly #record = new RecordFieldSpans()
-  readonly #isKept = new Uint8Array(limits.BATCH_RECORDS_MAX)
+  readonly #isRetained = new Uint8Array(limits.BATCH_RECORDS_MAX)
   #batch: Uint8Array = NO_BYTES
   #batchAt = 0
   #baseOffset = 0
@@ -55,7 +55,7 @@ export class BatchRecordFilter {
     this.#baseOffset = baseOffsetOf(bytes, at)
     this.#firstTimestamp = firstTimestampOf(bytes, at)
     this.#recordCount = recordCountOf(bytes, at)
-    this.keptCount = 0
+    this.retainedCount = 0
     this.droppedCount = 0
     this.deleteHorizon = readDeleteHorizon(bytes, metaAt, recordsAt)
     this.#runs.length = 0
@@ -73,15 +73,15 @@ export class BatchRecordFilter {
    * called before the next call.
    */
   next(): RecordFieldSpans | null {
-    const ordinal = this.keptCount + this.droppedCount
+    const ordinal = this.retainedCount + this.droppedCount
     if (ordinal >= this.#recordCount) return null
     const record = this.#record
     const next = readRecord(this.#records, this.#nextAt, this.#end, this.#baseOffset, this.#firstTimestamp, record)
     if (next < 0) return null
     this.#recordAt = this.#nextAt
     this.#nextAt = next
-    this.#isKept[ordinal] = 1
-    this.keptCount++
+    this.#isRetained[ordinal] = 1
+    this.retainedCount++
     if (this.#runs.at(-1) === this.#recordAt) this.#runs.pop()
     else this.#runs.push(this.#recordAt)
     this.#runs.push(next)
@@ -90,8 +90,8 @@ export class BatchRecordFilter {
 
   /** Drops the record that `next` returned last. */
   drop(): void {
-    this.keptCount--
-    this.#isKept[this.keptCount + this.droppedCount] = 0
+    this.retainedCount--
+    this.#isRetained[this.retainedCount + this.droppedCount] = 0
     this.droppedCount++
     this.#runs.pop()
     if (this.#runs.at(-1) === this.#recordAt) this.#runs.pop()
@@ -100,7 +100,7 @@ export class BatchRecordFilter {
 
   /** Steps back, so that `next` returns the current record again. */
   back(): void {
-    this.keptCount--
+    this.retainedCount--
     this.#nextAt = this.#recordAt
     this.#runs.pop()
     if (this.#runs.at(-1) === this.#recordAt) this.#runs.pop()
@@ -112,22 +112,22 @@ export class BatchRecordFilter {
    * later records.
    */
   startNextPart(): void {
-    this.droppedCount += this.keptCount
-    this.keptCount = 0
-    this.#isKept.fill(0, 0, this.droppedCount)
+    this.droppedCount += this.retainedCount
+    this.retainedCount = 0
+    this.#isRetained.fill(0, 0, this.droppedCount)
     this.#runs.length = 0
   }
 
   /** True if all records that the header declares have been read and no bytes remain. */
   get isExhausted(): boolean {
-    return this.keptCount + this.droppedCount === this.#recordCount && this.#nextAt === this.#end
+    return this.retainedCount + this.droppedCount === this.#recordCount && this.#nextAt === this.#end
   }
 
   /** Returns the retained records as a new uncompressed batch. The caller must then call `recomputeBatchChecksums`. */
   finish(deleteHorizon: number | null): Uint8Array {
     const metaAt = this.#batchAt + BATCH_HEADER_BYTES
     const metaEnd = metaAt + metaBytesOf(this.#batch, this.#batchAt)
-    const meta = filterMetaSection(this.#batch, metaAt, metaEnd, this.#isKept, this.keptCount, deleteHorizon)
+    const meta = filterMetaSection(this.#batch, metaAt, metaEnd, this.#isRetained, this.retainedCount, deleteHorizon)
     let recordsBytes = 0
     for (let i = 0; i < this.#runs.length; i += 2) recordsBytes += this.#runs[i + 1] - this.#runs[i]
     const batch = new Uint8Array(BATCH_HEADER_BYTES + meta.length + recordsBytes)
@@ -141,7 +141,7 @@ export class BatchRecordFilter {
     }
     writeU32(batch, 28, batch.length)
     batch[33] = BatchCodec.none
-    writeU16(batch, 36, this.keptCount)
+    writeU16(batch, 36, this.retainedCount)
     writeU32(batch, 72, recordsBytes)
     writeU32(batch, 76, meta.length)
     return batch

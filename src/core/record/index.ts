@@ -1,5 +1,5 @@
 export { validateClientBatch, validateClientBatchAsync, type TransactionIdentity } from './batch-admission.ts'
-export { BatchBuilder, type BatchCompression, type BatchFields, type BatchWriterCodec } from './batch-builder.ts'
+export { BatchBuilder, type BatchCompression, type BatchHeaderOptions, type BatchWriterCodec } from './batch-builder.ts'
 export { validateBatchFrame, validateStoredBatch } from './batch-check.ts'
 export type { BatchValidationError } from './batch/batch-error.ts'
 export {
@@ -42,17 +42,17 @@ export {
   findMetaEntry,
   hasTtl,
   type IdempotencyEntry,
-  MetaType,
+  MetaEntryType,
   readDeleteHorizon,
   readIdempotencyEntry,
   ttlMsOf,
 } from './meta/meta.ts'
 export { type HeaderNameValuePair, SharedHeaderMerger, encodeSharedHeaders } from './meta/shared-headers.ts'
-export { type TagMask, TagReader } from './meta/tag-reader.ts'
+export { type TagBitmask, TagReader } from './meta/tag-reader.ts'
 export {
   isJson,
   isUnescapedJsonByte,
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   skipJsonName,
   skipJsonSpace,
   skipJsonString,

@@ -17,7 +17,7 @@ import {
   recordCountOf,
 } from './batch/batch.ts'
 import { inflateRecords } from './batch/decompression.ts'
-import { findMetaEntry, readMetaEntry, MetaType } from './meta/meta.ts'
+import { findMetaEntry, readMetaEntry, MetaEntryType } from './meta/meta.ts'
 import { SharedHeaderMerger } from './meta/shared-headers.ts'
 import { TagReader } from './meta/tag-reader.ts'
 import { readRecord, RecordFieldSpans } from './record/record.ts'
@@ -67,7 +67,7 @@ export class RecordReader {
     this.#metaStart = at + BATCH_HEADER_BYTES
     this.#metaEnd = this.#metaStart + metaBytes
     this.#tags = metaBytes === 0 ? null : undefined
-    this.#shared = metaBytes === 0 ? null : readMetaEntry(bytes, this.#metaStart, this.#metaEnd, MetaType.headers)
+    this.#shared = metaBytes === 0 ? null : readMetaEntry(bytes, this.#metaStart, this.#metaEnd, MetaEntryType.headers)
     return true
   }
 
@@ -102,7 +102,7 @@ export class RecordReader {
   /** The batch's tags, indexed by `ordinal`, or null if no record has any. */
   get tags(): TagReader | null {
     if (this.#tags === undefined) {
-      const at = findMetaEntry(this.#meta, this.#metaStart, this.#metaEnd, MetaType.tags)
+      const at = findMetaEntry(this.#meta, this.#metaStart, this.#metaEnd, MetaEntryType.tags)
       this.#tags = at < 0 ? null : new TagReader(this.#meta, at)
     }
     return this.#tags

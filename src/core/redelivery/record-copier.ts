@@ -7,7 +7,7 @@ import type { Codec } from '../ports/index.ts'
 import {
   type ScheduledRecordBuffer,
   ScheduledRecordWriter,
-  type SchedulesRefusal,
+  type ScheduleServiceRefusal,
   type ScheduleService,
 } from '../schedules/index.ts'
 import { appendedAtOf, RecordReader, type RecordFieldSpans, ttlMsOf } from '../record/index.ts'
@@ -22,7 +22,7 @@ export interface RecordCopierContext {
   readonly producePath: Pick<ProduceService, 'open'>
   readonly transactions: TransactionService
   readonly codec: Codec
-  readonly schedules: Pick<ScheduleService, 'keep'>
+  readonly schedules: Pick<ScheduleService, 'schedule'>
   /** Creates the destination topic on first use. */
   readonly createTopic: (name: string) => Promise<unknown>
 }
@@ -109,14 +109,14 @@ export class RecordCopier {
     const nowMs = fetchPath.nowMs()
     const copiedAtMs = request.isKept ? null : nowMs + delayMs
     const refused: RejectedRecordCopy[] = []
-    const later = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
-    const delayed = later.written
+    const writer = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
+    const delayed = writer.written
     for (const record of recordsIn(batches, codec, copiedAtMs)) {
       putHeaders(record, request.copyOf(record).headers)
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
-      else if (delayMs > 0) later.add(record, `${COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
+      else if (delayMs > 0) writer.add(record, `${COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
       else session.add(record, record.value, record.valueStart, record.valueEnd)
     }
     const gone = request.offsets.length - refused.length - delayed.count - session.recordCount
@@ -142,11 +142,11 @@ export class RecordCopier {
     const route = fetchPath.route(topicId)
     const bounds = { recordsMax: offsets.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: isKept }
     for (let left = offsets; left.length > 0;) {
-      const cut =
+      const slicer =
         route?.has(partition) === true ? await readRecordsAtOffsets(fetchPath, route, partition, left, bounds) : null
-      if (cut === null) return null
-      batches.push(...cut.batches)
-      left = left.filter((offset) => offset >= cut.nextOffset)
+      if (slicer === null) return null
+      batches.push(...slicer.batches)
+      left = left.filter((offset) => offset >= slicer.nextOffset)
     }
     return batches
   }
@@ -177,10 +177,10 @@ export class RecordCopier {
    * Schedules the delayed copies. Returns null if they are scheduled, or if an earlier attempt scheduled them and they
    * were already delivered.
    */
-  async #schedule(topicId: TopicId, delayed: ScheduledRecordBuffer): Promise<SchedulesRefusal | null> {
+  async #schedule(topicId: TopicId, delayed: ScheduledRecordBuffer): Promise<ScheduleServiceRefusal | null> {
     if (delayed.count === 0) return null
-    const kept = await this.#context.schedules.keep(topicId, delayed)
-    return kept.kind === 'kept-scheduled' || kept.kind === 'scheduled-ended' ? null : kept
+    const scheduled = await this.#context.schedules.schedule(topicId, delayed)
+    return scheduled.kind === 'kept-scheduled' || scheduled.kind === 'scheduled-ended' ? null : scheduled
   }
 }
 

@@ -3,8 +3,8 @@
 
 import { isBatchExpired, type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import type { FetchPosition, FetchRequest } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
-import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSelection } from './record-slicer.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+import { type RecordSlice, type BatchExpiryCheck, RecordSlicer, type RecordSliceOptions } from './record-slicer.ts'
 
 const READ_BYTES = 256 * 1024
 /** How long to wait for records from another broker. */
@@ -19,7 +19,7 @@ const BASE_FETCH_REQUEST: Omit<FetchRequest, 'start'> = {
 
 /** Builds a fetch request that starts at `offset`, or at the first record if the log starts after it. */
 export function fetchRequestAtOffset(
-  { topic: { id: topicId } }: TopicRoute,
+  { topic: { id: topicId } }: TopicRoutingTable,
   partition: number,
   offset: number,
 ): FetchRequest {
@@ -32,15 +32,15 @@ export async function readIntoRecordSlicer(
   session: FetchSession,
   position: FetchPosition,
 ): Promise<RecordSlicer | null> {
-  const { offset, reader: place } = position
-  const hasExpired: BatchExpiryCheck = (batches, at) => isBatchExpired(batches, at, place, host.nowMs())
-  let cut: RecordSlicer | null = null
+  const { offset, reader } = position
+  const hasExpired: BatchExpiryCheck = (batches, at) => isBatchExpired(batches, at, reader, host.nowMs())
+  let slicer: RecordSlicer | null = null
   const taken = session.read(position, READ_BYTES, (bytes): undefined => {
-    cut = new RecordSlicer(bytes.slice(), offset, host.codec, hasExpired)
-    cut.readAtMs = host.monotonicMs()
+    slicer = new RecordSlicer(bytes.slice(), offset, host.codec, hasExpired)
+    slicer.readAtMs = host.monotonicMs()
   })
   if (taken instanceof Promise) await taken
-  return cut
+  return slicer
 }
 
 const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
@@ -51,10 +51,10 @@ const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: []
  */
 export async function readRecordsAtOffsets(
   host: FetchSessionDependencies,
-  route: TopicRoute,
+  route: TopicRoutingTable,
   partition: number,
   offsets: readonly number[],
-  bounds: Pick<RecordSelection, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
+  bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
 ): Promise<(RecordSlice & { readonly nextOffset: number }) | null> {
   const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, offsets[0]))
   if (!('reader' in position)) return null
@@ -70,11 +70,11 @@ export async function readRecordsAtOffsets(
           return null
         continue
       }
-      const cut = await readIntoRecordSlicer(host, session, position)
-      if (cut === null && position.problem === null) return null
-      if (cut === null) continue
-      const part = await cut.take({ ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false })
-      const { corruptUntilOffset, nextOffset } = cut
+      const slicer = await readIntoRecordSlicer(host, session, position)
+      if (slicer === null && position.problem === null) return null
+      if (slicer === null) continue
+      const part = await slicer.take({ ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false })
+      const { corruptUntilOffset, nextOffset } = slicer
       // Do not skip corrupt records, because another leader may have an intact copy.
       return corruptUntilOffset >= 0 && part.offsets.length === 0 ? null : { ...part, nextOffset }
     }

@@ -14,12 +14,12 @@ import {
   needsAsyncInflate,
   lastOffsetOf,
   metaBytesOf,
-  MetaType,
-  type TagMask,
+  MetaEntryType,
+  type TagBitmask,
   TagReader,
 } from '../record/index.ts'
 
-export interface RecordSelection {
+export interface RecordSliceOptions {
   /** Maximum number of records, not counting expired ones. */
   readonly recordsMax: number
   /** Maximum total size of keys, values and headers. The first record is always included. */
@@ -82,12 +82,12 @@ export class RecordSlicer {
   }
 
   /** Extracts the next slice. Returns a promise only if a batch is too large to decompress on the event loop. */
-  take(wanted: RecordSelection): RecordSlice | Promise<RecordSlice> {
+  take(wanted: RecordSliceOptions): RecordSlice | Promise<RecordSlice> {
     const part: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
     return this.#takeInto(part, wanted) === 'large' ? this.#takeAsync(part, wanted) : part
   }
 
-  async #takeAsync(part: RecordSlice, wanted: RecordSelection): Promise<RecordSlice> {
+  async #takeAsync(part: RecordSlice, wanted: RecordSliceOptions): Promise<RecordSlice> {
     do {
       const records = await inflateRecordsAsync(this.#batches, this.#at, this.#codec)
       this.#open(records instanceof Uint8Array ? records : null)
@@ -95,7 +95,7 @@ export class RecordSlicer {
     return part
   }
 
-  #takeInto(part: RecordSlice, wanted: RecordSelection): 'taken' | 'large' {
+  #takeInto(part: RecordSlice, wanted: RecordSliceOptions): 'taken' | 'large' {
     const { recordsMax, tags, offsets, takesExpired } = wanted
     const offsetsMax = offsets?.size ?? Infinity
     for (;;) {
@@ -135,7 +135,7 @@ export class RecordSlicer {
   }
 
   /** Extracts records from the current batch. Returns false if the slice is full. */
-  #takeBatch(part: RecordSlice, wanted: RecordSelection, countMax: number, tagged: Tagged | null): boolean {
+  #takeBatch(part: RecordSlice, wanted: RecordSliceOptions, countMax: number, tagged: Tagged | null): boolean {
     const { bytesMax, offsets, isKeyed } = wanted
     const sieve = this.#sieve
     const before = part.offsets.length
@@ -145,7 +145,7 @@ export class RecordSlicer {
       const record = sieve.next()
       if (record === null) break
       const { offset, payloadBytes, key, keyStart, keyEnd } = record
-      const ordinal = sieve.keptCount + sieve.droppedCount - 1
+      const ordinal = sieve.retainedCount + sieve.droppedCount - 1
       const isWanted =
         offset >= this.nextOffset &&
         (offsets === null || offsets.has(offset)) &&
@@ -172,7 +172,7 @@ export class RecordSlicer {
       this.corruptUntilOffset = lastOffsetOf(this.#batches, this.#at) + 1
       return true
     }
-    if (sieve.keptCount > 0) part.batches.push(sieve.finish(null))
+    if (sieve.retainedCount > 0) part.batches.push(sieve.finish(null))
     if (sieve.isExhausted) this.#leaveBatch()
     else sieve.startNextPart()
     return !isFull
@@ -181,13 +181,13 @@ export class RecordSlicer {
 
 interface Tagged {
   readonly reader: TagReader
-  readonly mask: TagMask
+  readonly mask: TagBitmask
 }
 
 /** Returns the tag reader and mask for a batch, or null if none of its records has a wanted tag. */
 function tagsOf(batches: Uint8Array, at: number, wanted: ReadonlySet<string>): Tagged | null {
   const metaStart = at + BATCH_HEADER_BYTES
-  const tags = findMetaEntry(batches, metaStart, metaStart + metaBytesOf(batches, at), MetaType.tags)
+  const tags = findMetaEntry(batches, metaStart, metaStart + metaBytesOf(batches, at), MetaEntryType.tags)
   if (tags < 0) return null
   const reader = new TagReader(batches, tags)
   const mask = reader.maskOf(wanted)

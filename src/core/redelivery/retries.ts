@@ -13,8 +13,13 @@ import {
   type RecordCopierContext,
 } from './record-copier.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
-import { type GroupsRefusal, type GroupMemberRequest, fetchOffsetBounds, type GroupService } from '../groups/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
+import {
+  type GroupServiceRefusal,
+  type GroupMemberRequest,
+  fetchOffsetBounds,
+  type GroupService,
+} from '../groups/index.ts'
 
 export interface GroupRetryRequest extends Pick<GroupMemberRequest, 'by'> {
   readonly group: string
@@ -36,7 +41,7 @@ export interface GroupRetryResult {
 }
 
 export type RetryRefusal =
-  | GroupsRefusal
+  | GroupServiceRefusal
   | { readonly kind: 'unknown-topic'; readonly topic: string }
   /** No member of the group subscribes to its retry topic, so the copies would never be consumed. */
   | { readonly kind: 'retry-unread'; readonly group: string; readonly topic: string }
@@ -51,9 +56,9 @@ export type RetryRefusal =
       readonly hasOthers: boolean
     }
 
-export interface GroupRetriesContext extends RecordCopierContext {
+export interface GroupRetryServiceContext extends RecordCopierContext {
   readonly groups: GroupService
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   readonly timers: Timers
 }
 
@@ -67,11 +72,11 @@ export function retryTopicsOf(group: string): { readonly retry: string; readonly
   return { retry: `${group}.retry`, dead: `${group}.dead` }
 }
 
-export class GroupRetries {
-  readonly #context: GroupRetriesContext
+export class GroupRetryService {
+  readonly #context: GroupRetryServiceContext
   readonly #copier: RecordCopier
 
-  constructor(context: GroupRetriesContext) {
+  constructor(context: GroupRetryServiceContext) {
     this.#context = context
     this.#copier = new RecordCopier(context)
   }
@@ -106,7 +111,7 @@ export class GroupRetries {
     const heartbeatRequest = { group, member, generation: null, owned: null, ...(by === undefined ? null : { by }) }
     const membership = await groups.heartbeat(heartbeatRequest, null)
     if (!('settings' in membership)) return membership
-    const held = membership.member
+    const assigned = membership.member
     const described = await groups.describe(group)
     if ('kind' in described) return described
     const { retry } = retryTopicsOf(group)
@@ -117,10 +122,10 @@ export class GroupRetries {
     for (const { topic, partition, offset } of records) {
       const topicId = routes.image.topicNamed(topic)?.id
       if (topicId === undefined) return { kind: 'unknown-topic', topic }
-      const isHeld = [...held.assignment, ...held.revoke].some(
+      const isAssigned = [...assigned.assignment, ...assigned.revoke].some(
         (one) => one.topicId === topicId && one.partitions.includes(partition),
       )
-      if (!isHeld) return { kind: 'not-held', group, member, topicId, partition }
+      if (!isAssigned) return { kind: 'not-held', group, member, topicId, partition }
       const end = await fetchOffsetBounds(this.#context.fetchPath, topicId, partition)
       if ('kind' in end) return { kind: 'unreadable', refusal: end }
       const { highWatermark: endOffset } = end

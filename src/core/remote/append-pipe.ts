@@ -14,9 +14,14 @@ import {
   isTransactionMarker,
   hasProducerSequence,
   metaBytesOf,
-  MetaType,
+  MetaEntryType,
 } from '../record/index.ts'
-import { WaitList, type PartitionWriter, type PartitionAppendResult, type ProduceRefusal } from '../contracts/index.ts'
+import {
+  FetchWaitList,
+  type PartitionWriter,
+  type PartitionAppendResult,
+  type ProduceRefusal,
+} from '../contracts/index.ts'
 import type { AppendSendWindows, SendWindowReservation } from './append-windows.ts'
 import type { LeaderLocator, TopicChangeListener } from './locator.ts'
 import type { PeerResponseItem, AppendStreamPosition } from './message.ts'
@@ -33,7 +38,7 @@ const RESPONSE_GRACE_MS = 250
 /** After a leader change, how long the old leader has to report the outcome of a batch that cannot be resent. */
 const OLD_LEADER_TIMEOUT_MS = 1_000
 /** An empty wait list shared by all pipes. An out-of-sequence batch waits at the leader, not on this broker. */
-const EMPTY_WAIT_LIST = new WaitList()
+const EMPTY_WAIT_LIST = new FetchWaitList()
 
 export interface RemoteAppendStreamContext {
   readonly peers: PeerDataTransport
@@ -81,7 +86,7 @@ class ForwardedBatch {
       (NARU_INJECT_BUGS && isBugInjected('repeat-blindly')) ||
       hasProducerSequence(this.bytes, 0) ||
       isTransactionMarker(this.bytes, 0) ||
-      findMetaEntry(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaType.idempotency) >= 0
+      findMetaEntry(this.bytes, BATCH_HEADER_BYTES, metaEnd, MetaEntryType.idempotency) >= 0
     )
   }
 }

@@ -1,7 +1,7 @@
 // Limits the unacknowledged bytes of forwarded batches per destination broker. The channel shared with replication has
 // a bounded buffer, and a slow leader must delay only its own batches.
 
-import { Budget, limits } from '../base/index.ts'
+import { WeightedSemaphore, limits } from '../base/index.ts'
 
 /** A batch's reservation in a send window. It is granted immediately or in FIFO order. */
 export interface SendWindowReservation {
@@ -11,7 +11,7 @@ export interface SendWindowReservation {
 }
 
 export class AppendSendWindows {
-  readonly #windows = new Map<number, Budget>()
+  readonly #windows = new Map<number, WeightedSemaphore>()
 
   /**
    * Reserves bytes in the window of broker `to`. If the reservation has to wait, `onTaken` is called when it is
@@ -22,10 +22,10 @@ export class AppendSendWindows {
     return window.tryTake(bytes) ? new Reservation(window, bytes, true) : Reservation.queued(window, bytes, onTaken)
   }
 
-  #windowTo(to: number): Budget {
+  #windowTo(to: number): WeightedSemaphore {
     let window = this.#windows.get(to)
     if (window === undefined) {
-      window = new Budget(`batches forwarded to broker ${to}`, limits.PLACE_APPEND_BYTES_MAX)
+      window = new WeightedSemaphore(`batches forwarded to broker ${to}`, limits.PLACE_APPEND_BYTES_MAX)
       this.#windows.set(to, window)
     }
     return window
@@ -34,22 +34,22 @@ export class AppendSendWindows {
 
 class Reservation implements SendWindowReservation {
   isTaken: boolean
-  readonly #window: Budget
+  readonly #window: WeightedSemaphore
   readonly #bytes: number
   #isReleased = false
   #stopWaiting: (() => void) | null = null
 
-  constructor(window: Budget, bytes: number, isTaken: boolean) {
+  constructor(window: WeightedSemaphore, bytes: number, isTaken: boolean) {
     this.#window = window
     this.#bytes = bytes
     this.isTaken = isTaken
   }
 
-  static queued(window: Budget, bytes: number, onTaken: () => void): Reservation {
+  static queued(window: WeightedSemaphore, bytes: number, onTaken: () => void): Reservation {
     const share = new Reservation(window, bytes, false)
-    const turn = window.wait(bytes)
-    share.#stopWaiting = () => turn.end()
-    void turn.taken.then((isTaken) => share.#taken(isTaken, onTaken))
+    const waiter = window.wait(bytes)
+    share.#stopWaiting = () => waiter.end()
+    void waiter.taken.then((isTaken) => share.#taken(isTaken, onTaken))
     return share
   }
 

@@ -66,7 +66,7 @@ export class RemoteFetchBuffer {
   }
 
   /** Whether the first buffered chunk contains the offset. */
-  holds(offset: number): boolean {
+  includesOffset(offset: number): boolean {
     const first = this.#chunks.first()
     return first !== undefined && first.fromOffset <= offset && offset < first.nextOffset
   }
@@ -75,7 +75,7 @@ export class RemoteFetchBuffer {
    * Passes complete batches to `use`, starting with the one that contains `from`, which must be buffered. Passes at
    * most `bytesMax` bytes, or a single larger batch.
    */
-  lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): void {
+  readBorrowed(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): void {
     const { bytes, nextOffset } = this.#chunks.first()!
     let at = 0
     while (lastOffsetOf(bytes, at) < from) at += batchBytesOf(bytes, at)

@@ -9,7 +9,7 @@
 // message closes the sender's channel. Batch payloads are validated when they are appended or read.
 
 import { limits, readU32, schema, type SchemasByKind, writeU32 } from '../base/index.ts'
-import { ITEM_SCHEMAS, type ItemWithPayload, type PeerDataItem } from './message.ts'
+import { ITEM_SCHEMAS, type PeerItemWithPayload, type PeerDataItem } from './message.ts'
 
 const { findInvalidFieldByKind, integerBetween, isObject, parseJson, unionByKind } = schema
 
@@ -22,11 +22,11 @@ const encoder = new TextEncoder()
 /** The item kinds that carry a non-empty payload. All other kinds have none. */
 const HAS_PAYLOAD: Partial<Record<PeerDataItem['kind'], true>> = { append: true, batches: true, command: true }
 
-export type DecodedPeerItems = { kind: 'items'; items: ItemWithPayload[] } | { kind: 'malformed'; why: string }
+export type DecodedPeerItems = { kind: 'items'; items: PeerItemWithPayload[] } | { kind: 'malformed'; why: string }
 
 export const peerDataCodec = {
   /** Encodes items as a list of buffers. Payloads are not copied. */
-  encode(items: readonly ItemWithPayload[]): Uint8Array[] {
+  encode(items: readonly PeerItemWithPayload[]): Uint8Array[] {
     const head = encoder.encode(JSON.stringify(items.map(headOf)))
     const length = new Uint8Array(4)
     writeU32(length, 0, head.length)
@@ -46,7 +46,7 @@ export const peerDataCodec = {
     const head = parseJson(bytes.subarray(4, 4 + headBytes))
     if (head === undefined) return malformed('the header is not valid JSON')
     if (!Array.isArray(head) || head.length > ITEMS_MAX) return malformed('the header is not an array')
-    const items: ItemWithPayload[] = []
+    const items: PeerItemWithPayload[] = []
     let at = 4 + headBytes
     for (const value of head as unknown[]) {
       if (!isObject(value)) return malformed('an item is not an object')
@@ -69,7 +69,7 @@ export const peerDataCodec = {
   },
 }
 
-function headOf({ item, bytes }: ItemWithPayload): PeerDataItem & { readonly payload?: number } {
+function headOf({ item, bytes }: PeerItemWithPayload): PeerDataItem & { readonly payload?: number } {
   if (bytes.length === 0) return item
   const payload = bytes.length
   if (item.kind !== 'append') return { ...item, payload }

@@ -6,10 +6,10 @@ import type { BatchValidationError } from '../record/index.ts'
 import type {
   FetchRefusal,
   FetchStart,
-  FetchUntil,
+  FetchEndBound,
   RoutingRefusal,
   ProduceRefusal,
-  TransactionsRefusal,
+  TransactionServiceRefusal,
 } from '../contracts/index.ts'
 
 const {
@@ -46,7 +46,7 @@ export const isFetchStart: Validator<FetchStart> = unionByKind({
   time: { ms: isTimestampMs },
   cursor,
 })
-export const isFetchUntil: Validator<FetchUntil> = unionByKind({
+export const isFetchUntil: Validator<FetchEndBound> = unionByKind({
   latest: {},
   time: { ms: isTimestampMs },
   future: { ms: isTimestampMs },
@@ -104,10 +104,17 @@ const FETCH_REFUSAL_SCHEMAS = {
   'trim-unconfirmed': { topic: isPeerText, partition: isPartitionNumber, logStartOffset: isCount },
 } satisfies { readonly [Kind in FetchRefusal['kind']]: Schema }
 
-const FAULT_KINDS: readonly BatchValidationError['kind'][] = ['cut', 'magic', 'version', 'stamp', 'body', 'structure']
+const BATCH_ERROR_KINDS: readonly BatchValidationError['kind'][] = [
+  'cut',
+  'magic',
+  'version',
+  'stamp',
+  'body',
+  'structure',
+]
 
 /** The transaction coordinator's error kinds, which a partition leader never returns. */
-type CoordinatorOnlyKind = Exclude<TransactionsRefusal['kind'], RoutingRefusal['kind'] | 'transaction-ended'>
+type CoordinatorOnlyKind = Exclude<TransactionServiceRefusal['kind'], RoutingRefusal['kind'] | 'transaction-ended'>
 
 const PRODUCE_REFUSAL_SCHEMAS = {
   ...FETCH_REFUSAL_SCHEMAS,
@@ -126,7 +133,7 @@ const PRODUCE_REFUSAL_SCHEMAS = {
   'key-required': { topic: isPeerText, record: isCount },
   'ttl-unsupported': { topic: isPeerText, record: isCount, reason: oneOf('compacted', 'feature-level') },
   'bad-batch': {
-    fault: objectWith({ kind: oneOf(...FAULT_KINDS), detail: isPeerText }),
+    fault: objectWith({ kind: oneOf(...BATCH_ERROR_KINDS), detail: isPeerText }),
     batch: isCount,
   },
   'too-many-batches': { batches: isCount, batchesMax: isCount },

@@ -82,7 +82,7 @@ const OFFSETS_SCHEMA = {
 }
 
 /** The partition offsets that bound a streaming fetch. */
-export type ReportedOffsets = Infer<typeof OFFSETS_SCHEMA>
+export type ReportedPartitionOffsets = Infer<typeof OFFSETS_SCHEMA>
 
 const KEY_RECORDS_SCHEMA = {
   partition: isPartitionNumber,
@@ -222,7 +222,7 @@ export type OpenFetchItem = InferByKind<typeof ITEM_SCHEMAS, 'open'>
 export type TrimRequestItem = InferByKind<typeof ITEM_SCHEMAS, 'trim'>
 export type LockIdempotencyKeyItem = InferByKind<typeof ITEM_SCHEMAS, 'hold-key'>
 export type KeyLookupRequestItem = InferByKind<typeof ITEM_SCHEMAS, 'ask-key'>
-export type CommandItem = InferByKind<typeof ITEM_SCHEMAS, 'command'>
+export type CoordinatorCommandItem = InferByKind<typeof ITEM_SCHEMAS, 'command'>
 export type FetchPositionResolvedItem = InferByKind<typeof ITEM_SCHEMAS, 'placed'>
 export type FetchBatchesItem = InferByKind<typeof ITEM_SCHEMAS, 'batches'>
 export type FetchStoppedItem = InferByKind<typeof ITEM_SCHEMAS, 'stopped'>
@@ -236,7 +236,7 @@ export type PeerResponseItem = InferByKind<typeof RESPONSE_SCHEMAS>
 export type PeerDataItem = PeerRequestItem | PeerResponseItem
 
 /** An item together with its payload, which is empty if the item's kind has none. */
-export interface ItemWithPayload<Item extends PeerDataItem = PeerDataItem> {
+export interface PeerItemWithPayload<Item extends PeerDataItem = PeerDataItem> {
   readonly item: Item
   readonly bytes: Uint8Array
 }

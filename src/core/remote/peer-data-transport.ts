@@ -16,14 +16,14 @@ import {
   type Peer,
   type PeerListener,
   InvalidPeerMessageError,
-  type Peers,
+  type PeerNetwork,
   type Random,
 } from '../ports/index.ts'
 import { peerDataCodec } from './message-codec.ts'
 import {
   type PeerResponseItem,
   type PeerRequestItem,
-  type ItemWithPayload,
+  type PeerItemWithPayload,
   isRequestItem,
   type PeerDataItem,
 } from './message.ts'
@@ -56,7 +56,7 @@ export interface PeerRequestServer {
 
 export interface PeerDataTransportContext {
   readonly nodeId: number
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly clock: Clock
   readonly timers: Timers
   readonly random: Random
@@ -64,13 +64,13 @@ export interface PeerDataTransportContext {
 
 interface PendingRequest {
   readonly to: number
-  readonly asker: PeerResponseListener
+  readonly listener: PeerResponseListener
 }
 
 /** The send queue for one connection to a broker. */
 class Outbox {
   readonly to: number
-  readonly queue = new Deque<ItemWithPayload>()
+  readonly queue = new Deque<PeerItemWithPayload>()
   /** True if a flush is scheduled. */
   isDue = false
   /** True if a timer will flush the queue within `LOW_PRIORITY_DELAY_MS`. */
@@ -105,9 +105,9 @@ export class PeerDataTransport implements PeerListener {
 
   /** Adds kinds of coordinator replies to accept. A peer that sends any other reply is disconnected. */
   acceptReplies(replies: SchemasByKind): void {
-    for (const [kind, shape] of Object.entries(replies)) {
+    for (const [kind, schema] of Object.entries(replies)) {
       assert(!Object.hasOwn(this.#replies, kind), `the reply ${kind} is registered twice`)
-      this.#replies[kind] = shape
+      this.#replies[kind] = schema
     }
   }
 
@@ -124,9 +124,9 @@ export class PeerDataTransport implements PeerListener {
    * Registers a listener for responses from broker `to`, and returns the request id. It stays registered until
    * `forget`.
    */
-  registerRequest(to: number, asker: PeerResponseListener): number {
+  registerRequest(to: number, listener: PeerResponseListener): number {
     const id = this.#pendingRequests.allocateId()
-    this.#pendingRequests.add(id, { to, asker })
+    this.#pendingRequests.add(id, { to, listener })
     return id
   }
 
@@ -192,7 +192,7 @@ export class PeerDataTransport implements PeerListener {
   onDown({ nodeId }: Peer): void {
     this.#outboxes.delete(nodeId)
     this.#server?.onPeerLost(nodeId)
-    for (const { asker } of this.#pendingRequests.removeLost((to) => to === nodeId)) asker.onLost()
+    for (const { listener } of this.#pendingRequests.removeLost((to) => to === nodeId)) listener.onLost()
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
@@ -203,7 +203,7 @@ export class PeerDataTransport implements PeerListener {
 
   #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
     if (isRequestItem(item)) return this.#server?.handleRequest(from, item, bytes)
-    this.#pendingRequests.matchResponse(from, item.id)?.asker.onResponse(item, bytes)
+    this.#pendingRequests.matchResponse(from, item.id)?.listener.onResponse(item, bytes)
   }
 
   #flushSoon(outbox: Outbox): void {
@@ -235,7 +235,7 @@ export class PeerDataTransport implements PeerListener {
       return
     }
     while (queue.count > 0) {
-      const items: ItemWithPayload[] = []
+      const items: PeerItemWithPayload[] = []
       let payloadBytes = 0
       while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
         const carried = queue.at(items.length)

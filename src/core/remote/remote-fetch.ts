@@ -11,17 +11,17 @@
 
 import { limits, type TopicId, type BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { Expirable, TimerHandle, Timers } from '../timers/index.ts'
+import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
 import type { BorrowedLogReadResult } from '../log/index.ts'
 import {
   type FetchPosition,
   type FetchRequest,
   type FetchStart,
-  type FetchUntil,
+  type FetchEndBound,
   type OutOfRangeOffsetReset,
   type ReadMode,
   type FetchWaitManager,
-  WaitList,
+  FetchWaitList,
   type PartitionReader,
   type FetchRefusal,
   type RoutingRefusal,
@@ -31,7 +31,7 @@ import type { LeaderLocator, TopicChangeListener } from './locator.ts'
 import type {
   PeerResponseItem,
   FetchBatchesItem,
-  ReportedOffsets,
+  ReportedPartitionOffsets,
   FetchPositionResolvedItem,
   FetchStoppedItem,
 } from './message.ts'
@@ -44,7 +44,7 @@ const LEADER_RETRY_INTERVAL_MS = 50
  */
 const INITIAL_OPEN_TIMEOUT_MS = 1_000
 const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
-const LENT: BorrowedLogReadResult = { kind: 'lent' }
+const BORROWED_RESULT: BorrowedLogReadResult = { kind: 'lent' }
 
 export interface RemoteFetchContext {
   readonly peers: PeerDataTransport
@@ -66,10 +66,10 @@ type ResolvedPositionFields = Pick<FetchPosition, 'offset' | 'untilOffset' | 'ju
 /** The start and end offsets that the leader resolved. */
 export type ResolvedFetchRange = Readonly<Pick<FetchPosition, 'offset' | 'untilOffset'>>
 
-export class RemoteFetch implements PartitionReader, PeerResponseListener, TopicChangeListener, Expirable {
+export class RemoteFetch implements PartitionReader, PeerResponseListener, TopicChangeListener, TimerListener {
   readonly topicId: TopicId
   readonly partition: number
-  readonly waitList = new WaitList()
+  readonly waitList = new FetchWaitList()
   startOffset = 0
   highWatermark = 0
   visibleEnd = 0
@@ -82,7 +82,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   #isEndUnknown = false
   readonly #context: RemoteFetchContext
   readonly #topic: string
-  readonly #until: FetchUntil | null
+  readonly #until: FetchEndBound | null
   #clamp: boolean
   /**
    * Whether to read from an in-sync replica in this broker's rack. Cleared if that replica cannot serve the fetch, so
@@ -199,7 +199,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
 
   isAvailable(offset: number): boolean {
     this.#align(offset)
-    return this.#buffer.holds(offset)
+    return this.#buffer.includesOffset(offset)
   }
 
   isPending(offset: number): boolean {
@@ -226,10 +226,10 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     return appendedAt
   }
 
-  lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
+  readBorrowed(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
     if (!this.isAvailable(from)) return NOTHING
-    this.#buffer.lend(from, bytesMax, use)
-    return LENT
+    this.#buffer.readBorrowed(from, bytesMax, use)
+    return BORROWED_RESULT
   }
 
   fork(topic: TopicImage, offset: number): RemoteFetch {
@@ -409,7 +409,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     readableEnd = highWatermark,
     visibleEnd = readableEnd,
     ...ends
-  }: ReportedOffsets): void {
+  }: ReportedPartitionOffsets): void {
     this.startOffset = ends.startOffset
     this.sealedEnd = ends.sealedEnd ?? 0
     this.#isEndUnknown = ends.isEndUnknown === true

@@ -1,7 +1,7 @@
 // Creates the streaming fetches from other brokers. They draw their credit from one budget, which bounds the buffered
 // bytes regardless of the number of sessions.
 
-import { Budget, limits } from '../base/index.ts'
+import { WeightedSemaphore, limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
 import {
@@ -17,7 +17,7 @@ const FROM_START = { start: { kind: 'earliest' }, until: null, clamp: false } as
 
 export class RemoteFetchManager {
   readonly #context: RemoteFetchContext
-  readonly #budget = new Budget('reads at other brokers', limits.PLACE_READ_BYTES_MAX)
+  readonly #budget = new WeightedSemaphore('reads at other brokers', limits.PLACE_READ_BYTES_MAX)
 
   constructor(context: Omit<RemoteFetchContext, 'fork' | 'onEnd'>) {
     this.#context = {

@@ -67,7 +67,9 @@ export class RemoteIdempotencyKeys {
       const leader = location.kind === 'led' ? location.nodeId : NO_LEADER
       byLeader.set(leader, [...(byLeader.get(leader) ?? []), partition])
     }
-    const result = await Promise.all([...byLeader.values()].map((asked) => this.#queryLeader(topic, asked, request)))
+    const result = await Promise.all(
+      [...byLeader.values()].map((partitions) => this.#queryLeader(topic, partitions, request)),
+    )
     const parts: IdempotencyKeyPartitionRecords[] = []
     for (const one of result) {
       if ('kind' in one) return one
@@ -135,7 +137,7 @@ export class RemoteIdempotencyKeys {
   ): Promise<PeerResponseItem | null> {
     const { peers, locator } = this.#context
     let requestId = -1
-    let giveUp!: (answer: null) => void
+    let giveUp!: (response: null) => void
     const hasMoved = new Promise<null>((resolve) => (giveUp = resolve))
     const listener = {
       topicId: topic.id,
@@ -145,10 +147,10 @@ export class RemoteIdempotencyKeys {
       },
     }
     locator.addListener(listener)
-    const answer = await Promise.race([hasMoved, peers.request(leader, withinMs, (id) => itemOf((requestId = id)))])
+    const response = await Promise.race([hasMoved, peers.request(leader, withinMs, (id) => itemOf((requestId = id)))])
     locator.removeListener(listener)
-    if (answer === null) peers.send(leader, { kind: 'free-key', id: requestId })
-    return answer
+    if (response === null) peers.send(leader, { kind: 'free-key', id: requestId })
+    return response
   }
 }
 
@@ -163,6 +165,6 @@ function fromWireKeyPart({
   nextOrdinal,
   ranges,
 }: WireIdempotencyKeyRecords): IdempotencyKeyPartitionRecords {
-  const held = { partitionCount, nextOrdinal, ranges: ranges.map((one) => ({ ...one, digest: BigInt(one.digest) })) }
-  return { partition, firstAppendedMs, held }
+  const stored = { partitionCount, nextOrdinal, ranges: ranges.map((one) => ({ ...one, digest: BigInt(one.digest) })) }
+  return { partition, firstAppendedMs, held: stored }
 }

@@ -2,7 +2,7 @@
 
 import { PendingRequests } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
-import { type Peer, type PeerListener, InvalidPeerMessageError, type Peers } from '../ports/index.ts'
+import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork } from '../ports/index.ts'
 import { decodeRepairMessage, encodeRepairMessage, type RepairRequest, type RepairResponse } from './repair-codec.ts'
 
 export interface RepairReply {
@@ -14,14 +14,19 @@ export const NO_PAYLOAD = new Uint8Array(0)
 export const UNAVAILABLE_REPLY: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
 
 export class RepairTransport implements PeerListener {
-  readonly #peers: Peers
+  readonly #peers: PeerNetwork
   readonly #timers: Timers
   readonly #handle: (request: RepairRequest) => Promise<RepairReply>
   readonly #pending: PendingRequests<{ readonly to: number; readonly resolve: (reply: RepairReply) => void }>
   #isClosed = false
 
   /** `firstId` differs between restarts, so that a late response to the previous process matches no new request. */
-  constructor(peers: Peers, timers: Timers, firstId: number, handle: (request: RepairRequest) => Promise<RepairReply>) {
+  constructor(
+    peers: PeerNetwork,
+    timers: Timers,
+    firstId: number,
+    handle: (request: RepairRequest) => Promise<RepairReply>,
+  ) {
     this.#peers = peers
     this.#timers = timers
     this.#pending = new PendingRequests(firstId)

@@ -1,12 +1,12 @@
 // Repairs corrupt local replicas from the other replicas of their partitions, serves intact batches to other brokers,
 // and verifies replicas on request. The README in this folder describes the policy.
 
-import { Budget, type TopicId, yieldToEventLoop } from '../base/index.ts'
+import { WeightedSemaphore, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { RepairSource } from '../log/index.ts'
-import type { Clock, Counter, Events, Meter, Peers } from '../ports/index.ts'
-import type { LocalPartition, RepairState } from '../replicas/index.ts'
+import type { RepairSourceReplica } from '../log/index.ts'
+import type { Clock, Counter, EventLogger, Meter, PeerNetwork } from '../ports/index.ts'
+import type { LocalPartition, ReplicaRepairState } from '../replicas/index.ts'
 import { CORRUPT_RANGES_MAX, type RepairRequest, type VerifyResponse } from './repair-codec.ts'
 import { NO_PAYLOAD, RepairTransport, type RepairReply, UNAVAILABLE_REPLY } from './repair-peers.ts'
 
@@ -31,13 +31,13 @@ const VERIFY_TIMEOUT_MS = 15_000
 
 export interface ReplicaRepairContext {
   readonly nodeId: number
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly clock: Clock
   readonly timers: Timers
-  readonly events: Events
+  readonly events: EventLogger
   readonly meter: Meter
   image(): ClusterImage
-  heldOf(topicId: TopicId, partition: number): LocalPartition | null
+  findLocalPartition(topicId: TopicId, partition: number): LocalPartition | null
   readonly halt: (why: string, error: unknown) => void
 }
 
@@ -64,7 +64,7 @@ export class ReplicaRepairManager {
   readonly #peers: RepairTransport
   readonly #jobs = new Map<LocalPartition, RepairJob>()
   readonly #repairCounts = new WeakMap<LocalPartition, number>()
-  readonly #slots = new Budget('repairs', CONCURRENT_REPAIRS_MAX)
+  readonly #slots = new WeightedSemaphore('repairs', CONCURRENT_REPAIRS_MAX)
   readonly #repaired: Counter
   readonly #repairedBytes: Counter
   #requests = 0
@@ -103,7 +103,7 @@ export class ReplicaRepairManager {
     }
     this.#jobs.set(replica, job)
     replica.setRepair({})
-    const after = (ms: number, change: Partial<RepairState>): void => {
+    const after = (ms: number, change: Partial<ReplicaRepairState>): void => {
       timers.at(job.startedMs + ms, {
         expire: () => void (this.#jobs.get(replica) === job && replica.setRepair(change)),
       })
@@ -205,7 +205,7 @@ export class ReplicaRepairManager {
     events.warn('log-repair-failed', { topic: topic.name, partition, offset, unreachable: [...unreachable].join() })
   }
 
-  #source({ topicId, partition }: LocalPartition, nodeId: number, unreachable: Set<number>): RepairSource {
+  #source({ topicId, partition }: LocalPartition, nodeId: number, unreachable: Set<number>): RepairSourceReplica {
     return {
       nodeId,
       read: async (offset, anchorOffset) => {
@@ -249,7 +249,7 @@ export class ReplicaRepairManager {
   // --- Serving requests ---
 
   async #handle(request: RepairRequest): Promise<RepairReply> {
-    const replica = this.#context.heldOf(request.topicId, request.partition)
+    const replica = this.#context.findLocalPartition(request.topicId, request.partition)
     if (replica === null || replica.isClosed || this.#isClosed || this.#requests >= CONCURRENT_REQUESTS_MAX)
       return UNAVAILABLE_REPLY
     this.#requests++

@@ -3,7 +3,7 @@
 
 import { readU32 } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Counter, Events, Meter, Random } from '../ports/index.ts'
+import type { Clock, Counter, EventLogger, Meter, Random } from '../ports/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 
 /** The first pass waits this long, or for the interval if that is shorter, so that it does not slow down a start. */
@@ -23,9 +23,9 @@ export interface ScrubberContext {
   readonly clock: Clock
   readonly timers: Timers
   readonly random: Random
-  readonly events: Events
+  readonly events: EventLogger
   readonly meter: Meter
-  held(): Iterable<LocalPartition>
+  localPartitions(): Iterable<LocalPartition>
   halt(why: string, error: unknown): void
 }
 
@@ -66,7 +66,7 @@ export class Scrubber {
   async #pass(): Promise<void> {
     const { clock, timers, events, random } = this.#context
     const startedMs = timers.nowMs()
-    const replicas = [...this.#context.held()]
+    const replicas = [...this.#context.localPartitions()]
     // Progress is not persisted. A random first replica spreads the coverage on brokers that restart during a pass.
     const seed = new Uint8Array(4)
     random.fill(seed)
@@ -88,12 +88,12 @@ export class Scrubber {
    * Verifies one replica up to the end offset that it had at the start, because producers may append faster than the
    * scrub reads.
    */
-  async #scrub(held: LocalPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
-    const { live } = held
+  async #scrub(localPartition: LocalPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
+    const { live } = localPartition
     const { endOffset } = live
     let bytes = 0
     let isCorrupt = false
-    for (let offset = 0; offset < endOffset && !held.isClosed && !this.#isClosed;) {
+    for (let offset = 0; offset < endOffset && !localPartition.isClosed && !this.#isClosed;) {
       const step = await live.verify(offset)
       isCorrupt ||= live.damage !== null
       bytes += step.bytes

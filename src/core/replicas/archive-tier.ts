@@ -21,7 +21,7 @@ export interface ArchiveTier {
    * Passes complete archived batches to `use`, starting with the one that contains `from`. `from` must be below the
    * start of the local log.
    */
-  lend(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult>
+  readBorrowed(from: number, bytesMax: number, use: BorrowedBytesCallback<Uint8Array>): Promise<PartitionReadResult>
   /** Finds the first offset at or after a time. `local` is the result for the local log. Null if the lookup failed. */
   offsetAtTime(ms: number, local: number): Promise<number | null>
   /** Estimates the offset that lies `count` records before the start of the local log. */

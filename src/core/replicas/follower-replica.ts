@@ -3,7 +3,7 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Partition } from '../partition/index.ts'
-import type { ReplicaRefusal } from '../contracts/index.ts'
+import type { ReplicaUnavailableRefusal } from '../contracts/index.ts'
 import { ReadableReplica } from './read-replica.ts'
 import type { ReplicaContext } from './replica.ts'
 
@@ -38,7 +38,7 @@ export class FollowerReplica extends ReadableReplica {
   }
 
   /** Stops serving reads, and wakes the readers so that they switch to another replica. */
-  endReads(end: ReplicaRefusal['kind']): void {
+  endReads(end: ReplicaUnavailableRefusal['kind']): void {
     this.endReason ??= end
     this.moved()
   }

@@ -11,7 +11,11 @@ export function classifyElection(before: PartitionImage, { leader, isr }: Partit
   return before.isr.includes(leader) || before.elr.includes(leader) ? 'clean' : 'unclean'
 }
 
-export function countIsrChanges(traffic: BrokerThroughputMetrics, before: PartitionImage, after: PartitionImage): void {
-  if (before.isr.some((nodeId) => !after.isr.includes(nodeId))) traffic.isrShrinks++
-  if (after.isr.some((nodeId) => !before.isr.includes(nodeId))) traffic.isrExpands++
+export function countIsrChanges(
+  throughput: BrokerThroughputMetrics,
+  before: PartitionImage,
+  after: PartitionImage,
+): void {
+  if (before.isr.some((nodeId) => !after.isr.includes(nodeId))) throughput.isrShrinks++
+  if (after.isr.some((nodeId) => !before.isr.includes(nodeId))) throughput.isrExpands++
 }

@@ -11,7 +11,7 @@ import {
   type TopicImage,
 } from '../cluster/index.ts'
 import type { LeaderAssignment, ReplicaLagLimits, Partition, PartitionChange } from '../partition/index.ts'
-import type { ReplicaRefusal } from '../contracts/index.ts'
+import type { ReplicaUnavailableRefusal } from '../contracts/index.ts'
 import { FollowerReplica } from './follower-replica.ts'
 import { Replica, type ReplicaContext } from './replica.ts'
 import type { DataFolderState } from './start-history.ts'
@@ -19,17 +19,17 @@ import type { DataFolderState } from './start-history.ts'
 /** Receives the events of replicated partitions. The replication module is the only implementation. */
 export interface ReplicationListener {
   /** Called when the partition's role, leader or assignment changes, or when it closes. */
-  onRoleChanged(held: LocalPartition): void
+  onRoleChanged(localPartition: LocalPartition): void
   /** Called on the leader after an append. */
-  onAppended(held: LocalPartition): void
+  onAppended(localPartition: LocalPartition): void
   /** Called on the leader after the high watermark advances. */
-  onCommitted(held: LocalPartition): void
+  onCommitted(localPartition: LocalPartition): void
   /** Called on a follower after it syncs records to disk. */
-  onSynced(held: LocalPartition): void
+  onSynced(localPartition: LocalPartition): void
   /** Called after the log is truncated, when fetching can resume from the new end offset. */
-  onTruncated(held: LocalPartition): void
+  onTruncated(localPartition: LocalPartition): void
   /** Called when an append fails because the disk is full. */
-  onDiskFull(held: LocalPartition): void
+  onDiskFull(localPartition: LocalPartition): void
 }
 
 /** The role that the metadata assigns to this broker for a partition. */
@@ -45,7 +45,7 @@ interface OpenConditions {
 }
 
 /** The consequences of an unfinished repair for a corrupt replica. `ReplicaRepairManager` sets them. */
-export interface RepairState {
+export interface ReplicaRepairState {
   /** Whether another replica may still supply the corrupt batches. */
   readonly isPossible: boolean
   readonly staysInSync: boolean
@@ -55,7 +55,7 @@ export interface RepairState {
   readonly allowsRebuild: boolean
 }
 
-const NEW_REPAIR: RepairState = { isPossible: true, staysInSync: true, holdsReaders: true, allowsRebuild: false }
+const NEW_REPAIR: ReplicaRepairState = { isPossible: true, staysInSync: true, holdsReaders: true, allowsRebuild: false }
 
 export class LocalPartition {
   readonly topicId: TopicId
@@ -77,7 +77,7 @@ export class LocalPartition {
   #role: PartitionRole | null = null
   #replicates = false
   #isRebuilding: boolean
-  #repair: RepairState | null = null
+  #repair: ReplicaRepairState | null = null
   #blockedReaders: PromiseWithResolvers<void> | null = null
   #mayLackTail: boolean
   #folderState: DataFolderState
@@ -116,12 +116,12 @@ export class LocalPartition {
    * The state of the repair in progress. Null if the replica is intact, has no other replica, or the cluster is below
    * feature level 6.
    */
-  get repair(): RepairState | null {
+  get repair(): ReplicaRepairState | null {
     return this.#repair
   }
 
   /** Starts or updates the repair state. Null ends it. */
-  setRepair(change: Partial<RepairState> | null): void {
+  setRepair(change: Partial<ReplicaRepairState> | null): void {
     this.#repair = change === null ? null : { ...(this.#repair ?? NEW_REPAIR), ...change }
     const released = this.#repair?.holdsReaders === true ? null : this.#blockedReaders
     this.#blockedReaders =
@@ -269,7 +269,7 @@ export class LocalPartition {
   }
 
   /** Stops serving reads and writes. `end` is the reason reported to callers. */
-  stopServing(end: ReplicaRefusal['kind']): void {
+  stopServing(end: ReplicaUnavailableRefusal['kind']): void {
     this.isClosed = true
     this.#stopLeading(end)
     this.#closeFollowerReplica(end)
@@ -301,7 +301,7 @@ export class LocalPartition {
     this.#updateReaderState()
   }
 
-  #closeFollowerReplica(end: ReplicaRefusal['kind']): void {
+  #closeFollowerReplica(end: ReplicaUnavailableRefusal['kind']): void {
     this.followed?.endReads(end)
     this.followed = null
   }
@@ -314,7 +314,7 @@ export class LocalPartition {
   #clearSuspicion(): void {
     this.#mayLackTail = false
     this.#folderState = 'current'
-    this.live.forgetCut()
+    this.live.clearRecoveryTruncation()
   }
 
   #startLeading(): void {
@@ -322,7 +322,7 @@ export class LocalPartition {
     this.#updateReaderState()
   }
 
-  #stopLeading(end: ReplicaRefusal['kind']): void {
+  #stopLeading(end: ReplicaUnavailableRefusal['kind']): void {
     this.replica?.stopServing(end)
     this.replica = null
   }

@@ -65,12 +65,12 @@ export class ReplicaMaintenance {
     // If disk space is low, finish the entire round now, because retention frees space.
     const slices = new TimeSlicer(this.#clock)
     const count = this.#space.isSoftLow ? this.#round.length : this.#perTick
-    for (const held of this.#round.splice(0, count)) {
+    for (const localPartition of this.#round.splice(0, count)) {
       if (this.#task.isClosed) return
       // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
-      if (held.isClosed || held.repair?.isPossible === true) continue
-      await held.live.maintain()
-      if (held.live.isCompactionDue) this.#compactionQueue.add(held)
+      if (localPartition.isClosed || localPartition.repair?.isPossible === true) continue
+      await localPartition.live.maintain()
+      if (localPartition.live.isCompactionDue) this.#compactionQueue.add(localPartition)
       await slices.pause()
     }
     this.#compactNext()
@@ -78,11 +78,11 @@ export class ReplicaMaintenance {
 
   /** Starts the next compaction. `close` does not wait for it, because closing the partition aborts it. */
   #compactNext(): void {
-    const [held] = this.#compactionQueue
-    if (held === undefined || this.#isCompacting || this.#task.isClosed) return
-    this.#compactionQueue.delete(held)
+    const [localPartition] = this.#compactionQueue
+    if (localPartition === undefined || this.#isCompacting || this.#task.isClosed) return
+    this.#compactionQueue.delete(localPartition)
     this.#isCompacting = true
-    held.live
+    localPartition.live
       .compact()
       .catch((error: unknown) => this.#halt('compaction failed', error))
       .finally(() => {

@@ -27,7 +27,7 @@ interface PendingPartitions {
   readonly openBefore: number
 }
 
-export class PartitionQuota {
+export class PartitionLimitEnforcer {
   readonly partitionsMax: number
   readonly #defaults: TopicDefaults
   /** The commands that are in flight or whose partitions are still being opened. */

@@ -7,12 +7,12 @@ import type { TopicImage } from '../cluster/index.ts'
 import type { LogCorruption, LogReadResult, BatchVisitor } from '../log/index.ts'
 import type { Partition, PartitionStatus } from '../partition/index.ts'
 import {
-  WaitList,
+  FetchWaitList,
   type PartitionReadResult,
   type PartitionReader,
   type FetchRefusal,
   type RoutingRefusal,
-  type ReplicaRefusal,
+  type ReplicaUnavailableRefusal,
 } from '../contracts/index.ts'
 
 export abstract class ReadableReplica implements PartitionReader {
@@ -20,7 +20,7 @@ export abstract class ReadableReplica implements PartitionReader {
   readonly partition: number
   /** The id of this broker. */
   readonly servedBy: number
-  readonly waitList = new WaitList()
+  readonly waitList = new FetchWaitList()
   protected readonly live: Partition
   /**
    * Whether this is the only replica that is guaranteed to have all committed records. See `LocalPartition.isLastCopy`.
@@ -29,7 +29,7 @@ export abstract class ReadableReplica implements PartitionReader {
   /** Set while readers should wait for a repair. Resolves when the repair ends or the wait times out. */
   repairing: Promise<void> | null = null
   /** The reason why the replica stopped serving, or null while it is readable. */
-  protected endReason: ReplicaRefusal['kind'] | null = null
+  protected endReason: ReplicaUnavailableRefusal['kind'] | null = null
 
   protected constructor(topic: TopicImage, partition: number, live: Partition, nodeId: number) {
     this.topicId = topic.id
@@ -182,34 +182,34 @@ export abstract class ReadableReplica implements PartitionReader {
     return this.damage !== null && (!this.isLastCopy || this.repairing !== null) ? this.damage.offset : Infinity
   }
 
-  lend(
+  readBorrowed(
     from: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
     isUncommitted: boolean,
   ): PartitionReadResult | Promise<PartitionReadResult> {
-    const lending = this.lendAny(from, bytesMax, use, isUncommitted)
-    return lending instanceof Promise
-      ? lending.then((late) => this.#hideTransientError(late))
-      : this.#hideTransientError(lending)
+    const readResult = this.readBorrowedFromAnyTier(from, bytesMax, use, isUncommitted)
+    return readResult instanceof Promise
+      ? readResult.then((late) => this.#hideTransientError(late))
+      : this.#hideTransientError(readResult)
   }
 
   /**
    * Turns a corruption error into an empty read if the reader should wait for a repair or a failover. Does the same if
    * the replica has stopped serving, because its files may have been deleted.
    */
-  #hideTransientError(lending: PartitionReadResult): PartitionReadResult {
-    if (lending.kind !== 'damaged') return lending
-    return this.endReason !== null || lending.offset >= this.#blockedFromOffset ? { kind: 'nothing' } : lending
+  #hideTransientError(readResult: PartitionReadResult): PartitionReadResult {
+    if (readResult.kind !== 'damaged') return readResult
+    return this.endReason !== null || readResult.offset >= this.#blockedFromOffset ? { kind: 'nothing' } : readResult
   }
 
-  protected lendAny(
+  protected readBorrowedFromAnyTier(
     from: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
     isUncommitted: boolean,
   ): PartitionReadResult | Promise<PartitionReadResult> {
-    return this.live.lend(from, bytesMax, use, isUncommitted)
+    return this.live.readBorrowed(from, bytesMax, use, isUncommitted)
   }
 
   scan(from: number, upTo: number, visit: BatchVisitor): Promise<void> {

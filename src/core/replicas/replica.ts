@@ -14,7 +14,12 @@ import type {
 } from '../partition/index.ts'
 import { isControlBatch, recordCountOf } from '../record/index.ts'
 import type { DiskSpaceMonitor } from '../volume/index.ts'
-import type { PartitionWriter, PartitionReadResult, ProduceRefusal, ReplicaRefusal } from '../contracts/index.ts'
+import type {
+  PartitionWriter,
+  PartitionReadResult,
+  ProduceRefusal,
+  ReplicaUnavailableRefusal,
+} from '../contracts/index.ts'
 import type { TopicThroughputMetrics, BrokerThroughputMetrics } from './traffic.ts'
 import { ReadableReplica } from './read-replica.ts'
 import type { ArchiveTier } from './archive-tier.ts'
@@ -54,7 +59,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     live.hasOlderArchived = () => this.archive?.mayAdjoin ?? false
   }
 
-  append(batch: Uint8Array, expectOffset: number | null): AppendSuccess | AppendRefusal | ReplicaRefusal {
+  append(batch: Uint8Array, expectOffset: number | null): AppendSuccess | AppendRefusal | ReplicaUnavailableRefusal {
     if (this.endReason !== null) return { kind: this.endReason }
     if (!this.#context.hasLease()) return { kind: 'lead-ended' }
     // A retiring partition still accepts transaction markers.
@@ -86,7 +91,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /** Stops accepting appends and wakes all waiting readers. */
-  stopServing(end: ReplicaRefusal['kind']): void {
+  stopServing(end: ReplicaUnavailableRefusal['kind']): void {
     this.endReason ??= end
     this.archive?.end()
     this.moved()
@@ -121,20 +126,20 @@ export class Replica extends ReadableReplica implements PartitionWriter {
       : { ...status, startOffset: this.startOffset, localStartOffset: status.startOffset }
   }
 
-  protected override lendAny(
+  protected override readBorrowedFromAnyTier(
     from: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
     isUncommitted: boolean,
   ): PartitionReadResult | Promise<PartitionReadResult> {
     const { archive } = this
-    if (archive === null) return super.lendAny(from, bytesMax, use, isUncommitted)
-    if (from < this.live.startOffset) return archive.lend(from, bytesMax, use)
-    const lending = this.live.lend(from, bytesMax, use, isUncommitted)
+    if (archive === null) return super.readBorrowedFromAnyTier(from, bytesMax, use, isUncommitted)
+    if (from < this.live.startOffset) return archive.readBorrowed(from, bytesMax, use)
+    const readResult = this.live.readBorrowed(from, bytesMax, use, isUncommitted)
     // Retention may have deleted the local segment during the read.
-    const lent = (one: PartitionReadResult): PartitionReadResult | Promise<PartitionReadResult> =>
-      one.kind === 'below-start' ? archive.lend(from, bytesMax, use) : one
-    return lending instanceof Promise ? lending.then(lent) : lent(lending)
+    const withArchiveFallback = (one: PartitionReadResult): PartitionReadResult | Promise<PartitionReadResult> =>
+      one.kind === 'below-start' ? archive.readBorrowed(from, bytesMax, use) : one
+    return readResult instanceof Promise ? readResult.then(withArchiveFallback) : withArchiveFallback(readResult)
   }
 
   override offsetAtTime(ms: number): number | Promise<number | null> {
@@ -164,8 +169,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     const local = await late
     const { startOffset } = this.live
     const missing = count - (this.live.readableEnd(isUncommitted) - local)
-    const isHere = local > startOffset || missing <= 0
-    return isHere || !(await archive.known()) ? local : archive.offsetOfLast(missing)
+    const isLocal = local > startOffset || missing <= 0
+    return isLocal || !(await archive.known()) ? local : archive.offsetOfLast(missing)
   }
 
   override bytesBetween(from: number, to: number): number {
@@ -195,12 +200,12 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /** Reads reader-visible batches from the local disk only. */
-  lendLocal(
+  readBorrowedFromLocalLog(
     from: number,
     bytesMax: number,
     use: BorrowedBytesCallback<Uint8Array>,
   ): PartitionReadResult | Promise<PartitionReadResult> {
-    return this.live.lend(from, bytesMax, use)
+    return this.live.readBorrowed(from, bytesMax, use)
   }
 
   /** Marks all offsets below `endOffset` as archived, which allows retention to delete them locally. */

@@ -22,7 +22,7 @@ import { countIsrChanges, classifyElection } from './leader-changes.ts'
 import { CreatedPartitionRegistry } from './partition-registry.ts'
 import { PartitionFolders } from './partition-folders.ts'
 import type { ReplicaContext } from './replica.ts'
-import { TopicRoute } from './routing.ts'
+import { TopicRoutingTable } from './routing.ts'
 import type { DataFolderState } from './start-history.ts'
 import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
@@ -61,7 +61,7 @@ export class ReplicaManager {
   readonly #options: ReplicaManagerOptions
   readonly #partitions = new Map<TopicId, Map<number, LocalPartition>>()
   /** The routes of the topics in which this broker leads partitions. */
-  readonly #routes = new Map<TopicId, TopicRoute>()
+  readonly #routes = new Map<TopicId, TopicRoutingTable>()
   readonly #keyBudget = new IdempotencyKeyBudget()
   /** Topics with partitions that could not be opened because the disk was full. */
   readonly #unopened = new Map<TopicId, TopicImage>()
@@ -96,7 +96,7 @@ export class ReplicaManager {
   }
 
   /** Returns the topic's route, or null if this broker leads none of its partitions. */
-  route(topicId: TopicId): TopicRoute | null {
+  route(topicId: TopicId): TopicRoutingTable | null {
     return this.#routes.get(topicId) ?? null
   }
 
@@ -186,12 +186,12 @@ export class ReplicaManager {
     // update covers them all.
     const { topicId } = partition
     const isQueued = this.#pendingActivations.has(topicId)
-    const shown = this.#pendingActivations.getOrInsertComputed(topicId, () => new Set()).add(partition)
+    const pending = this.#pendingActivations.getOrInsertComputed(topicId, () => new Set()).add(partition)
     if (isQueued) return Promise.resolve()
     return this.#changes.run(async () => {
       this.#pendingActivations.delete(topicId)
       // The partitions may have been closed while this task was queued.
-      const open = [...shown].find((one) => this.localPartition(topicId, one.partition) === one)
+      const open = [...pending].find((one) => this.localPartition(topicId, one.partition) === one)
       if (open !== undefined) await this.#reconcile([open.topic])
     })
   }
@@ -311,7 +311,7 @@ export class ReplicaManager {
     const nextPartition = openCount < 0 ? topic.nextPartition : partitions.at(-1)!.partition + 1
     const isAll = partitions.length === topic.partitions.length
     const seen = isAll ? topic : { ...topic, partitions, nextPartition }
-    const route = new TopicRoute(seen, this.#options.topicDefaults, replicas)
+    const route = new TopicRoutingTable(seen, this.#options.topicDefaults, replicas)
     for (const [i, replica] of replicas.entries()) replica.isRetiring = partitions[i].state === 'retiring'
     this.#routes.set(topic.id, route)
     for (const replica of replicas) this.#options.onAdvance(replica)
@@ -326,9 +326,9 @@ export class ReplicaManager {
     // Fast path: usually all open partitions are still assigned.
     if (localPartitions.size === wanted.length && wanted.every(({ partition }) => localPartitions.has(partition)))
       return
-    const keep = new Set(wanted.map(({ partition }) => partition))
+    const wantedPartitions = new Set(wanted.map(({ partition }) => partition))
     const existing = new Set(topic.partitions.map(({ partition }) => partition))
-    for (const one of [...localPartitions.values()].filter(({ partition }) => !keep.has(partition))) {
+    for (const one of [...localPartitions.values()].filter(({ partition }) => !wantedPartitions.has(partition))) {
       const { partition } = one
       const isRemoved = !existing.has(partition)
       localPartitions.delete(partition)
@@ -445,7 +445,7 @@ export class ReplicaManager {
           this.#options.onDamaged(opened)
         },
       })
-      const mayLack = mustExist && (this.#options.isUnclean || live.isCutShort)
+      const mayLack = mustExist && (this.#options.isUnclean || live.wasTruncatedByRecovery)
       const folderState = this.#unverified.delete(`${topic.id} ${partition}`) ? this.#options.folderState : 'current'
       const openedAs = { isRenewed, mayLack, folderState }
       return (opened = new LocalPartition(topic, partition, live, this.#options, replication, openedAs))

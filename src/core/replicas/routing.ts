@@ -17,7 +17,7 @@ import type { Replica } from './replica.ts'
 /** The replica count of an unreplicated partition. */
 const SINGLE_REPLICA_COUNT = 1
 
-export class TopicRoute {
+export class TopicRoutingTable {
   readonly topic: TopicImage
   readonly config: TopicConfig
   readonly resolved: ResolvedTopicConfig
@@ -50,14 +50,14 @@ export class TopicRoute {
    * Returns the route as it was at time `ms`, when the topic had only the partitions below `end`. Partitions that began
    * retiring later count as active.
    */
-  asOf(end: number, ms: number): TopicRoute {
+  asOf(end: number, ms: number): TopicRoutingTable {
     const active = this.topic.partitions
       .filter(
         ({ partition, retirement }) => partition < end && (retirement === undefined || retirement.retiredAt >= ms),
       )
       .map(({ partition }) => partition)
     if (active.join() === this.active.join()) return this
-    return new TopicRoute(this.topic, this.#defaults, this.replicas, active)
+    return new TopicRoutingTable(this.topic, this.#defaults, this.replicas, active)
   }
 
   /**

@@ -2,14 +2,14 @@
 // layer all use it, so that they agree on where a topic is served.
 
 import { isValidResourceName, type TopicId } from '../base/index.ts'
-import { type ClusterImage, mayBeArchived, type TopicDefaults, type TopicImage } from '../cluster/index.ts'
+import { type ClusterImage, mayTopicBeArchived, type TopicDefaults, type TopicImage } from '../cluster/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
 import type { FollowerReplica } from './follower-replica.ts'
 import { checkLocalLeadershipOfTopics, checkLocalLeadershipOfTopic } from './leaders.ts'
 import type { ReplicaManager } from './replicas.ts'
-import { TopicRoute } from './routing.ts'
+import { TopicRoutingTable } from './routing.ts'
 
-export interface TopicRoutesContext {
+export interface TopicRouterContext {
   readonly nodeId: number
   /** True if this is a standalone broker. */
   readonly isStandalone: boolean
@@ -24,12 +24,15 @@ export interface TopicRoutesContext {
  */
 const PARTITION_FORWARDING_LEVEL = 2
 
-export class TopicRoutes {
-  readonly #context: TopicRoutesContext
+export class TopicRouter {
+  readonly #context: TopicRouterContext
   /** Caches each topic's route over all partitions, together with the local route from which it was built. */
-  readonly #spanning = new WeakMap<TopicImage, { readonly local: TopicRoute | null; readonly route: TopicRoute }>()
+  readonly #spanning = new WeakMap<
+    TopicImage,
+    { readonly local: TopicRoutingTable | null; readonly route: TopicRoutingTable }
+  >()
 
-  constructor(context: TopicRoutesContext) {
+  constructor(context: TopicRouterContext) {
     this.#context = context
   }
 
@@ -42,23 +45,27 @@ export class TopicRoutes {
     return this.#context.metadata.followed
   }
 
-  route(topicId: TopicId): TopicRoute | null {
+  route(topicId: TopicId): TopicRoutingTable | null {
     return this.#context.replicas.route(topicId)
   }
 
   /** Returns the local follower replica for nearest-replica reads, or null if there is no usable one. */
   followerReplica(topicId: TopicId, partition: number): FollowerReplica | null {
-    const held = this.#context.replicas.localPartition(topicId, partition)
-    const followerReplica = held?.followed ?? null
+    const localPartition = this.#context.replicas.localPartition(topicId, partition)
+    const followerReplica = localPartition?.followed ?? null
     // Only the leader knows the archived range, and therefore the log start offset.
-    if (held !== null && mayBeArchived(held.topic.config, this.metadataRouteOf(held.topic).config)) return null
+    if (
+      localPartition !== null &&
+      mayTopicBeArchived(localPartition.topic.config, this.metadataRouteOf(localPartition.topic).config)
+    )
+      return null
     return followerReplica === null || followerReplica.isCommitUnknown || followerReplica.damage !== null
       ? null
       : followerReplica
   }
 
   /** Returns the route over the topic's locally led partitions, or an error if there are none. */
-  routeOf(topic: string): TopicRoute | RoutingRefusal {
+  routeOf(topic: string): TopicRoutingTable | RoutingRefusal {
     const { image } = this
     const found = image.topicNamed(topic)
     const route = found === null ? null : this.route(found.id)
@@ -75,38 +82,38 @@ export class TopicRoutes {
   }
 
   /** Returns the route over all local and remote partitions of the named topic, or an error. */
-  dataRouteOf(topic: string): TopicRoute | RoutingRefusal {
+  dataRouteOf(topic: string): TopicRoutingTable | RoutingRefusal {
     const found = this.forwardsPerPartition ? this.image.topicNamed(topic) : null
     return found === null ? this.routeOf(topic) : this.#spanningRoute(found)
   }
 
   /** Returns the route over all local and remote partitions of the topic, or null if there is none. */
-  dataRoute(topicId: TopicId): TopicRoute | null {
+  dataRoute(topicId: TopicId): TopicRoutingTable | null {
     const found = this.forwardsPerPartition ? this.image.topicById(topicId) : null
     return found === null ? this.route(topicId) : this.#spanningRoute(found)
   }
 
-  #spanningRoute(topic: TopicImage): TopicRoute {
+  #spanningRoute(topic: TopicImage): TopicRoutingTable {
     const local = this.route(topic.id)
     if (local !== null && local.replicas.length === topic.partitions.length) return local
     const known = this.#spanning.get(topic)
     if (known !== undefined && known.local === local) return known.route
-    const route = new TopicRoute(topic, this.#context.topicDefaults.config, local?.replicas ?? [])
+    const route = new TopicRoutingTable(topic, this.#context.topicDefaults.config, local?.replicas ?? [])
     this.#spanning.set(topic, { local, route })
     return route
   }
 
   /** Like `dataRouteOf`, but waits for the partitions of a newly created topic to open. */
-  async openedRouteOf(topic: string): Promise<TopicRoute | RoutingRefusal> {
+  async openedRouteOf(topic: string): Promise<TopicRoutingTable | RoutingRefusal> {
     const route = this.dataRouteOf(topic)
-    if (route instanceof TopicRoute || route.kind !== 'loading') return route
+    if (route instanceof TopicRoutingTable || route.kind !== 'loading') return route
     await this.#context.metadata.followed
     return this.dataRouteOf(topic)
   }
 
   /** Returns a route for describing a topic. It contains the locally led replicas, which may be none. */
-  metadataRouteOf(topic: TopicImage): TopicRoute {
-    return this.route(topic.id) ?? new TopicRoute(topic, this.#context.topicDefaults.config, [])
+  metadataRouteOf(topic: TopicImage): TopicRoutingTable {
+    return this.route(topic.id) ?? new TopicRoutingTable(topic, this.#context.topicDefaults.config, [])
   }
 
   /** Returns the topic's name if a single other broker leads it, and null otherwise. */

@@ -1,7 +1,7 @@
 // A topic's size and throughput on this broker, covering the partitions that it leads and the readers that it serves.
 // Sum over all brokers for the topic's totals.
 
-import type { TopicRoute } from './routing.ts'
+import type { TopicRoutingTable } from './routing.ts'
 import type { TopicThroughputCounters, BrokerThroughputMetrics } from './traffic.ts'
 
 export interface TopicStats {
@@ -18,8 +18,8 @@ export interface TopicStats {
 /** Computes a topic's local statistics. `route` is null if this broker leads none of its partitions. */
 export function computeTopicStats(
   name: string,
-  route: TopicRoute | null,
-  traffic: BrokerThroughputMetrics,
+  route: TopicRoutingTable | null,
+  throughput: BrokerThroughputMetrics,
 ): TopicStats {
   let records = 0
   let bytes = 0
@@ -33,6 +33,6 @@ export function computeTopicStats(
     lastAppendedAt = Math.max(lastAppendedAt, replica.lastAppendedAt ?? -1)
     isDamaged ||= replica.damage !== null
   }
-  const { rates } = traffic.topic(name)
+  const { rates } = throughput.topic(name)
   return { records, bytes, lastAppendedAt: lastAppendedAt < 0 ? null : lastAppendedAt, isDamaged, rates }
 }

@@ -109,8 +109,8 @@ export class BrokerThroughputMetrics {
     const seconds = (nowMs - this.#sampledAtMs) / 1_000
     this.#sampledAtMs = nowMs
     if (seconds <= 0) return
-    await forEachTimeSliced(clock, this.#topics, ([name, traffic]) => {
-      if (topicExists(name)) traffic.sample(seconds)
+    await forEachTimeSliced(clock, this.#topics, ([name, throughput]) => {
+      if (topicExists(name)) throughput.sample(seconds)
       else this.#topics.delete(name)
     })
   }

@@ -2,14 +2,14 @@
 
 import type { FetchPositionCheck, LeaderLogOffsets } from '../partition/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
-import type { ReplicaResponseEntry, ReplicaFetchEntry, PartitionName } from './fetch-codec.ts'
+import type { ReplicaResponseEntry, ReplicaFetchEntry, TopicPartitionId } from './fetch-codec.ts'
 
 export const NO_OFFSETS_SENT: LeaderLogOffsets = { highWatermark: -1, startOffset: -1, stableEnd: -1 }
 /** The position check result for a follower that is still receiving the leader's producer state. */
 const STATE_TRANSFER_RESULT: FetchPositionCheck = { kind: 'below-start' }
 
 export class FollowerPartitionState {
-  readonly held: LocalPartition | null
+  readonly localPartition: LocalPartition | null
   position!: ReplicaFetchEntry
   /** True until the follower's position has been validated against the leader's log. */
   needsValidation = true
@@ -25,8 +25,8 @@ export class FollowerPartitionState {
   /** The leader's offsets as last sent to the follower. */
   sentOffsets = NO_OFFSETS_SENT
 
-  constructor(held: LocalPartition | null) {
-    this.held = held
+  constructor(localPartition: LocalPartition | null) {
+    this.localPartition = localPartition
   }
 
   /**
@@ -49,20 +49,20 @@ export class FollowerPartitionState {
    * follower that it has reached the start of the current epoch.
    */
   recordSent(ends: LeaderLogOffsets, end: number | null): void {
-    const { live } = this.held!
+    const { live } = this.localPartition!
     const isOwed = end === live.endOffset && live.epochAt(end - 1) !== live.leaderEpoch
     this.sentOffsets = isOwed ? NO_OFFSETS_SENT : ends
   }
 
   /** Whether there are batches or log offsets that must still be sent to the follower. */
   get isBehind(): boolean {
-    return this.held!.live.endOffset > this.next || this.sentOffsets === NO_OFFSETS_SENT
+    return this.localPartition!.live.endOffset > this.next || this.sentOffsets === NO_OFFSETS_SENT
   }
 
   /** Whether the leader's offsets have changed since they were last sent. */
   get isStale(): boolean {
-    if (this.held === null) return false
-    const { highWatermark, startOffset, stableEnd } = this.held.live
+    if (this.localPartition === null) return false
+    const { highWatermark, startOffset, stableEnd } = this.localPartition.live
     const { sentOffsets } = this
     return (
       highWatermark !== sentOffsets.highWatermark ||
@@ -82,27 +82,28 @@ export interface PreparedPartitionResponse {
   readonly end: number
 }
 
-export type ServableFollowerState = FollowerPartitionState & { readonly held: LocalPartition }
+export type ServableFollowerState = FollowerPartitionState & { readonly localPartition: LocalPartition }
 
 /** Whether this broker leads the partition in the follower's epoch, and the follower is an assigned replica. */
 export function canServeFollower(entry: FollowerPartitionState, follower: number): entry is ServableFollowerState {
-  const { held, position } = entry
-  if (held === null || held.isClosed || held.live.leaderEpoch !== position.leaderEpoch) return false
-  return held.live.inSync?.has(follower) ?? false
+  const { localPartition, position } = entry
+  if (localPartition === null || localPartition.isClosed || localPartition.live.leaderEpoch !== position.leaderEpoch)
+    return false
+  return localPartition.live.inSync?.has(follower) ?? false
 }
 
-export function isFollowerInSync({ held }: FollowerPartitionState, follower: number): boolean {
-  return held?.live.inSync?.isr.includes(follower) ?? false
+export function isFollowerInSync({ localPartition }: FollowerPartitionState, follower: number): boolean {
+  return localPartition?.live.inSync?.isr.includes(follower) ?? false
 }
 
-export function validateFollowerPosition({ held, position }: ServableFollowerState): FetchPositionCheck {
-  return position.stateBytes > 0 ? STATE_TRANSFER_RESULT : held.live.checkFetchPosition(position)
+export function validateFollowerPosition({ localPartition, position }: ServableFollowerState): FetchPositionCheck {
+  return position.stateBytes > 0 ? STATE_TRANSFER_RESULT : localPartition.live.checkFetchPosition(position)
 }
 
-export function partitionNameOf({ position: { topicId, partition } }: FollowerPartitionState): PartitionName {
+export function topicPartitionIdOf({ position: { topicId, partition } }: FollowerPartitionState): TopicPartitionId {
   return { topicId, partition }
 }
 
-export function partitionKeyOf({ topicId, partition }: PartitionName): string {
+export function partitionKeyOf({ topicId, partition }: TopicPartitionId): string {
   return `${topicId} ${partition}`
 }

@@ -21,7 +21,7 @@
 // This is the only decoder for these messages. A message that violates the layout is `malformed` and closes the
 // sender's channel. An unknown kind or version is ignored, because it comes from a newer broker.
 
-import { type LeaderLogOffsets, SNAPSHOT_BYTES_MAX, type ProducerStatePart } from '../partition/index.ts'
+import { type LeaderLogOffsets, PRODUCER_SNAPSHOT_BYTES_MAX, type ProducerSnapshotChunk } from '../partition/index.ts'
 import {
   isTopicId,
   totalByteLength,
@@ -34,13 +34,13 @@ import {
   writeU64,
 } from '../base/index.ts'
 
-export interface PartitionName {
+export interface TopicPartitionId {
   readonly topicId: TopicId
   readonly partition: number
 }
 
 /** A follower's position in one partition. It is sent only if it is new or has changed within the session. */
-export interface ReplicaFetchEntry extends PartitionName {
+export interface ReplicaFetchEntry extends TopicPartitionId {
   /** The action. `synced` confirms that the records up to `offset` are on disk, without changing the fetch position. */
   readonly what: 'follows' | 'goes' | 'synced'
   readonly leaderEpoch: number
@@ -59,15 +59,15 @@ export interface ReplicaFetchRequest {
    * The number of the last response that the follower applied, or 0 if none. Later responses were lost or arrived too
    * late.
    */
-  readonly answered: number
+  readonly lastResponseId: number
   /** The follower's broker epoch, which changes with each restart. */
   readonly brokerEpoch: number
   /** True for a full fetch, which starts the session. Partitions that it omits are not replicated. */
-  readonly isWhole: boolean
+  readonly isFullFetch: boolean
   readonly entries: readonly ReplicaFetchEntry[]
 }
 
-export type ReplicaResponseEntry = PartitionName &
+export type ReplicaResponseEntry = TopicPartitionId &
   (
     | {
         readonly kind: 'batches'
@@ -76,7 +76,7 @@ export type ReplicaResponseEntry = PartitionName &
         readonly pieces: readonly Uint8Array[]
       }
     | { readonly kind: 'diverged'; readonly epoch: number; readonly endOffset: number }
-    | { readonly kind: 'begins'; readonly part: ProducerStatePart }
+    | { readonly kind: 'begins'; readonly part: ProducerSnapshotChunk }
     | { readonly kind: 'refused' }
   )
 
@@ -168,10 +168,13 @@ function payloadOf(entry: ReplicaResponseEntry): readonly Uint8Array[] {
   return entry.kind === 'begins' ? [entry.part.bytes] : []
 }
 
-function writeFetch(bytes: Uint8Array, { answered, brokerEpoch, isWhole, entries }: ReplicaFetchRequest): void {
-  writeU32(bytes, HEAD_BYTES, answered)
+function writeFetch(
+  bytes: Uint8Array,
+  { lastResponseId, brokerEpoch, isFullFetch, entries }: ReplicaFetchRequest,
+): void {
+  writeU32(bytes, HEAD_BYTES, lastResponseId)
   writeU64(bytes, HEAD_BYTES + 4, brokerEpoch)
-  bytes[HEAD_BYTES + 12] = isWhole ? 1 : 0
+  bytes[HEAD_BYTES + 12] = isFullFetch ? 1 : 0
   let at = HEAD_BYTES + 13
   for (const entry of entries) {
     at = writeName(bytes, at, entry)
@@ -230,7 +233,7 @@ function partOf(bytes: Uint8Array, from: number, to: number): Uint8Array {
   return to - from === bytes.length ? bytes : bytes.subarray(from, to)
 }
 
-function writeName(bytes: Uint8Array, at: number, { topicId, partition }: PartitionName): number {
+function writeName(bytes: Uint8Array, at: number, { topicId, partition }: TopicPartitionId): number {
   for (let i = 0; i < TOPIC_ID_BYTES; i++) bytes[at + i] = topicId.charCodeAt(i)
   writeU16(bytes, at + TOPIC_ID_BYTES, partition)
   return at + NAME_BYTES
@@ -266,8 +269,8 @@ function readFetch(
   const count = (bytes.length - HEAD_BYTES - 13) / FETCH_ENTRY_BYTES
   if (!Number.isInteger(count) || count < 0 || count > REPLICA_FETCH_ENTRIES_MAX) return null
   const brokerEpoch = readU64(bytes, HEAD_BYTES + 4)
-  const whole = bytes[HEAD_BYTES + 12]
-  if (!Number.isSafeInteger(brokerEpoch) || whole > 1) return null
+  const fullFetchFlag = bytes[HEAD_BYTES + 12]
+  if (!Number.isSafeInteger(brokerEpoch) || fullFetchFlag > 1) return null
   const entries: ReplicaFetchEntry[] = []
   for (let at = HEAD_BYTES + 13; at < bytes.length; at += FETCH_ENTRY_BYTES) {
     const name = readName(bytes, at)
@@ -287,8 +290,17 @@ function readFetch(
       stateBytes: readU32(bytes, at + NAME_BYTES + 25),
     })
   }
-  const answered = readU32(bytes, HEAD_BYTES)
-  return { kind: 'fetch', isStreamed, session, number, answered, brokerEpoch, isWhole: whole === 1, entries }
+  const lastResponseId = readU32(bytes, HEAD_BYTES)
+  return {
+    kind: 'fetch',
+    isStreamed,
+    session,
+    number,
+    lastResponseId,
+    brokerEpoch,
+    isFullFetch: fullFetchFlag === 1,
+    entries,
+  }
 }
 
 function readResponse(bytes: Uint8Array, headBytes: number): ReplicaResponseEntry[] | null {
@@ -310,7 +322,7 @@ function readResponse(bytes: Uint8Array, headBytes: number): ReplicaResponseEntr
 function readResponseEntry(
   bytes: Uint8Array,
   at: number,
-  { topicId, partition }: PartitionName,
+  { topicId, partition }: TopicPartitionId,
   kind: ReplicaResponseEntry['kind'],
 ): ReplicaResponseEntry | null {
   const left = bytes.length - at
@@ -343,18 +355,18 @@ function readResponseEntry(
 }
 
 /** Decodes one part of a state transfer. Returns null if it is empty or extends beyond the total size. */
-function readStatePart(bytes: Uint8Array, at: number): ProducerStatePart | null {
+function readStatePart(bytes: Uint8Array, at: number): ProducerSnapshotChunk | null {
   const startOffset = readU64(bytes, at)
   const stateBytes = readU32(bytes, at + 8)
   const position = readU32(bytes, at + 12)
   const count = readU32(bytes, at + 16)
   const from = at + ENTRY_BYTES.begins
-  if (!Number.isSafeInteger(startOffset) || stateBytes > SNAPSHOT_BYTES_MAX) return null
+  if (!Number.isSafeInteger(startOffset) || stateBytes > PRODUCER_SNAPSHOT_BYTES_MAX) return null
   if (count === 0 || from + count > bytes.length || position + count > stateBytes) return null
   return { startOffset, stateBytes, position, bytes: bytes.subarray(from, from + count) }
 }
 
-function readName(bytes: Uint8Array, at: number): PartitionName | null {
+function readName(bytes: Uint8Array, at: number): TopicPartitionId | null {
   const topicId = decoder.decode(bytes.subarray(at, at + TOPIC_ID_BYTES))
   return isTopicId(topicId) ? { topicId, partition: readU16(bytes, at + TOPIC_ID_BYTES) } : null
 }

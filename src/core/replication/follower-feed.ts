@@ -11,7 +11,7 @@
 
 import { totalByteLength } from '../base/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
-import type { ProducerStateStream } from '../partition/index.ts'
+import type { ProducerSnapshotStream } from '../partition/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 import type { CatchUpThrottle } from './catch-up-throttle.ts'
@@ -21,7 +21,7 @@ import {
   isFollowerInSync,
   canServeFollower,
   partitionKeyOf,
-  partitionNameOf,
+  topicPartitionIdOf,
   NO_OFFSETS_SENT,
   type ServableFollowerState,
   validateFollowerPosition,
@@ -30,7 +30,7 @@ import {
   type ReplicaResponseEntry,
   REPLICA_FETCH_ENTRIES_MAX,
   type ReplicaFetchEntry,
-  type PartitionName,
+  type TopicPartitionId,
   type ReplicaFetchRequest,
   type ReplicaMessage,
 } from './fetch-codec.ts'
@@ -39,7 +39,7 @@ export interface FollowerFetchSessionContext {
   readonly timers: Timers
   readonly throttle: CatchUpThrottle
   /** Returns the local partition, or null if it is not open on this broker. */
-  localPartition(name: PartitionName): LocalPartition | null
+  localPartition(name: TopicPartitionId): LocalPartition | null
   yieldToEventLoop(run: () => void): void
   /** Sends a message to the follower. Returns false if it was not sent. */
   send(follower: number, message: ReplicaMessage): boolean
@@ -47,7 +47,7 @@ export interface FollowerFetchSessionContext {
    * Called when a follower outside the ISR reports its position. While the leader is still comparing its log with those
    * of its followers, it is called for every follower.
    */
-  onBehind(held: LocalPartition): void
+  onBehind(localPartition: LocalPartition): void
 }
 
 /**
@@ -92,7 +92,7 @@ export class FollowerFetchSession {
    * The state transfers in progress, by partition. They survive a session change, because a large transfer takes a
    * while.
    */
-  readonly #states = new Map<string, ProducerStateStream>()
+  readonly #states = new Map<string, ProducerSnapshotStream>()
   /**
    * The partitions in the latest response, which the follower may not have applied yet. `#lastResponseNumber`
    * identifies that response.
@@ -126,7 +126,7 @@ export class FollowerFetchSession {
   }
 
   onFetch(request: ReplicaFetchRequest): void {
-    if (request.isWhole) this.#begin(request.session)
+    if (request.isFullFetch) this.#begin(request.session)
     else if (request.session !== this.#session) return this.refuse(request)
     this.#isStreamed = request.isStreamed
     this.#brokerEpoch = request.brokerEpoch
@@ -135,28 +135,28 @@ export class FollowerFetchSession {
       return this.refuse(request)
     }
     // Resend the last response if the follower did not apply it.
-    if (!this.#isStreamed && request.answered !== this.#lastResponseNumber) this.#requeue(this.#unconfirmed)
+    if (!this.#isStreamed && request.lastResponseId !== this.#lastResponseNumber) this.#requeue(this.#unconfirmed)
     this.#unconfirmed = []
-    for (const place of request.entries) {
-      if (place.what === 'synced') this.#recordSynced(place)
-      else this.#updatePosition(place)
+    for (const position of request.entries) {
+      if (position.what === 'synced') this.#recordSynced(position)
+      else this.#updatePosition(position)
     }
     this.#parked = request.number
-    if (!this.#isStreamed || request.isWhole) this.#park()
+    if (!this.#isStreamed || request.isFullFetch) this.#park()
     if (this.#ready.size > 0) this.#scheduleResponse()
   }
 
   /** Called when the partition has new data for followers, or its role changes. */
-  wake(held: LocalPartition): void {
-    const entry = this.#byPartition.get(held)
+  wake(localPartition: LocalPartition): void {
+    const entry = this.#byPartition.get(localPartition)
     if (entry === undefined || entry.isAwaitingPosition) return
     this.#ready.add(entry)
     if (this.#parked !== 0) this.#scheduleResponse()
   }
 
   /** Called when the partition's high watermark advances. */
-  committed(held: LocalPartition): void {
-    const entry = this.#byPartition.get(held)
+  committed(localPartition: LocalPartition): void {
+    const entry = this.#byPartition.get(localPartition)
     if (entry !== undefined && !entry.isAwaitingPosition) this.#scheduleWatermark(entry)
   }
 
@@ -198,26 +198,26 @@ export class FollowerFetchSession {
     this.#context.send(this.#follower, { kind: 'unknown', session, number })
   }
 
-  #updatePosition(place: ReplicaFetchEntry): void {
-    const key = partitionKeyOf(place)
+  #updatePosition(position: ReplicaFetchEntry): void {
+    const key = partitionKeyOf(position)
     const known = this.#entries.get(key)
     if (known !== undefined) {
       this.#forget(known, Infinity)
       for (const waiting of [this.#ready, this.#unsentWatermarks]) waiting.delete(known)
-      if (known.held !== null) this.#byPartition.delete(known.held)
+      if (known.localPartition !== null) this.#byPartition.delete(known.localPartition)
       this.#entries.delete(key)
     }
-    if (place.what === 'goes') return
-    const held = this.#context.localPartition(place)
-    const entry = known?.held === held ? known : new FollowerPartitionState(held)
-    entry.resetTo(place, this.#isStreamed)
+    if (position.what === 'goes') return
+    const localPartition = this.#context.localPartition(position)
+    const entry = known?.localPartition === localPartition ? known : new FollowerPartitionState(localPartition)
+    entry.resetTo(position, this.#isStreamed)
     this.#entries.set(key, entry)
-    if (held !== null) this.#byPartition.set(held, entry)
+    if (localPartition !== null) this.#byPartition.set(localPartition, entry)
     this.#ready.add(entry)
     // Record the follower's progress now instead of at response time, because producers are waiting for it.
     if (!canServeFollower(entry, this.#follower) || validateFollowerPosition(entry).kind !== 'good') return
     entry.needsValidation = false
-    this.#reportProgress(entry, place)
+    this.#reportProgress(entry, position)
   }
 
   /**
@@ -306,37 +306,37 @@ export class FollowerFetchSession {
       if (this.#parked !== 0) this.#scheduleResponse()
       return
     }
-    const answered = gathered.filter(({ entry, position: place }) => entry.position === place)
-    const renamed = gathered.filter(({ entry, position: place }) => entry.position !== place)
+    const prepared = gathered.filter(({ entry, position }) => entry.position === position)
+    const renamed = gathered.filter(({ entry, position }) => entry.position !== position)
     this.#requeue(renamed.map(({ entry }) => entry))
-    if (answered.length === 0 && !isDue) return
-    const entries = answered.map(({ response: answer }) => answer)
+    if (prepared.length === 0 && !isDue) return
+    const entries = prepared.map(({ response }) => response)
     const count = this.#isStreamed ? this.#responseCount + 1 : 0
     if (this.#context.send(this.#follower, { kind: 'answer', session, number: this.#parked, count, entries })) {
       this.#responseCount = count
-      if (this.#isStreamed) this.#advanceStream(answered)
-      else this.#sent(answered)
+      if (this.#isStreamed) this.#advanceStream(prepared)
+      else this.#sent(prepared)
       return
     }
     // The channel is full, so retry later. If the connection fails meanwhile, the follower starts a new session.
-    this.#requeue(answered.map(({ entry }) => entry))
+    this.#requeue(prepared.map(({ entry }) => entry))
     const { timers } = this.#context
     timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#scheduleResponse() })
   }
 
   /** Records that the waiting fetch of a non-streaming session has received its response. */
-  #sent(answered: readonly PreparedPartitionResponse[]): void {
-    this.#unconfirmed = answered.map(({ entry }) => entry)
+  #sent(prepared: readonly PreparedPartitionResponse[]): void {
+    this.#unconfirmed = prepared.map(({ entry }) => entry)
     this.#lastResponseNumber = this.#parked
     this.#parked = 0
     this.#disarm()
   }
 
   /** Advances the positions of a streaming session past the batches that were sent. */
-  #advanceStream(answered: readonly PreparedPartitionResponse[]): void {
-    for (const { entry, response: answer, end } of answered) {
-      if (answer.kind !== 'batches' || end === entry.next) continue
-      const bytes = isFollowerInSync(entry, this.#follower) ? 0 : totalByteLength(answer.pieces)
+  #advanceStream(prepared: readonly PreparedPartitionResponse[]): void {
+    for (const { entry, response, end } of prepared) {
+      if (response.kind !== 'batches' || end === entry.next) continue
+      const bytes = isFollowerInSync(entry, this.#follower) ? 0 : totalByteLength(response.pieces)
       entry.next = end
       entry.unsynced.push({ end, bytes })
       entry.isAwaitingPosition = false
@@ -353,9 +353,9 @@ export class FollowerFetchSession {
     let left = RESPONSE_BYTES_MAX
     const put = (one: PreparedPartitionResponse | null): number => {
       if (one === null) return 0
-      const { entry, response: answer } = one
-      const bytes = answer.kind === 'batches' ? totalByteLength(answer.pieces) : 0
-      entry.isAwaitingPosition = answer.kind !== 'batches' || bytes > 0
+      const { entry, response } = one
+      const bytes = response.kind === 'batches' ? totalByteLength(response.pieces) : 0
+      entry.isAwaitingPosition = response.kind !== 'batches' || bytes > 0
       // An append during the read may have queued the partition again. Remove it, because nothing more can be sent
       // until the follower reports its new position.
       if (entry.isAwaitingPosition) ready.delete(entry)
@@ -406,15 +406,15 @@ export class FollowerFetchSession {
     const { topicId, partition } = entry.position
     if (!canServeFollower(entry, this.#follower)) return { topicId, partition, kind: 'refused' }
     if (!entry.needsValidation) return null
-    const verdict = validateFollowerPosition(entry)
+    const result = validateFollowerPosition(entry)
     // Do not make a diverged follower truncate while the leader is still comparing logs. The follower may have
     // committed records that the leader lacks.
-    if (verdict.kind === 'diverged' && entry.held.isComparingLogs) {
+    if (result.kind === 'diverged' && entry.localPartition.isComparingLogs) {
       this.#reportProgress(entry, entry.position, entry.position.lastEpoch)
       return { topicId, partition, kind: 'refused' }
     }
-    if (verdict.kind === 'diverged') return { topicId, partition, kind: 'diverged', ...verdict.end }
-    if (verdict.kind === 'below-start') return this.#nextStatePart(entry, entry.held.live)
+    if (result.kind === 'diverged') return { topicId, partition, kind: 'diverged', ...result.end }
+    if (result.kind === 'below-start') return this.#nextStatePart(entry, entry.localPartition.live)
     entry.needsValidation = false
     this.#reportProgress(entry, entry.position)
     return null
@@ -426,10 +426,15 @@ export class FollowerFetchSession {
     { offset: syncedEnd, startOffset }: ReplicaFetchEntry,
     divergentEpoch?: number,
   ): void {
-    const { held, position } = entry
+    const { localPartition, position } = entry
     if (this.#states.size > 0) this.#states.delete(partitionKeyOf(position))
-    held.live.recordFollowerProgress(this.#follower, { syncedEnd, startOffset, divergentEpoch }, this.#brokerEpoch)
-    if (held.isComparingLogs || !isFollowerInSync(entry, this.#follower)) this.#context.onBehind(held)
+    localPartition.live.recordFollowerProgress(
+      this.#follower,
+      { syncedEnd, startOffset, divergentEpoch },
+      this.#brokerEpoch,
+    )
+    if (localPartition.isComparingLogs || !isFollowerInSync(entry, this.#follower))
+      this.#context.onBehind(localPartition)
   }
 
   /** Reads the next batches for one partition. Returns null if there is nothing to send. */
@@ -438,7 +443,7 @@ export class FollowerFetchSession {
     bytesMax: number,
     includesOffsets: boolean,
   ): Promise<PreparedPartitionResponse | null> {
-    const { live } = entry.held!
+    const { live } = entry.localPartition!
     const { position, next } = entry
     const pieces: Uint8Array[] = []
     let left = bytesMax
@@ -448,7 +453,7 @@ export class FollowerFetchSession {
       if (read.kind !== 'batches') {
         // The log is corrupt, or was truncated or trimmed during the read. The follower will retry.
         if (pieces.length === 0)
-          return { entry, position, response: { ...partitionNameOf(entry), kind: 'refused' }, end }
+          return { entry, position, response: { ...topicPartitionIdOf(entry), kind: 'refused' }, end }
         break
       }
       // A batch that exceeds the limit is sent only if it is the first one.
@@ -459,8 +464,8 @@ export class FollowerFetchSession {
       // Stop if another read of the same size would exceed the limit, because its data could not be sent.
       if (left < read.bytes.length) break
     }
-    const answer = this.#buildEntry(entry, next, end, pieces, includesOffsets)
-    return answer === null ? null : { entry, position, response: answer, end }
+    const response = this.#buildEntry(entry, next, end, pieces, includesOffsets)
+    return response === null ? null : { entry, position, response, end }
   }
 
   /**
@@ -487,21 +492,21 @@ export class FollowerFetchSession {
     pieces: Uint8Array[],
     includesOffsets: boolean,
   ): ReplicaResponseEntry | null {
-    const { live } = entry.held!
+    const { live } = entry.localPartition!
     // Compaction can merge several empty batches into one, so the follower's log may end in the middle of a leader
     // batch. The follower must then reset its log. An empty follower needs no reset, because it accepts the entire
     // batch that contains the log start offset.
     const isEmpty = entry.position.lastEpoch < 0 && from === entry.position.offset
     if (pieces.length > 0 && baseOffsetOf(pieces[0], 0) < from && !isEmpty) return this.#nextStatePart(entry, live)
-    const isTold = live.startOffset !== entry.sentOffsets.startOffset || (includesOffsets && entry.isStale)
-    if (pieces.length === 0 && !isTold) {
+    const hasNewOffsets = live.startOffset !== entry.sentOffsets.startOffset || (includesOffsets && entry.isStale)
+    if (pieces.length === 0 && !hasNewOffsets) {
       if (entry.isStale) this.#scheduleWatermark(entry)
       return null
     }
     const ends = live.leaderEnds
     entry.recordSent(ends, pieces.length > 0 ? end : null)
     this.sentBytes += totalByteLength(pieces)
-    return { ...partitionNameOf(entry), kind: 'batches', ends, pieces }
+    return { ...topicPartitionIdOf(entry), kind: 'batches', ends, pieces }
   }
 
   #disarm(): void {

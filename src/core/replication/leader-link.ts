@@ -35,7 +35,7 @@ export interface ReplicaFetcherContext {
   /** Sends a message to the leader. Returns false if it was not sent. */
   send(leader: number, message: ReplicaMessage): boolean
   /** Called if a response is invalid. No part of it was applied. */
-  onInvalidResponse(held: LocalPartition, why: string): void
+  onInvalidResponse(localPartition: LocalPartition, why: string): void
   /** Overrides the limit on message numbers, for tests. */
   readonly numbersMax?: number
 }
@@ -94,15 +94,15 @@ export class ReplicaFetcher {
   }
 
   /** Starts replicating the partition in its current leader epoch. */
-  follow(held: LocalPartition): void {
-    this.#followed.add(held)
-    this.resetPosition(held)
+  follow(localPartition: LocalPartition): void {
+    this.#followed.add(localPartition)
+    this.resetPosition(localPartition)
   }
 
-  unfollow(held: LocalPartition): void {
-    if (!this.#followed.delete(held)) return
-    this.#changed.delete(held)
-    if (this.#positionFetchNumbers.delete(held)) this.#removed.push(held)
+  unfollow(localPartition: LocalPartition): void {
+    if (!this.#followed.delete(localPartition)) return
+    this.#changed.delete(localPartition)
+    if (this.#positionFetchNumbers.delete(localPartition)) this.#removed.push(localPartition)
     this.#scheduleFetch()
   }
 
@@ -110,21 +110,21 @@ export class ReplicaFetcher {
    * Pauses the partition after the disk was full, so that the leader does not keep resending data that cannot be
    * stored.
    */
-  onDiskFull(held: LocalPartition): void {
-    this.#invalidatePosition(held)
-    this.#retryLater(held, DISK_FULL_RETRY_MS)
+  onDiskFull(localPartition: LocalPartition): void {
+    this.#invalidatePosition(localPartition)
+    this.#scheduleRetry(localPartition, DISK_FULL_RETRY_MS)
   }
 
   /** Restarts the partition's fetch from its log end offset. */
-  resetPosition(held: LocalPartition): void {
-    this.#invalidatePosition(held)
-    this.changed(held)
+  resetPosition(localPartition: LocalPartition): void {
+    this.#invalidatePosition(localPartition)
+    this.changed(localPartition)
   }
 
   /** Includes the partition in the next fetch, for example after it has synced more records. */
-  changed(held: LocalPartition): void {
-    if (!this.#followed.has(held)) return
-    this.#changed.add(held)
+  changed(localPartition: LocalPartition): void {
+    if (!this.#followed.has(localPartition)) return
+    this.#changed.add(localPartition)
     this.#scheduleFetch()
   }
 
@@ -146,13 +146,13 @@ export class ReplicaFetcher {
   }
 
   onUnknown({ session, number }: UnknownSessionResponse): void {
-    if (session === this.#session && number === this.#number) this.#restartSessionLater()
+    if (session === this.#session && number === this.#number) this.#scheduleSessionRestart()
   }
 
-  onResponse(answer: ReplicaFetchResponse): void {
-    if (answer.session !== this.#session || this.#isClosed || answer.count > 0 !== this.#isStreamed) return
-    if (this.#isStreamed) this.#onStreamed(answer)
-    else if (answer.number === this.#number && this.#isInFlight) this.#onSingleResponse(answer)
+  onResponse(response: ReplicaFetchResponse): void {
+    if (response.session !== this.#session || this.#isClosed || response.count > 0 !== this.#isStreamed) return
+    if (this.#isStreamed) this.#onStreamed(response)
+    else if (response.number === this.#number && this.#isInFlight) this.#onSingleResponse(response)
   }
 
   #onStreamed({ number, count, entries }: ReplicaFetchResponse): void {
@@ -160,25 +160,25 @@ export class ReplicaFetcher {
     this.#lastResponseAtMs = this.#context.timers.nowMs()
     this.#lastResponseNumber = number
     for (const entry of entries) {
-      const held = this.#context.localPartition(entry)
-      if (held !== null && number >= (this.#positionFetchNumbers.get(held) ?? NO_POSITION))
-        this.#applyStreamed(held, entry)
+      const localPartition = this.#context.localPartition(entry)
+      if (localPartition !== null && number >= (this.#positionFetchNumbers.get(localPartition) ?? NO_POSITION))
+        this.#applyStreamed(localPartition, entry)
     }
   }
 
-  #applyStreamed(held: LocalPartition, entry: ReplicaResponseEntry): void {
-    const { live } = held
+  #applyStreamed(localPartition: LocalPartition, entry: ReplicaResponseEntry): void {
+    const { live } = localPartition
     const { endOffset } = live
-    if (entry.kind !== 'batches') this.#invalidatePosition(held)
+    if (entry.kind !== 'batches') this.#invalidatePosition(localPartition)
     // The log does not accept batches now, for example during a truncation. Fetching resumes when that operation ends.
-    else if (live.following?.acceptsBatches !== true) return this.#invalidatePosition(held)
-    const isAppended = this.#applyEntry(held, entry) && live.endOffset > endOffset
-    if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#invalidatePosition(held)
+    else if (live.following?.acceptsBatches !== true) return this.#invalidatePosition(localPartition)
+    const isAppended = this.#applyEntry(localPartition, entry) && live.endOffset > endOffset
+    if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#invalidatePosition(localPartition)
   }
 
   /** Ignores responses for the partition until it sends a new position. */
-  #invalidatePosition(held: LocalPartition): void {
-    if (this.#positionFetchNumbers.has(held)) this.#positionFetchNumbers.set(held, NO_POSITION)
+  #invalidatePosition(localPartition: LocalPartition): void {
+    if (this.#positionFetchNumbers.has(localPartition)) this.#positionFetchNumbers.set(localPartition, NO_POSITION)
   }
 
   #onSingleResponse({ number, entries }: ReplicaFetchResponse): void {
@@ -187,8 +187,9 @@ export class ReplicaFetcher {
     this.#disarm()
     let mustWait = false
     for (const entry of entries) {
-      const held = this.#context.localPartition(entry)
-      if (held !== null && this.#followed.has(held) && this.#applyEntry(held, entry)) mustWait = true
+      const localPartition = this.#context.localPartition(entry)
+      if (localPartition !== null && this.#followed.has(localPartition) && this.#applyEntry(localPartition, entry))
+        mustWait = true
     }
     // A partition that appended batches sends its next fetch after it has synced them. The timer sends a fetch anyway,
     // so that one slow sync does not delay the other partitions.
@@ -197,43 +198,43 @@ export class ReplicaFetcher {
   }
 
   /** Applies one response entry. Returns true if the partition's position will change asynchronously as a result. */
-  #applyEntry(held: LocalPartition, entry: ReplicaResponseEntry): boolean {
-    const { live } = held
+  #applyEntry(localPartition: LocalPartition, entry: ReplicaResponseEntry): boolean {
+    const { live } = localPartition
     const { following } = live
     if (following === null) return false
     switch (entry.kind) {
       case 'batches': {
         const [bytes] = entry.pieces
         this.fetchedBytes += bytes.length
-        const fault = live.appendFromLeader(bytes, entry.ends)
-        if (fault !== null) {
-          this.#context.onInvalidResponse(held, fault)
-          this.#invalidatePosition(held)
-          this.#retryLater(held)
+        const error = live.appendFromLeader(bytes, entry.ends)
+        if (error !== null) {
+          this.#context.onInvalidResponse(localPartition, error)
+          this.#invalidatePosition(localPartition)
+          this.#scheduleRetry(localPartition)
         }
-        return fault === null && bytes.length > 0
+        return error === null && bytes.length > 0
       }
       case 'diverged':
         void following.truncate(entry)
         return true
       case 'begins': {
         const begun = following.receiveStatePart(entry.part)
-        if (begun === 'no-room') this.#retryLater(held)
-        else if (begun === 'asks-on') this.changed(held)
+        if (begun === 'no-room') this.#scheduleRetry(localPartition)
+        else if (begun === 'asks-on') this.changed(localPartition)
         return begun instanceof Promise
       }
       case 'refused':
-        this.#retryLater(held)
+        this.#scheduleRetry(localPartition)
         return false
     }
   }
 
-  #retryLater(held: LocalPartition, ms = FETCH_RETRY_INTERVAL_MS): void {
+  #scheduleRetry(localPartition: LocalPartition, ms = FETCH_RETRY_INTERVAL_MS): void {
     const { timers } = this.#context
-    timers.at(timers.nowMs() + ms, { expire: () => this.changed(held) })
+    timers.at(timers.nowMs() + ms, { expire: () => this.changed(localPartition) })
   }
 
-  #restartSessionLater(): void {
+  #scheduleSessionRestart(): void {
     this.#isInFlight = false
     this.#arm(FETCH_RETRY_INTERVAL_MS, () => this.#restartSession())
   }
@@ -250,7 +251,7 @@ export class ReplicaFetcher {
     this.#isInFlight = false
     this.#removed.length = 0
     this.#positionFetchNumbers.clear()
-    for (const held of this.#followed) this.#changed.add(held)
+    for (const localPartition of this.#followed) this.#changed.add(localPartition)
     this.#scheduleFetch()
   }
 
@@ -278,12 +279,12 @@ export class ReplicaFetcher {
       isStreamed: this.#isStreamed,
       session: this.#session,
       number: this.#number,
-      answered: this.#lastResponseNumber,
+      lastResponseId: this.#lastResponseNumber,
       brokerEpoch: this.#context.brokerEpoch(),
-      isWhole: this.#isFullFetch,
+      isFullFetch: this.#isFullFetch,
       entries,
     })
-    if (!isSent) return this.#restartSessionLater()
+    if (!isSent) return this.#scheduleSessionRestart()
     if (!this.#isStreamed) this.#arm(SESSION_TIMEOUT_MS, () => this.#restartSession())
     else if (this.#isFullFetch) this.#startWatchdog()
     this.#isFullFetch = false
@@ -310,14 +311,14 @@ export class ReplicaFetcher {
     for (const { topicId, partition } of this.#removed.splice(0, REPLICA_FETCH_ENTRIES_MAX)) {
       entries.push({ topicId, partition, what: 'goes', ...EMPTY_POSITION })
     }
-    for (const held of this.#changed) {
+    for (const localPartition of this.#changed) {
       if (entries.length >= REPLICA_FETCH_ENTRIES_MAX) break
-      this.#changed.delete(held)
-      const { topicId, partition, live } = held
+      this.#changed.delete(localPartition)
+      const { topicId, partition, live } = localPartition
       const { following, startOffset } = live
       if (following === null) continue
       const { leaderEpoch } = following
-      if (this.#isStreamed && (this.#positionFetchNumbers.get(held) ?? NO_POSITION) !== NO_POSITION) {
+      if (this.#isStreamed && (this.#positionFetchNumbers.get(localPartition) ?? NO_POSITION) !== NO_POSITION) {
         const offset = following.syncedEnd
         entries.push({
           topicId,
@@ -333,7 +334,7 @@ export class ReplicaFetcher {
       }
       const { fetchPosition } = following
       if (fetchPosition === null) continue
-      this.#positionFetchNumbers.set(held, number)
+      this.#positionFetchNumbers.set(localPartition, number)
       entries.push({ topicId, partition, what: 'follows', leaderEpoch, startOffset, ...fetchPosition })
     }
     return entries

@@ -9,7 +9,7 @@
 
 import { isBugInjected } from '../base/index.ts'
 import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
-import type { ComparableLogEnd } from '../partition/index.ts'
+import type { ReplicaLogEnd } from '../partition/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 
 export type LogComparisonResult =
@@ -23,7 +23,7 @@ export type LogComparisonResult =
    */
   | { readonly kind: 'wait'; readonly required: readonly number[] }
 
-interface Candidate extends ComparableLogEnd {
+interface Candidate extends ReplicaLogEnd {
   readonly nodeId: number
 }
 
@@ -32,13 +32,13 @@ interface Candidate extends ComparableLogEnd {
  * has passed.
  */
 export function compareLogs(
-  held: LocalPartition,
+  localPartition: LocalPartition,
   partition: PartitionImage,
   cluster: ClusterImage,
   hasWaited: boolean,
 ): LogComparisonResult {
-  const { live } = held
-  if (NARU_INJECT_BUGS && isBugInjected('trust-restored-folder') && !held.mayLackTail) return { kind: 'lead' }
+  const { live } = localPartition
+  if (NARU_INJECT_BUGS && isBugInjected('trust-restored-folder') && !localPartition.mayLackTail) return { kind: 'lead' }
   const inSync = live.inSync!
   const isSilent = (nodeId: number): boolean => inSync.brokerEpochOf(nodeId) === null
   const followers = partition.replicas.filter((nodeId) => inSync.has(nodeId))
@@ -46,7 +46,7 @@ export function compareLogs(
   const hasWitness = !eligible.every(isSilent)
   // Below feature level 6, a broker cannot prove that it stopped cleanly, and an operator cannot end the wait for other
   // replicas. The leader therefore waits only for a limited time.
-  const needsWitness = held.isUnverified && cluster.featureLevel >= RECOVERY_FEATURE_LEVEL
+  const needsWitness = localPartition.isUnverified && cluster.featureLevel >= RECOVERY_FEATURE_LEVEL
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
   // If crash recovery truncated this log, it may have truncated the logs of other replicas too, so a report from one of
@@ -54,30 +54,34 @@ export function compareLogs(
   // absent brokers, which can remove a replica that has the records.
   const holders = followers.filter((nodeId) => !partition.adding.includes(nodeId))
   const mayHaveTail = needsWitness && !isLossAccepted ? holders : eligible
-  const required = live.isCutShort ? mayHaveTail.filter(isSilent) : needsWitness && !hasWitness ? eligible : []
+  const required = live.wasTruncatedByRecovery
+    ? mayHaveTail.filter(isSilent)
+    : needsWitness && !hasWitness
+      ? eligible
+      : []
   if (required.length > 0) return { kind: 'wait', required }
 
   const isLive = (nodeId: number): boolean => cluster.broker(nodeId)?.isFenced === false
-  const trustsWitness = hasWitness && !held.mayLackTail
+  const trustsWitness = hasWitness && !localPartition.mayLackTail
   const awaitsAll = needsWitness && eligible.length === 0 && !isLossAccepted
   const awaited = followers.filter((nodeId) => awaitsAll || eligible.includes(nodeId) || isLive(nodeId))
   if (!trustsWitness && !hasWaited && awaited.some(isSilent)) return { kind: 'wait', required }
 
   const ownEpoch = live.endOffset > live.startOffset ? live.epochAt(live.endOffset - 1) : -1
-  const own: ComparableLogEnd = { lastEpoch: ownEpoch, endOffset: live.endOffset }
+  const own: ReplicaLogEnd = { lastEpoch: ownEpoch, endOffset: live.endOffset }
   let best: Candidate | null = null
   for (const nodeId of followers) {
     const end = inSync.divergentEndOf(nodeId)
     const isEligible = eligible.includes(nodeId)
     if (
       end === null ||
-      !(isLive(nodeId) || (live.isCutShort ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
+      !(isLive(nodeId) || (live.wasTruncatedByRecovery ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
     )
       continue
     // A replica outside the ISR and ELR may have uncommitted records of a later epoch at offsets where committed
     // records belong. Its log is therefore safe to choose only if it extends the local log. If the local log is
     // suspected to be incomplete, any longer log is still the best choice.
-    const isSuspect = held.mayLackTail || (held.isRolledBack && !hasWitness)
+    const isSuspect = localPartition.mayLackTail || (localPartition.isRolledBack && !hasWitness)
     const isExtension = end.lastEpoch === ownEpoch || end.lastEpoch < 0 || ownEpoch < 0
     if (!isEligible && !(end.endOffset > own.endOffset && (isExtension || isSuspect))) continue
     if (isAhead(end, own) && (best === null || isAhead(end, best))) best = { nodeId, ...end }
@@ -88,7 +92,7 @@ export function compareLogs(
 /**
  * Whether log `a` is more up to date than log `b`. An empty log has no last epoch, so only the offsets are compared.
  */
-function isAhead(a: ComparableLogEnd, b: ComparableLogEnd): boolean {
+function isAhead(a: ReplicaLogEnd, b: ReplicaLogEnd): boolean {
   const comparesEpochs = a.lastEpoch >= 0 && b.lastEpoch >= 0 && a.lastEpoch !== b.lastEpoch
   return comparesEpochs ? a.lastEpoch > b.lastEpoch : a.endOffset > b.endOffset
 }

@@ -19,13 +19,13 @@ export interface ReplicationStatus {
 }
 
 export async function measureReplicationLag(
-  held: Iterable<LocalPartition>,
+  localPartition: Iterable<LocalPartition>,
   clock: Clock,
 ): Promise<Pick<ReplicationStatus, 'lags' | 'movingBytes' | 'damagedCount'>> {
   const lags = new Map<number, { bytes: number; ms: number }>()
   let movingBytes = 0
   let damagedCount = 0
-  await forEachTimeSliced(clock, held, ({ live, image }) => {
+  await forEachTimeSliced(clock, localPartition, ({ live, image }) => {
     if (live.damage !== null) damagedCount++
     for (const { nodeId, bytes, ms } of live.followerLags) {
       const worst = lags.get(nodeId) ?? { bytes: 0, ms: 0 }

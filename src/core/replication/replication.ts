@@ -5,14 +5,14 @@ import { forEachTimeSliced } from '../base/index.ts'
 import type { ClusterImage } from '../cluster/index.ts'
 import type { ClusterMember } from '../control/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
-import type { InSyncProposal, IsrProposalOutcome } from '../partition/index.ts'
+import type { IsrChangeProposal, IsrProposalOutcome } from '../partition/index.ts'
 import {
   type Clock,
-  type Events,
+  type EventLogger,
   type Peer,
   type PeerListener,
   InvalidPeerMessageError,
-  type Peers,
+  type PeerNetwork,
   type Random,
 } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
@@ -26,11 +26,11 @@ import { measureReplicationLag, type ReplicationStatus } from './replication-sta
 
 export interface ReplicationContext {
   readonly nodeId: number
-  readonly peers: Peers
+  readonly peers: PeerNetwork
   readonly timers: Timers
   readonly clock: Clock
   readonly random: Random
-  readonly events: Events
+  readonly events: EventLogger
   readonly commits: Pick<GroupCommit, 'commitImmediately'>
   /** Rate limit for out-of-sync replicas, or 0 for unlimited. */
   readonly catchUpBytesPerS: number
@@ -84,8 +84,8 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       send: (to, message) => {
         return !this.#isClosed && peers.send(to, 'bulk', 'replication', encodeReplicaMessage(message))
       },
-      onInvalidResponse: (held, why) => this.#logInvalidResponse(held, why),
-      onBehind: (held) => this.#propose(held),
+      onInvalidResponse: (localPartition, why) => this.#logInvalidResponse(localPartition, why),
+      onBehind: (localPartition) => this.#propose(localPartition),
       mayStream: () => context.image().featureLevel >= STREAMING_REPLICATION_FEATURE_LEVEL,
     }
   }
@@ -113,36 +113,36 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
 
   // --- Partition events ---
 
-  onRoleChanged(held: LocalPartition): void {
-    const { leader, live } = held
-    if (!held.isClosed && live.inSync?.hasFollowers === true) this.#followed.add(held)
-    else this.#followed.delete(held)
-    for (const [nodeId, link] of this.#links) if (nodeId !== leader) link.unfollow(held)
-    for (const feed of this.#feeds.values()) feed.wake(held)
-    if (leader !== null) this.#linkTo(leader).follow(held)
+  onRoleChanged(localPartition: LocalPartition): void {
+    const { leader, live } = localPartition
+    if (!localPartition.isClosed && live.inSync?.hasFollowers === true) this.#followed.add(localPartition)
+    else this.#followed.delete(localPartition)
+    for (const [nodeId, link] of this.#links) if (nodeId !== leader) link.unfollow(localPartition)
+    for (const feed of this.#feeds.values()) feed.wake(localPartition)
+    if (leader !== null) this.#linkTo(leader).follow(localPartition)
   }
 
-  onAppended(held: LocalPartition): void {
-    for (const feed of this.#feeds.values()) feed.wake(held)
+  onAppended(localPartition: LocalPartition): void {
+    for (const feed of this.#feeds.values()) feed.wake(localPartition)
   }
 
-  onCommitted(held: LocalPartition): void {
-    for (const feed of this.#feeds.values()) feed.committed(held)
+  onCommitted(localPartition: LocalPartition): void {
+    for (const feed of this.#feeds.values()) feed.committed(localPartition)
   }
 
-  onSynced(held: LocalPartition): void {
-    const { leader } = held
-    if (leader !== null) this.#links.get(leader)?.changed(held)
+  onSynced(localPartition: LocalPartition): void {
+    const { leader } = localPartition
+    if (leader !== null) this.#links.get(leader)?.changed(localPartition)
   }
 
-  onTruncated(held: LocalPartition): void {
-    const { leader } = held
-    if (leader !== null) this.#links.get(leader)?.resetPosition(held)
+  onTruncated(localPartition: LocalPartition): void {
+    const { leader } = localPartition
+    if (leader !== null) this.#links.get(leader)?.resetPosition(localPartition)
   }
 
-  onDiskFull(held: LocalPartition): void {
-    const { leader } = held
-    if (leader !== null) this.#links.get(leader)?.onDiskFull(held)
+  onDiskFull(localPartition: LocalPartition): void {
+    const { leader } = localPartition
+    if (leader !== null) this.#links.get(leader)?.onDiskFull(localPartition)
   }
 
   // --- Peer events ---
@@ -203,30 +203,35 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
 
   async #check(): Promise<void> {
     const isAbandoned = this.#hasLeaseTimedOut()
-    await forEachTimeSliced(this.#context.clock, this.#followed, (held) => {
-      if (this.#isClosed || !held.live.isLeading) return
-      if (held.isComparingLogs) this.#checkLogComparison(held)
-      this.#propose(held)
-      if (isAbandoned) held.live.abortWaiters()
+    await forEachTimeSliced(this.#context.clock, this.#followed, (localPartition) => {
+      if (this.#isClosed || !localPartition.live.isLeading) return
+      if (localPartition.isComparingLogs) this.#checkLogComparison(localPartition)
+      this.#propose(localPartition)
+      if (isAbandoned) localPartition.live.abortWaiters()
     })
   }
 
   /** Compares the logs of a partition. Returns null unless this broker is its leader and still has to do so. */
-  #compare(held: LocalPartition): LogComparisonResult | null {
-    if (!held.isComparingLogs || held.image === null) return null
-    return compareLogs(held, held.image, this.#context.image(), held.comparisonChecks >= COMPARISON_CHECKS_MAX)
+  #compare(localPartition: LocalPartition): LogComparisonResult | null {
+    if (!localPartition.isComparingLogs || localPartition.image === null) return null
+    return compareLogs(
+      localPartition,
+      localPartition.image,
+      this.#context.image(),
+      localPartition.comparisonChecks >= COMPARISON_CHECKS_MAX,
+    )
   }
 
   /**
    * Runs periodically for a leader that is comparing logs. Logs a long wait, and transfers leadership to a follower
    * with a better log.
    */
-  #checkLogComparison(held: LocalPartition): void {
-    const { live, topic, partition } = held
+  #checkLogComparison(localPartition: LocalPartition): void {
+    const { live, topic, partition } = localPartition
     const { forwarding, events } = this.#context
-    const comparison = this.#compare(held)
+    const comparison = this.#compare(localPartition)
     const from = live.endOffset
-    if (comparison?.kind === 'wait' && held.comparisonChecks++ === COMPARISON_CHECKS_MAX) {
+    if (comparison?.kind === 'wait' && localPartition.comparisonChecks++ === COMPARISON_CHECKS_MAX) {
       events.warn('leader-waits', { topic: topic.name, partition, from, waitsFor: comparison.required.join() })
     }
     if (comparison?.kind !== 'hand-over' || live.inSync?.isr.includes(comparison.nodeId) !== true) return
@@ -241,15 +246,15 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     return nowMs - this.#hadLeaseMs > LEASE_LOSS_TIMEOUT_MS
   }
 
-  #propose(held: LocalPartition): void {
-    const { live } = held
+  #propose(localPartition: LocalPartition): void {
+    const { live } = localPartition
     const { inSync } = live
     if (inSync === null || !inSync.hasFollowers || this.#isClosed) return
-    const comparison = this.#compare(held)
+    const comparison = this.#compare(localPartition)
     // Propose no ISR change while the leader waits for other replicas to report their logs. Growing the ISR would clear
     // the eligible leader replicas (ELR), which are the replicas that it waits for.
     if (comparison?.kind === 'wait') return
-    if (comparison?.kind === 'lead') this.#context.onLogConfirmed(held)
+    if (comparison?.kind === 'lead') this.#context.onLogConfirmed(localPartition)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
     const image = this.#context.image()
     // Progress that a follower reported before a restart may not match its current log.
@@ -258,11 +263,11 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
       return isSame && (successor === null || nodeId === successor)
     }
-    const proposal = inSync.propose(live, held.lagBounds, this.#context.clock.monotonic(), mayJoin)
-    if (proposal !== null) void this.#submit(held, proposal)
+    const proposal = inSync.propose(live, localPartition.lagBounds, this.#context.clock.monotonic(), mayJoin)
+    if (proposal !== null) void this.#submit(localPartition, proposal)
   }
 
-  async #submit({ topicId, partition, live }: LocalPartition, proposal: InSyncProposal): Promise<void> {
+  async #submit({ topicId, partition, live }: LocalPartition, proposal: IsrChangeProposal): Promise<void> {
     const { nodeId, forwarding } = this.#context
     const { leaderEpoch, partitionEpoch, isr } = proposal
     const image = this.#context.image()

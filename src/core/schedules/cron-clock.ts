@@ -13,8 +13,8 @@ import {
 } from './machine/scheduled-record.ts'
 import { validateRecordForTopic } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
-import type { SchedulesRefusal } from './requests.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+import type { ScheduleServiceRefusal } from './requests.ts'
 import { dueCronOccurrences, skipsFutureOccurrence } from './cron-rules.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
@@ -80,7 +80,7 @@ export async function fireCron(
   host: Pick<ScheduledDeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
   cron: CronScheduleRecord,
   dueAt: number | null,
-): Promise<SchedulesRefusal | ProduceRefusal | null> {
+): Promise<ScheduleServiceRefusal | ProduceRefusal | null> {
   const { clock, cronTimes, routes, events } = host
   const { name, rule, missed } = cron
   const { due, nextAt } = dueCronOccurrences(cronTimes, rule, missed, dueAt, clock.now())
@@ -96,14 +96,18 @@ export async function fireCron(
   const { parts } = buildCronRecords(stored, topicId, isTaken ? due : [], host)
   const lastAt = parts.length === 0 ? null : due.at(-1)!
   const reply = await host.submit({ kind: 'fire-cron', name, dueAt, topicId, parts, lastAt, nextAt })
-  return reply.kind === 'done' || reply.kind === 'nothing' ? null : (reply as SchedulesRefusal)
+  return reply.kind === 'done' || reply.kind === 'nothing' ? null : (reply as ScheduleServiceRefusal)
 }
 
 /**
  * Validates a schedule's record against its topic, which may have been recreated with other settings. Returns null if
  * the record is accepted.
  */
-export function validateCronRecord(route: TopicRoute, stored: Uint8Array, featureLevel: number): ProduceRefusal | null {
+export function validateCronRecord(
+  route: TopicRoutingTable,
+  stored: Uint8Array,
+  featureLevel: number,
+): ProduceRefusal | null {
   const record = new RecordFieldSpans()
   decodeScheduledRecord(stored, record)
   return validateRecordForTopic(route, record, 0, featureLevel)

@@ -2,14 +2,14 @@
 // the `__schedules` partition that its name hashes to, which also delivers its records.
 
 import type { TopicId } from '../base/index.ts'
-import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
+import type { Clock, Codec, CronEvaluator, EventLogger } from '../ports/index.ts'
 import type { RecordFieldSpans } from '../record/index.ts'
 import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
 import type { CronReply, ScheduleCommand } from './machine/commands.ts'
 import { buildScheduledRecordBatch, ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import type { CoordinatorRegistry, NotCoordinatorRefusal } from '../coordinator/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
-import type { SchedulesRefusal } from './requests.ts'
+import type { TopicRouter } from '../replicas/index.ts'
+import type { ScheduleServiceRefusal } from './requests.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import { validateCronRecord, fireCron, buildCronRecords } from './cron-clock.ts'
 import { nextCronOccurrence, nextCronOccurrences as nextTimesOf } from './cron-rules.ts'
@@ -19,10 +19,10 @@ export interface CronSchedulesContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly cronTimes: CronEvaluator
-  readonly events: Events
-  readonly routes: TopicRoutes
+  readonly events: EventLogger
+  readonly routes: TopicRouter
   readonly coordinators: CoordinatorRegistry<ScheduleCoordinator>
-  ensureTopic(): Promise<SchedulesRefusal | null>
+  ensureTopic(): Promise<ScheduleServiceRefusal | null>
 }
 
 export interface PutCronRequest {
@@ -35,7 +35,7 @@ export interface PutCronRequest {
 }
 
 export type CronScheduleRefusal =
-  SchedulesRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
+  ScheduleServiceRefusal | ProduceRefusal | Exclude<CronReply, { kind: 'cron-put' | 'cron-changed' | 'cron-deleted' }>
 
 /** A recurring schedule with the derived fields that the API returns. */
 export interface CronScheduleView extends Omit<CronScheduleRecord, 'record'> {

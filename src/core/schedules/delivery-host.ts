@@ -2,22 +2,22 @@
 
 import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Codec, CronEvaluator, Events } from '../ports/index.ts'
+import type { Clock, Codec, CronEvaluator, EventLogger } from '../ports/index.ts'
 import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { RemoteAppendStreamContext } from '../remote/index.ts'
 import type { ProduceService } from '../produce/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 import type { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduledRecordReader } from './stored-records.ts'
 
 export interface ScheduledDeliveryContext {
   readonly clock: Clock
   readonly codec: Codec
-  readonly events: Events
+  readonly events: EventLogger
   readonly timers: Timers
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   readonly producerIds: ProducerIdAllocator
   readonly cronTimes: CronEvaluator
   readonly producePath: Pick<ProduceService, 'appendRefusal' | 'builders'>

@@ -2,7 +2,7 @@ export type {
   ScheduledRecordListCursor,
   PendingScheduledRecord,
   ScheduledRecordRef,
-  SchedulesRefusal,
+  ScheduleServiceRefusal,
 } from './requests.ts'
 export type { CronScheduleRefusal, CronScheduleView } from './cron-schedules.ts'
 export type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'

@@ -2,7 +2,7 @@
 
 import { schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
-import type { StoreScheduledRecordsRequest, StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
+import type { StoreScheduledRecordsRequest, StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
 import { isValidBase64ScheduledRecord } from './machine/records.ts'
 import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
 
@@ -12,7 +12,7 @@ type SchedulePeerCommand = { readonly kind: 'keep-scheduled' } & StoreScheduledR
 
 export type ScheduleCommandSender = RemoteCoordinatorCall<
   SchedulePeerCommand,
-  { 'keep-scheduled': StoreScheduledRecordsResult | SchedulesRefusal }
+  { 'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal }
 >
 
 const isScheduled = stringWhere(isValidBase64ScheduledRecord)

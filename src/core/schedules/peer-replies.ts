@@ -3,7 +3,7 @@
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isPeerText } from '../remote/index.ts'
-import type { StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
+import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
   schema
@@ -19,7 +19,7 @@ const isEnded = objectWith({
   offset: nullable(isCount),
 })
 
-export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<StoreScheduledRecordsResult | SchedulesRefusal> = {
+export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<StoreScheduledRecordsResult | ScheduleServiceRefusal> = {
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
   'scheduled-ended': { id: nullable(isPeerText), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },

@@ -5,7 +5,7 @@ import type { ScheduledRecordMetadata } from './machine/scheduled-record.ts'
 import type { ScheduleRefusal } from './machine/commands.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 
-export type SchedulesRefusal =
+export type ScheduleServiceRefusal =
   | ScheduleRefusal
   | CoordinatorRefusal
   /** The topic of a recurring schedule does not exist. */

@@ -9,8 +9,8 @@ import type { ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine
 import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
 import { validateRecordForTopic, type ProduceRequest } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
-import type { StoreScheduledRecordsResult, SchedulesRefusal } from './requests.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
+import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
 
 export interface DelayedProduceDependencies {
   readonly codec: Codec
@@ -19,23 +19,26 @@ export interface DelayedProduceDependencies {
   readonly featureLevel: number
   /** Resolves to true if `timeoutMs` passes before the promise settles. */
   expired(promise: Promise<unknown>, timeoutMs: number): Promise<boolean>
-  schedule(topic: TopicImage, records: ScheduledRecordBuffer): Promise<StoreScheduledRecordsResult | SchedulesRefusal>
+  schedule(
+    topic: TopicImage,
+    records: ScheduledRecordBuffer,
+  ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal>
 }
 
 export class DelayedProduceSession {
   readonly topic: TopicImage
   readonly created: boolean
   readonly nowMs: number
-  refusal: ProduceRefusal | SchedulesRefusal | null = null
+  refusal: ProduceRefusal | ScheduleServiceRefusal | null = null
   readonly #host: DelayedProduceDependencies
-  readonly #route: TopicRoute
+  readonly #route: TopicRoutingTable
   readonly #request: ProduceRequest
   readonly #writer: ScheduledRecordWriter
   readonly #sharing = new SharedHeaderMerger()
 
   constructor(
     host: DelayedProduceDependencies,
-    route: TopicRoute,
+    route: TopicRoutingTable,
     request: ProduceRequest,
     created: boolean,
     nowMs: number,
@@ -81,14 +84,14 @@ export class DelayedProduceSession {
   }
 
   /** Stores the records. Resolves once all are committed and their buffers released, or when the request times out. */
-  async finish(): Promise<StoreScheduledRecordsResult | SchedulesRefusal | ProduceRefusal> {
+  async finish(): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal | ProduceRefusal> {
     const keeping = this.#host.schedule(this.topic, this.records)
     const { timeoutMs } = this.#request
     const isLate = timeoutMs !== null && (await this.#host.expired(keeping, timeoutMs))
     if (isLate) return { kind: 'ack-timeout', timeoutMs }
-    const kept = await keeping
+    const scheduled = await keeping
     // Reuse the buffers only after success. After any other outcome, their data may still be in flight or be resent.
-    if (kept.kind === 'kept-scheduled') this.records.release()
-    return kept
+    if (scheduled.kind === 'kept-scheduled') this.records.release()
+    return scheduled
   }
 }

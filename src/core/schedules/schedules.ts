@@ -37,7 +37,7 @@ import type {
   StoreScheduledRecordsResult,
   ScheduledRecordRef,
   ScheduledRecordPage,
-  SchedulesRefusal,
+  ScheduleServiceRefusal,
 } from './requests.ts'
 import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
@@ -49,7 +49,7 @@ export interface ScheduleServiceOptions
   extends CoordinatorRegistryContext, Omit<ScheduleCoordinatorContext, 'batchEncoder' | 'notCoordinator' | 'traffic'> {
   readonly meter: Meter
   readonly producePath: ProduceService
-  readonly askOther: ScheduleCommandSender
+  readonly callRemoteCoordinator: ScheduleCommandSender
 }
 
 const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
@@ -58,7 +58,7 @@ const RECORDS_PER_LIST_READ = 16
 
 export class ScheduleService implements CoordinatedService {
   /** Delivery counters for the metrics endpoint. */
-  readonly traffic: ScheduleMetrics
+  readonly metrics: ScheduleMetrics
   readonly #options: ScheduleServiceOptions
   readonly crons: CronSchedules
   readonly #coordinators: CoordinatorRegistry<ScheduleCoordinator>
@@ -68,10 +68,10 @@ export class ScheduleService implements CoordinatedService {
   constructor(options: ScheduleServiceOptions) {
     const { codec, clock } = options
     this.#options = options
-    this.traffic = new ScheduleMetrics(options.meter)
+    this.metrics = new ScheduleMetrics(options.meter)
     const context: ScheduleCoordinatorContext = {
       ...options,
-      traffic: this.traffic,
+      traffic: this.metrics,
       batchEncoder: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
     }
@@ -113,7 +113,7 @@ export class ScheduleService implements CoordinatedService {
   }
 
   /** Creates `__schedules` if it does not exist. Resolves to null on success. */
-  async ensureTopic(): Promise<SchedulesRefusal | null> {
+  async ensureTopic(): Promise<ScheduleServiceRefusal | null> {
     const { featureLevel } = this.#options.routes.image
     if (featureLevel < SCHEDULES_FEATURE_LEVEL)
       return { kind: 'schedules-need-upgrade', featureLevel, needed: SCHEDULES_FEATURE_LEVEL }
@@ -123,7 +123,7 @@ export class ScheduleService implements CoordinatedService {
   /**
    * Starts a produce request with delayed records on any broker. The topic is auto-created as for an ordinary produce.
    */
-  async open(request: ProduceRequest): Promise<DelayedProduceSession | ProduceRefusal | SchedulesRefusal> {
+  async open(request: ProduceRequest): Promise<DelayedProduceSession | ProduceRefusal | ScheduleServiceRefusal> {
     const { producePath, routes, clock, codec } = this.#options
     const opened = await producePath.open(request)
     if (!(opened instanceof ProduceSession)) return opened
@@ -144,7 +144,7 @@ export class ScheduleService implements CoordinatedService {
       spare: this.#spare,
       featureLevel: routes.image.featureLevel,
       expired: (promise: Promise<unknown>, timeoutMs: number) => producePath.timesOut(promise, timeoutMs),
-      schedule: ({ id }: TopicImage, records: ScheduledRecordBuffer) => this.keep(id, records),
+      schedule: ({ id }: TopicImage, records: ScheduledRecordBuffer) => this.schedule(id, records),
     }
     return new DelayedProduceSession(host, route, request, created, clock.now())
   }
@@ -161,88 +161,89 @@ export class ScheduleService implements CoordinatedService {
    * Stores the delayed records at the topic's schedule coordinator, which may be another broker. All are stored or
    * none. Resolves when they are committed.
    */
-  async keep(
+  async schedule(
     topicId: TopicId,
     records: ScheduledRecordBuffer,
-  ): Promise<StoreScheduledRecordsResult | SchedulesRefusal> {
+  ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
     const refusal = await this.ensureTopic()
     if (refusal !== null) return refusal
     const remoteCoordinator = this.remoteCoordinator(topicId)
     if (remoteCoordinator === null) return this.#scheduleLocally(topicId, records)
-    const { askOther, routes } = this.#options
+    const { callRemoteCoordinator, routes } = this.#options
     if (routes.image.featureLevel < REMOTE_SCHEDULING_FEATURE_LEVEL) return remoteCoordinator
     const sent = records.parts.flatMap((part) =>
       part.delays.map((delayMs, i) => {
         return { record: part.stored(i).toBase64(), delayMs: delayMs === NO_DELAY ? null : delayMs }
       }),
     )
-    return askOther(remoteCoordinator, { kind: 'keep-scheduled', topicId, records: sent })
+    return callRemoteCoordinator(remoteCoordinator, { kind: 'keep-scheduled', topicId, records: sent })
   }
 
   /** Stores delayed records that another broker has forwarded. */
   async scheduleForwarded({
     topicId,
     records,
-  }: StoreScheduledRecordsRequest): Promise<StoreScheduledRecordsResult | SchedulesRefusal> {
+  }: StoreScheduledRecordsRequest): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
     const nowMs = this.#options.clock.now()
-    const kept = new ScheduledRecordBuffer()
+    const buffer = new ScheduledRecordBuffer()
     for (const { record, delayMs } of records) {
-      appendEncodedScheduledRecord(kept, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
+      appendEncodedScheduledRecord(buffer, Uint8Array.fromBase64(record), delayMs === null ? null : nowMs + delayMs)
     }
-    return this.remoteCoordinator(topicId) ?? this.#scheduleLocally(topicId, kept)
+    return this.remoteCoordinator(topicId) ?? this.#scheduleLocally(topicId, buffer)
   }
 
   async #scheduleLocally(
     topicId: TopicId,
     { parts }: ScheduledRecordBuffer,
-  ): Promise<StoreScheduledRecordsResult | SchedulesRefusal> {
+  ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
     const coordinator = await this.#coordinators.of(topicId, true)
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
     const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
     const replies = await Promise.all(
       parts.map((part) => coordinator.submit({ kind: 'schedule', topicId, parts: [part], requestIds })),
     )
-    const places: number[] = []
+    const positions: number[] = []
     for (const [i, reply] of replies.entries()) {
       if (reply.kind !== 'scheduled') continue
-      for (let at = 0; at < parts[i].count; at++) places.push(reply.firstPlace + at)
+      for (let at = 0; at < parts[i].count; at++) positions.push(reply.firstPlace + at)
     }
     const refused = replies.find(({ kind }) => kind !== 'scheduled')
-    if (refused === undefined) return { kind: 'kept-scheduled', places }
+    if (refused === undefined) return { kind: 'kept-scheduled', places: positions }
     const isOpen = replies.some(({ kind }) => kind === 'unknown-outcome')
     // Roll back a partly stored request, for example after the disk filled up. If the request replaced earlier records,
     // those cannot be restored. The new records then stay, and the outcome is reported as unknown.
     const hasReplaced = replies.some((reply) => reply.kind === 'scheduled' && reply.hasReplaced)
-    const areWaiting = !hasReplaced && places.every((place) => coordinator.machine.isWaiting(place))
-    const isUndone = areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places })).kind === 'done'
-    return isOpen || !isUndone ? { kind: 'unknown-outcome' } : (refused as SchedulesRefusal)
+    const areWaiting = !hasReplaced && positions.every((position) => coordinator.machine.isWaiting(position))
+    const isUndone =
+      areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places: positions })).kind === 'done'
+    return isOpen || !isUndone ? { kind: 'unknown-outcome' } : (refused as ScheduleServiceRefusal)
   }
 
-  async find(topicId: TopicId, name: ScheduledRecordRef): Promise<PendingScheduledRecord | SchedulesRefusal> {
+  async find(topicId: TopicId, name: ScheduledRecordRef): Promise<PendingScheduledRecord | ScheduleServiceRefusal> {
     const coordinator = await this.#coordinators.of(topicId, false)
     if (coordinator === null) return { kind: 'unknown-scheduled' }
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
     const settled = await coordinator.submit({ kind: 'settle' })
-    if (settled.kind !== 'done') return settled as SchedulesRefusal
+    if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
     const { machine } = coordinator
-    const place = 'id' in name ? machine.positionOfId(topicId, name.id) : name.place
-    if (place === undefined) return { kind: 'unknown-scheduled' }
+    const position = 'id' in name ? machine.positionOfId(topicId, name.id) : name.place
+    if (position === undefined) return { kind: 'unknown-scheduled' }
     const id = 'id' in name ? name.id : null
-    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && machine.isBound(place)
-    const isWaiting = machine.isWaiting(place) || isBoundToo
-    const ended = machine.outcomeAt(place)
+    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && machine.isBound(position)
+    const isWaiting = machine.isWaiting(position) || isBoundToo
+    const ended = machine.outcomeAt(position)
     if (ended !== null && ended.topicId === topicId) return { kind: 'scheduled-ended', id, ended }
-    const values = await this.#readCommitted(coordinator, [place])
+    const values = await this.#readCommitted(coordinator, [position])
     if ('kind' in values) return values
     const [value] = values
     if (value === null) return { kind: 'unknown-scheduled' }
     const fields = decodeScheduledRecordMetadata(value)
     if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
-    return isWaiting ? this.#toPendingRecord(place, value) : { kind: 'scheduled-ended', id, ended: null }
+    return isWaiting ? this.#toPendingRecord(position, value) : { kind: 'scheduled-ended', id, ended: null }
   }
 
   /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
-  async cancel(topicId: TopicId, name: ScheduledRecordRef): Promise<{ kind: 'cancelled' } | SchedulesRefusal> {
+  async cancel(topicId: TopicId, name: ScheduledRecordRef): Promise<{ kind: 'cancelled' } | ScheduleServiceRefusal> {
     if ('place' in name) {
       // Validate the client's log position first. It may refer to a record of another topic, or to a record that must
       // be addressed by its id.
@@ -255,7 +256,8 @@ export class ScheduleService implements CoordinatedService {
     const coordinator = await this.#coordinators.of(topicId, false)
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'unknown-scheduled' }
     const named = 'id' in name ? { id: name.id, place: 0 } : { id: null, place: name.place }
-    return (await coordinator.submit({ kind: 'cancel', topicId, ...named })) as { kind: 'cancelled' } | SchedulesRefusal
+    return (await coordinator.submit({ kind: 'cancel', topicId, ...named })) as
+      { kind: 'cancelled' } | ScheduleServiceRefusal
   }
 
   /**
@@ -264,14 +266,14 @@ export class ScheduleService implements CoordinatedService {
    */
   async #readCommitted(
     coordinator: ScheduleCoordinator,
-    places: readonly number[],
-  ): Promise<(Uint8Array | null)[] | SchedulesRefusal> {
+    positions: readonly number[],
+  ): Promise<(Uint8Array | null)[] | ScheduleServiceRefusal> {
     const { stored } = coordinator
-    if (places.some((place) => place >= stored.committedEnd)) {
+    if (positions.some((position) => position >= stored.committedEnd)) {
       const settled = await coordinator.submit({ kind: 'settle' })
-      if (settled.kind !== 'done') return settled as SchedulesRefusal
+      if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
     }
-    return stored.read(places)
+    return stored.read(positions)
   }
 
   /**
@@ -283,12 +285,12 @@ export class ScheduleService implements CoordinatedService {
     untilMs: number,
     limit: number,
     after: ScheduledRecordListCursor | null = null,
-  ): Promise<ScheduledRecordPage | SchedulesRefusal> {
+  ): Promise<ScheduledRecordPage | ScheduleServiceRefusal> {
     const coordinator = await this.#coordinators.of(topicId, false)
     if (coordinator === null) return { scheduled: [], after: null }
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator
     const settled = await coordinator.submit({ kind: 'settle' })
-    if (settled.kind !== 'done') return settled as SchedulesRefusal
+    if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
     const waiting = await this.#earliest(coordinator, topicId, untilMs, limit + 1, after)
     const listed = waiting.slice(0, limit)
     const scheduled: PendingScheduledRecord[] = []
@@ -318,9 +320,9 @@ export class ScheduleService implements CoordinatedService {
     const sort = (): void => {
       waiting = waiting.sort(compareByDueTime).slice(0, limit)
     }
-    const steps = machine.topic(topicId)?.due.scanRange(after?.dueMs ?? 0, untilMs, limit, (dueMs, place) => {
-      const one = { dueMs, place }
-      if (!machine.isWaiting(place) || (after !== null && compareByDueTime(one, after) <= 0)) return false
+    const steps = machine.topic(topicId)?.due.scanRange(after?.dueMs ?? 0, untilMs, limit, (dueMs, position) => {
+      const one = { dueMs, place: position }
+      if (!machine.isWaiting(position) || (after !== null && compareByDueTime(one, after) <= 0)) return false
       waiting.push(one)
       if (waiting.length >= limit * 2 + 1_000) sort()
       return true
@@ -330,10 +332,10 @@ export class ScheduleService implements CoordinatedService {
     return waiting
   }
 
-  #toPendingRecord(place: number, value: Uint8Array): PendingScheduledRecord {
+  #toPendingRecord(position: number, value: Uint8Array): PendingScheduledRecord {
     return {
       ...decodeScheduledRecordMetadata(value),
-      place,
+      place: position,
       batch: buildScheduledRecordBatch(value, this.#options.codec),
     }
   }

@@ -38,8 +38,8 @@ export class ScheduledRecordReader {
     const parts: number[][] = []
     for (let from = 0; from < sorted.length; from += length) parts.push(sorted.slice(from, from + length))
     const values = (await Promise.all(parts.map((part) => this.#readInOrder(part)))).flat()
-    const byPlace = new Map(sorted.map((position, i) => [position, values[i]]))
-    return positions.map((position) => byPlace.get(position)!)
+    const valuesByPosition = new Map(sorted.map((position, i) => [position, values[i]]))
+    return positions.map((position) => valuesByPosition.get(position)!)
   }
 
   async #readInOrder(positions: readonly number[]): Promise<(Uint8Array | null)[]> {
@@ -48,8 +48,8 @@ export class ScheduledRecordReader {
     for (let reads = 1; values.length < positions.length; reads++) {
       const before = values.length
       try {
-        const lending = this.#replica.lend(positions[before], 1, use, true)
-        if (lending instanceof Promise) await lending
+        const readResult = this.#replica.readBorrowed(positions[before], 1, use, true)
+        if (readResult instanceof Promise) await readResult
       } catch (error) {
         if (!(error instanceof DiskError)) throw error
       }

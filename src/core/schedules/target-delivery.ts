@@ -16,11 +16,11 @@ import {
   readScheduledRecordTags,
   readScheduledRecordTtlMs,
 } from './machine/scheduled-record.ts'
-import type { DeliveryTargetRecord, DeliveryTargetId } from './machine/records.ts'
+import type { DeliveryPartitionRecord, DeliveryPartitionId } from './machine/records.ts'
 import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.ts'
 import { RemoteAppendStream } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
@@ -38,14 +38,14 @@ export interface PartitionDeliveryListener {
   /** Called when the target can accept more records. */
   drained(): void
   /** Called with the undelivered positions when the partition no longer accepts records. */
-  retired(places: readonly number[]): void
+  retired(positions: readonly number[]): void
 }
 
 type Reply = Awaited<ReturnType<ScheduledDeliveryHost['submit']>>
 
 export class ScheduledPartitionDelivery {
   readonly #host: ScheduledDeliveryHost
-  readonly #name: DeliveryTargetId
+  readonly #name: DeliveryPartitionId
   readonly #listener: PartitionDeliveryListener
   /** Log positions of the due records that are not yet assigned to a batch, in delivery order. */
   readonly #queue = new Deque<number>()
@@ -53,11 +53,11 @@ export class ScheduledPartitionDelivery {
   readonly #values = new Map<number, Uint8Array>()
   readonly #record = new RecordFieldSpans()
   /** The batch that was most recently marked as delivered. */
-  #marked: DeliveryTargetRecord | null = null
+  #marked: DeliveryPartitionRecord | null = null
   #isRunning = false
   #failures = 0
 
-  constructor(host: ScheduledDeliveryHost, name: DeliveryTargetId, listener: PartitionDeliveryListener) {
+  constructor(host: ScheduledDeliveryHost, name: DeliveryPartitionId, listener: PartitionDeliveryListener) {
     this.#host = host
     this.#name = name
     this.#listener = listener
@@ -75,9 +75,9 @@ export class ScheduledPartitionDelivery {
     return this.#failures > 1
   }
 
-  push(place: number, value: Uint8Array): void {
-    this.#queue.push(place)
-    if (!this.isStuck) this.#values.set(place, value)
+  push(position: number, value: Uint8Array): void {
+    this.#queue.push(position)
+    if (!this.isStuck) this.#values.set(position, value)
   }
 
   /** Starts delivering the queued records, beginning with any unconfirmed batch from an earlier attempt. */
@@ -126,12 +126,12 @@ export class ScheduledPartitionDelivery {
    * Commits the assignment of the next batch to this partition. Returns `nothing` if all records are delivered, or
    * `again` if the call must be retried.
    */
-  async #bind(): Promise<DeliveryTargetRecord | 'nothing' | 'again'> {
+  async #bind(): Promise<DeliveryPartitionRecord | 'nothing' | 'again'> {
     const host = this.#host
     let freshProducerId: number | null = null
     for (;;) {
-      const places = await this.#next()
-      const binding = host.submit({ kind: 'hand-over', ...this.#name, places, freshProducerId })
+      const positions = await this.#next()
+      const binding = host.submit({ kind: 'hand-over', ...this.#name, places: positions, freshProducerId })
       const isHasty = NARU_INJECT_BUGS && isBugInjected('deliver-unbound')
       const reply = await (isHasty ? Promise.race([binding, this.#whenApplied(binding)]) : binding)
       if (reply.kind === 'needs-producer-id') {
@@ -142,11 +142,11 @@ export class ScheduledPartitionDelivery {
         // The reply may contain a batch that was assigned to this partition earlier. Deliver that batch first, and
         // leave the records that follow it in the queue.
         const bound = new Set(reply.target.places)
-        this.#shift(places.slice(0, places.findLastIndex((place) => bound.has(place)) + 1), bound)
+        this.#shift(positions.slice(0, positions.findLastIndex((position) => bound.has(position)) + 1), bound)
         return reply.target
       } else if (reply.kind === 'nothing') {
-        if (places.length === 0) return 'nothing'
-        this.#shift(places)
+        if (positions.length === 0) return 'nothing'
+        this.#shift(positions)
       } else {
         return 'again'
       }
@@ -165,22 +165,22 @@ export class ScheduledPartitionDelivery {
 
   /** Returns the positions of as many queued records as fit in one batch. */
   async #next(): Promise<number[]> {
-    const places: number[] = []
-    for (let i = 0; i < Math.min(this.#queue.count, BATCH_RECORDS); i++) places.push(this.#queue.at(i))
-    await this.#load(places)
-    return places.slice(0, this.#fittingCount(places))
+    const positions: number[] = []
+    for (let i = 0; i < Math.min(this.#queue.count, BATCH_RECORDS); i++) positions.push(this.#queue.at(i))
+    await this.#load(positions)
+    return positions.slice(0, this.#fittingCount(positions))
   }
 
   /**
    * Counts the records that fit in one batch, which has a single TTL and a limited number of tags. An unreadable record
    * gets its own batch, because its TTL and tags are unknown.
    */
-  #fittingCount(places: readonly number[]): number {
+  #fittingCount(positions: readonly number[]): number {
     const tags = new Set<string>()
     let bytes = 0
     let ttlMs = 0
-    for (let count = 0; count < places.length; count++) {
-      const value = this.#values.get(places[count])
+    for (let count = 0; count < positions.length; count++) {
+      const value = this.#values.get(positions[count])
       if (value === undefined) return Math.max(count, 1)
       if (count === 0) ttlMs = readScheduledRecordTtlMs(value)
       for (const tag of readScheduledRecordTags(value)) tags.add(tag)
@@ -189,23 +189,23 @@ export class ScheduledPartitionDelivery {
       if (isFull && count > 0) return count
       bytes += value.length
     }
-    return places.length
+    return positions.length
   }
 
   /**
    * Removes records from the front of the queue. Their cached data is evicted, except for those listed in `bound`,
    * which are about to be sent.
    */
-  #shift(places: readonly number[], bound: ReadonlySet<number> = new Set()): void {
-    for (const place of places) {
+  #shift(positions: readonly number[], bound: ReadonlySet<number> = new Set()): void {
+    for (const position of positions) {
       this.#queue.shift()
-      if (!bound.has(place)) this.#values.delete(place)
+      if (!bound.has(position)) this.#values.delete(position)
     }
     this.#listener.drained()
   }
 
-  async #load(places: readonly number[]): Promise<void> {
-    const missing = places.filter((place) => !this.#values.has(place))
+  async #load(positions: readonly number[]): Promise<void> {
+    const missing = positions.filter((position) => !this.#values.has(position))
     if (missing.length === 0) return
     for (const [i, value] of (await this.#host.stored.read(missing)).entries()) {
       if (value !== null) this.#values.set(missing[i], value)
@@ -218,10 +218,15 @@ export class ScheduledPartitionDelivery {
    * Builds the batch from the records and sequence number stored in `__schedules`, so that every broker builds the same
    * batch. Returns null if a record is currently unreadable.
    */
-  async #buildBatch({ places, producerId, producerEpoch, sequence }: DeliveryTargetRecord): Promise<Uint8Array | null> {
+  async #buildBatch({
+    places: positions,
+    producerId,
+    producerEpoch,
+    sequence,
+  }: DeliveryPartitionRecord): Promise<Uint8Array | null> {
     const { producePath, events } = this.#host
-    await this.#load(places)
-    const unread = places.find((place) => !this.#values.has(place))
+    await this.#load(positions)
+    const unread = positions.find((position) => !this.#values.has(position))
     if (unread !== undefined) {
       events.error('scheduled-unreadable', { topicId: this.#name.topicId, place: unread })
       return null
@@ -229,12 +234,15 @@ export class ScheduledPartitionDelivery {
     const { builders } = producePath
     const builder = builders.take()
     try {
-      for (const place of places) {
-        decodeScheduledRecord(this.#values.get(place)!, this.#record)
+      for (const position of positions) {
+        decodeScheduledRecord(this.#values.get(position)!, this.#record)
         if (builder.add(this.#record, 0)) continue
         // An older broker version assigned a record that does not fit in the batch. Leave it out, because that version
         // may already have sent the batch without it.
-        events.error('delivery-failed', { topicId: this.#name.topicId, why: `record ${place} did not fit its batch` })
+        events.error('delivery-failed', {
+          topicId: this.#name.topicId,
+          why: `record ${position} did not fit its batch`,
+        })
       }
       return builder.finish({ producerId, producerEpoch, baseSequence: sequence })
     } finally {
@@ -243,24 +251,26 @@ export class ScheduledPartitionDelivery {
     }
   }
 
-  async #append({ sequence }: DeliveryTargetRecord, batch: Uint8Array): Promise<ScheduledBatchOutcome> {
+  async #append({ sequence }: DeliveryPartitionRecord, batch: Uint8Array): Promise<ScheduledBatchOutcome> {
     const { routes } = this.#host
     const { topicId, partition } = this.#name
     if (routes.image.isDeleted(topicId)) return { kind: 'gone' }
     const route = routes.dataRoute(topicId)
     if (route === null) return { kind: 'unknown' }
-    const place = this.#openWriter(route)
-    const refusal = route.acksRefusal('all', partition) ?? this.#host.producePath.appendRefusal(place)
+    const position = this.#openWriter(route)
+    const refusal = route.acksRefusal('all', partition) ?? this.#host.producePath.appendRefusal(position)
     try {
       const offered: PartitionAppendResult =
-        refusal === null ? await awaitCommittedAppend(place, place.append(batch, null)) : { kind: 'refused', refusal }
+        refusal === null
+          ? await awaitCommittedAppend(position, position.append(batch, null))
+          : { kind: 'refused', refusal }
       return classifyAppendResult(offered, sequence)
     } finally {
-      place.end()
+      position.end()
     }
   }
 
-  #openWriter(route: TopicRoute): PartitionWriter {
+  #openWriter(route: TopicRoutingTable): PartitionWriter {
     const { partition } = this.#name
     return (
       route.replica(partition) ??
@@ -275,15 +285,15 @@ export class ScheduledPartitionDelivery {
    * batch is resent and the partition discards it as a duplicate. The command for the next batch follows this one in
    * the log.
    */
-  #mark(target: DeliveryTargetRecord, baseOffset: number | null): void {
+  #mark(target: DeliveryPartitionRecord, baseOffset: number | null): void {
     const { places, producerEpoch, sequence } = target
     const { clock, traffic } = this.#host
     const nowMs = clock.now()
     const isFirst = !this.#isMarked(target)
-    const ids = places.map((place) => {
-      const { id, deliverAt } = decodeScheduledRecordMetadata(this.#values.get(place)!)
+    const ids = places.map((position) => {
+      const { id, deliverAt } = decodeScheduledRecordMetadata(this.#values.get(position)!)
       if (isFirst) traffic.recordDelivery(nowMs - deliverAt)
-      this.#values.delete(place)
+      this.#values.delete(position)
       return id
     })
     this.#failures = 0
@@ -291,7 +301,7 @@ export class ScheduledPartitionDelivery {
     void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, baseOffset })
   }
 
-  #isMarked({ producerEpoch, sequence }: DeliveryTargetRecord): boolean {
+  #isMarked({ producerEpoch, sequence }: DeliveryPartitionRecord): boolean {
     return this.#marked?.producerEpoch === producerEpoch && this.#marked.sequence === sequence
   }
 
@@ -320,21 +330,21 @@ export class ScheduledPartitionDelivery {
    * partition. It then backs off, because the records are routed here again until this broker's metadata shows the
    * retirement.
    */
-  async #retire({ places }: DeliveryTargetRecord): Promise<void> {
+  async #retire({ places: positions }: DeliveryPartitionRecord): Promise<void> {
     const host = this.#host
     while (!host.isOver) {
       const reply = await host.submit({ kind: 'take-back', ...this.#name })
       if (reply.kind === 'done') break
       await this.#backOff()
     }
-    this.#listener.retired([...places, ...this.takeAll()])
+    this.#listener.retired([...positions, ...this.takeAll()])
     await this.#backOff()
   }
 
   /** Empties the queue and returns its positions, so that the records can be rerouted or dropped. */
   takeAll(): number[] {
     const all: number[] = []
-    for (let place = this.#queue.shift(); place !== undefined; place = this.#queue.shift()) all.push(place)
+    for (let position = this.#queue.shift(); position !== undefined; position = this.#queue.shift()) all.push(position)
     this.#values.clear()
     return all
   }

@@ -1,11 +1,11 @@
 // Delivers the scheduled records of one topic when they are due. It routes each record by the topic's current
 // partitions and queues it for that partition. A partition that rejects records does not block the others.
 
-import type { TimerHandle, Expirable } from '../timers/index.ts'
+import type { TimerHandle, TimerListener } from '../timers/index.ts'
 import { RecordFieldSpans, hashSlotOfKey } from '../record/index.ts'
 import { decodeScheduledRecord, decodeScheduledRecordMetadata } from './machine/scheduled-record.ts'
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
-import type { TopicRoute } from '../replicas/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './target-delivery.ts'
 
@@ -23,7 +23,7 @@ const STALE_ENTRIES_SWEEP_MIN = 100_000
 /** Maximum interval between checks of the wall clock, which may jump. */
 const CLOCK_CHECK_INTERVAL_MS = 10_000
 
-export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListener {
+export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryListener {
   readonly #host: ScheduledDeliveryHost
   readonly #topic: TopicScheduledRecords
   /** The delivery of each target partition. */
@@ -62,8 +62,8 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
     this.wake()
   }
 
-  retired(places: readonly number[]): void {
-    void this.#deliver(places)
+  retired(positions: readonly number[]): void {
+    void this.#deliver(positions)
   }
 
   end(): void {
@@ -91,7 +91,7 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
     const { clock, machine } = this.#host
     while (this.#queuedCount < QUEUED_MAX && !this.#host.isOver) {
       const { places, isMore } = this.#topic.due.take(clock.now(), DUE_RECORDS_PER_STEP)
-      const waiting = places.filter((place) => machine.isWaiting(place))
+      const waiting = places.filter((position) => machine.isWaiting(position))
       if (waiting.length > 0) await this.#deliver(waiting)
       if (!isMore) return
       await this.#host.wait(0)
@@ -135,18 +135,18 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
 
   // --- routing -------------------------------------------------------------------------------------------------------
 
-  async #deliver(places: readonly number[]): Promise<void> {
+  async #deliver(positions: readonly number[]): Promise<void> {
     const host = this.#host
     // Recently scheduled records are not readable until they are committed.
-    const isRecent = (place: number): boolean => place >= host.stored.committedEnd
-    while (places.some(isRecent) && (await host.submit({ kind: 'settle' })).kind !== 'done') {
+    const isRecent = (position: number): boolean => position >= host.stored.committedEnd
+    while (positions.some(isRecent) && (await host.submit({ kind: 'settle' })).kind !== 'done') {
       if (host.isOver) return
       await host.wait(RETRY_INTERVAL_MS)
     }
-    const values = await host.stored.read(places)
+    const values = await host.stored.read(positions)
     const route = await this.#route()
     if (route === null) {
-      this.#unrouted.push(...places)
+      this.#unrouted.push(...positions)
       this.#isWoken = true
       return
     }
@@ -154,19 +154,19 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
     const used = new Set<ScheduledPartitionDelivery>()
     for (const [i, value] of values.entries()) {
       if (value === null) {
-        host.events.error('scheduled-unreadable', { topicId: this.#topic.topicId, place: places[i] })
-        this.#topic.due.add(host.clock.now() + UNREADABLE_RETRY_DELAY_MS, places[i])
+        host.events.error('scheduled-unreadable', { topicId: this.#topic.topicId, place: positions[i] })
+        this.#topic.due.add(host.clock.now() + UNREADABLE_RETRY_DELAY_MS, positions[i])
         continue
       }
       const target = this.#target(this.#partitionOf(value, route, sticky))
-      target.push(places[i], value)
+      target.push(positions[i], value)
       used.add(target)
     }
     for (const target of used) target.run()
   }
 
   /** Waits for the topic's route. Returns null if the topic is deleted or this delivery has stopped. */
-  async #route(): Promise<TopicRoute | null> {
+  async #route(): Promise<TopicRoutingTable | null> {
     const host = this.#host
     const { topicId } = this.#topic
     while (!host.isOver && !host.routes.image.isDeleted(topicId)) {
@@ -177,7 +177,7 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
     return null
   }
 
-  #partitionOf(value: Uint8Array, { active, slots }: TopicRoute, sticky: number): number {
+  #partitionOf(value: Uint8Array, { active, slots }: TopicRoutingTable, sticky: number): number {
     const { partition } = decodeScheduledRecordMetadata(value)
     if (partition !== null && active.includes(partition)) return partition
     if (active.length === 1) return active[0]
@@ -203,8 +203,8 @@ export class ScheduledTopicDelivery implements Expirable, PartitionDeliveryListe
     const { topicId } = topic
     const bound = [...topic.targets.values()].flatMap(({ places }) => places)
     await this.#untilDone({ kind: 'drop-targets', topicId })
-    const drop = async (places: readonly number[]): Promise<void> => {
-      const waiting = places.filter((place) => host.machine.isWaiting(place))
+    const drop = async (positions: readonly number[]): Promise<void> => {
+      const waiting = positions.filter((position) => host.machine.isWaiting(position))
       host.traffic.dropped += waiting.length
       if (waiting.length > 0) await this.#untilDone({ kind: 'drop', topicId, places: waiting })
     }

@@ -1,2 +1,2 @@
 export { PeriodicTask } from './periodic-task.ts'
-export { type Expirable, type TimerHandle, Timers } from './timers.ts'
+export { type TimerListener, type TimerHandle, Timers } from './timers.ts'

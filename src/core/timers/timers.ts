@@ -5,16 +5,16 @@
 import { TimingWheel, type TimingWheelHandle } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
 
-export interface Expirable {
+export interface TimerListener {
   /** Called once when the deadline has passed, unless cancelled. */
   expire(): void
 }
 
-export type TimerHandle = TimingWheelHandle<Expirable>
+export type TimerHandle = TimingWheelHandle<TimerListener>
 
 export class Timers {
   readonly #clock: Clock
-  readonly #wheel: TimingWheel<Expirable>
+  readonly #wheel: TimingWheel<TimerListener>
   #alarmAtMs = Number.POSITIVE_INFINITY
   #cancelAlarm: (() => void) | null = null
   #closed = false
@@ -51,7 +51,7 @@ export class Timers {
   }
 
   /** Schedules `timed` to expire at `deadlineMs`. No timer fires after `close`. */
-  at(deadlineMs: number, timed: Expirable): TimerHandle {
+  at(deadlineMs: number, timed: TimerListener): TimerHandle {
     const handle = this.#wheel.add(deadlineMs, timed)
     if (deadlineMs < this.#alarmAtMs && !this.#closed) this.#arm(deadlineMs)
     return handle

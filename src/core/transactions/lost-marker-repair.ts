@@ -7,21 +7,21 @@ import { forEachTimeSliced, type TopicId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { OpenTransaction } from '../partition/index.ts'
-import type { Clock, Codec, Events } from '../ports/index.ts'
+import type { Clock, Codec, EventLogger } from '../ports/index.ts'
 import { createTransactionMarker } from '../record/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
-import type { LocalPartition, Replica, TopicRoutes } from '../replicas/index.ts'
+import type { LocalPartition, Replica, TopicRouter } from '../replicas/index.ts'
 import type { TransactionService } from './transactions.ts'
 
 export interface LostMarkerRepairContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
-  readonly events: Events
-  readonly routes: Pick<TopicRoutes, 'image'>
+  readonly events: EventLogger
+  readonly routes: Pick<TopicRouter, 'image'>
   readonly transactions: Pick<TransactionService, 'describe'>
-  held(): Iterable<LocalPartition>
+  localPartitions(): Iterable<LocalPartition>
 }
 
 /**
@@ -54,7 +54,7 @@ export class LostMarkerRepair {
   async #check(): Promise<void> {
     const open = new Set<string>()
     const old: { readonly replica: Replica; readonly transaction: OpenTransaction }[] = []
-    await forEachTimeSliced(this.#context.clock, this.#context.held(), ({ replica, live }) => {
+    await forEachTimeSliced(this.#context.clock, this.#context.localPartitions(), ({ replica, live }) => {
       if (replica === null) return
       for (const transaction of live.openTransactions) {
         const name = nameOf(replica.topicId, replica.partition, transaction)
@@ -67,14 +67,15 @@ export class LostMarkerRepair {
   }
 
   async #repairMarker(replica: Replica, transaction: OpenTransaction): Promise<void> {
-    const fate = await this.#queryOutcome(transaction)
-    if (fate === 'open' || fate === 'not-known') return
+    const outcome = await this.#queryOutcome(transaction)
+    if (outcome === 'open' || outcome === 'not-known') return
     const { codec, clock, events } = this.#context
     const { producerId, producerEpoch } = transaction
-    const end = { producerId, producerEpoch, isCommitted: fate === 'committed', atMs: clock.now() }
+    const end = { producerId, producerEpoch, isCommitted: outcome === 'committed', atMs: clock.now() }
     const { kind } = await awaitCommittedAppend(replica, replica.append(createTransactionMarker(codec, end), null))
     const { topicId, partition } = replica
-    if (kind === 'kept') events.warn('transaction-end-lost', { topicId, partition, producerId, producerEpoch, fate })
+    if (kind === 'kept')
+      events.warn('transaction-end-lost', { topicId, partition, producerId, producerEpoch, fate: outcome })
   }
 
   /** Queries every coordinator for the outcome, because a partition does not know which one owns the transaction. */

@@ -11,13 +11,13 @@ import { wasCommitted } from './machine/transaction-machine.ts'
 import type { PartitionWriter } from '../contracts/index.ts'
 import { RemoteAppendStream, type RemoteAppendStreamContext } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
-import type { TopicRoutes } from '../replicas/index.ts'
+import type { TopicRouter } from '../replicas/index.ts'
 
 export interface TransactionMarkerWriterContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly timers: Timers
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   /** Used to append to partitions that other brokers lead. */
   readonly pipes: RemoteAppendStreamContext
   /** Checks that this broker's metadata includes all committed changes. */

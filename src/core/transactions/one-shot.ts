@@ -7,7 +7,7 @@
 // even if its coordinator responds later. If the abort is lost, the transaction's own timeout ends it.
 
 import type { ProduceOutcome, ProduceSession } from '../produce/index.ts'
-import type { ProduceRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
+import type { ProduceRefusal, TransactionHandle, TransactionServiceRefusal } from '../contracts/index.ts'
 import type {
   BeginTransactionRequest,
   TransactionBeginResult,
@@ -38,7 +38,7 @@ export class DeferredTransactionHandle implements TransactionHandle {
  */
 const GRACE_MS = 1_000
 
-export interface OneShotTransaction<Besides = never> {
+export interface OneShotTransaction<ExtraRefusal = never> {
   /** Produce sessions that were opened with `transaction` and contain all their records. */
   readonly sessions: readonly ProduceSession[]
   readonly transaction: DeferredTransactionHandle
@@ -51,31 +51,31 @@ export interface OneShotTransaction<Besides = never> {
    * Called after the group offsets were added to the transaction, unless the request is a retry. Returns produce
    * sessions for topics that are auto-created at this point, or an error that aborts the transaction.
    */
-  readonly more?: () => Promise<readonly ProduceSession[] | Refused<Besides>>
+  readonly more?: () => Promise<readonly ProduceSession[] | Refused<ExtraRefusal>>
   /**
    * Extra work that runs after all appends and may run again if the commit is lost. Resolves to an error, or to null on
    * success.
    */
-  readonly additionalStep?: () => Promise<Besides | null>
+  readonly additionalStep?: () => Promise<ExtraRefusal | null>
 }
 
-interface Refused<Besides> {
+interface Refused<ExtraRefusal> {
   readonly kind: 'refused'
-  readonly refusal: ProduceRefusal | TransactionOffsetsRefusal | Besides
+  readonly refusal: ProduceRefusal | TransactionOffsetsRefusal | ExtraRefusal
 }
 
-export type OneShotOutcome<Besides = never> =
+export type OneShotOutcome<ExtraRefusal = never> =
   | { readonly kind: 'committed'; readonly result: string; readonly isRepeat: boolean }
   /**
    * If `isUndecided` is set, the transaction may still have committed. Otherwise none of its records ever become
    * visible.
    */
-  | (Refused<Besides> & { readonly isUndecided: boolean })
+  | (Refused<ExtraRefusal> & { readonly isUndecided: boolean })
 
-export async function runOneShotTransaction<Besides = never>(
+export async function runOneShotTransaction<ExtraRefusal = never>(
   transactions: TransactionService,
-  shot: OneShotTransaction<Besides>,
-): Promise<OneShotOutcome<Besides>> {
+  shot: OneShotTransaction<ExtraRefusal>,
+): Promise<OneShotOutcome<ExtraRefusal>> {
   const { sessions, transaction, request, timeoutMs } = shot
   const { timers } = transactions
   const untilMs = timers.nowMs() + timeoutMs
@@ -86,7 +86,7 @@ export async function runOneShotTransaction<Besides = never>(
     session.partitions.map((partition) => ({ topicId: session.topic.id, partition })),
   )
   const runner = transactions.newRunner()
-  const begin = (): Promise<TransactionBeginResult | TransactionsRefusal> =>
+  const begin = (): Promise<TransactionBeginResult | TransactionServiceRefusal> =>
     transactions.begin({ name: null, runner, timeoutMs, waitMs: timeoutMs, partitions, request })
   const begun = await inTime(begin())
   if (begun?.kind !== 'begun') {
@@ -114,17 +114,18 @@ export async function runOneShotTransaction<Besides = never>(
 /**
  * Adds the offsets and appends the records of the transaction. Starts no further step after the request has timed out.
  */
-async function append<Besides>(
+async function append<ExtraRefusal>(
   transactions: TransactionService,
-  { sessions, transaction, offsets, more, additionalStep: besides }: OneShotTransaction<Besides>,
+  { sessions, transaction, offsets, more, additionalStep }: OneShotTransaction<ExtraRefusal>,
   lateness: () => Refused<never> | null,
-): Promise<{ readonly kind: 'appended'; readonly outcomes: readonly ProduceOutcome[] } | Refused<Besides>> {
-  const refuse = (refused: Refused<Besides>): Refused<Besides> => {
+): Promise<{ readonly kind: 'appended'; readonly outcomes: readonly ProduceOutcome[] } | Refused<ExtraRefusal>> {
+  const refuse = (refused: Refused<ExtraRefusal>): Refused<ExtraRefusal> => {
     for (const session of sessions) session.abandon()
     return refused
   }
-  const held = offsets === null ? null : await transactions.hold(transaction, offsets)
-  if (held !== null && held.kind !== 'held') return refuse({ kind: 'refused', refusal: held })
+  const offsetsResult = offsets === null ? null : await transactions.commitPendingOffsets(transaction, offsets)
+  if (offsetsResult !== null && offsetsResult.kind !== 'held')
+    return refuse({ kind: 'refused', refusal: offsetsResult })
   const late = lateness()
   if (late !== null) return refuse(late)
   const added = more === undefined ? [] : await more()
@@ -132,8 +133,8 @@ async function append<Besides>(
   const outcomes = await Promise.all([...sessions, ...added].map((session) => session.finish()))
   const failed = outcomes.find(({ refusal }) => refusal !== null)
   if (failed !== undefined) return { kind: 'refused', refusal: failed.refusal! }
-  if (besides === undefined) return { kind: 'appended', outcomes }
-  const refusal = lateness()?.refusal ?? (await besides())
+  if (additionalStep === undefined) return { kind: 'appended', outcomes }
+  const refusal = lateness()?.refusal ?? (await additionalStep())
   return refusal === null ? { kind: 'appended', outcomes } : { kind: 'refused', refusal }
 }
 
@@ -144,8 +145,8 @@ async function append<Besides>(
 async function retryUntilOutcomeKnown(
   { timers }: TransactionService,
   openMs: number,
-  response: TransactionBeginResult | TransactionEndResult | TransactionsRefusal | null,
-  send: () => Promise<TransactionBeginResult | TransactionEndResult | TransactionsRefusal>,
+  response: TransactionBeginResult | TransactionEndResult | TransactionServiceRefusal | null,
+  send: () => Promise<TransactionBeginResult | TransactionEndResult | TransactionServiceRefusal>,
 ): Promise<void> {
   const untilMs = timers.nowMs() + openMs
   for (let last = response; timers.nowMs() < untilMs && (last === null || last.kind === 'unknown-outcome');) {
@@ -159,7 +160,7 @@ function end(
   { coordinator, producerId, producerEpoch, token }: TransactionHandle,
   result: string | null,
   waitMs: number,
-): Promise<TransactionEndResult | TransactionsRefusal> {
+): Promise<TransactionEndResult | TransactionServiceRefusal> {
   const isCommitted = result !== null
   const id = { producerId, producerEpoch, token }
   return transactions.end(coordinator, { id, by: 'holder', isCommitted, result, waitMs: isCommitted ? waitMs : 0 })

@@ -2,7 +2,7 @@
 
 import { schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
-import type { TransactionsRefusal } from '../contracts/index.ts'
+import type { TransactionServiceRefusal } from '../contracts/index.ts'
 import type {
   BeginTransactionRequest,
   TransactionBeginResult,
@@ -27,10 +27,10 @@ export type TransactionPeerCommand =
   | ({ readonly kind: 'describe-transaction' } & CoordinatorAddress & Pick<EndTransactionRequest, 'id'>)
 
 interface Replies {
-  'begin-transaction': TransactionBeginResult | TransactionsRefusal
-  'join-transaction': { kind: 'joined' } | TransactionsRefusal
-  'end-transaction': TransactionEndResult | TransactionsRefusal
-  'describe-transaction': { kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal
+  'begin-transaction': TransactionBeginResult | TransactionServiceRefusal
+  'join-transaction': { kind: 'joined' } | TransactionServiceRefusal
+  'end-transaction': TransactionEndResult | TransactionServiceRefusal
+  'describe-transaction': { kind: 'described'; transaction: DescribedTransaction } | TransactionServiceRefusal
 }
 
 export type TransactionPeerReply<Command extends TransactionPeerCommand> = Replies[Command['kind']]

@@ -3,7 +3,7 @@
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isPeerText } from '../remote/index.ts'
-import type { TransactionsRefusal } from '../contracts/index.ts'
+import type { TransactionServiceRefusal } from '../contracts/index.ts'
 import type { TransactionBeginResult, TransactionEndResult } from './requests.ts'
 
 const {
@@ -45,7 +45,7 @@ const isDescribed = objectWith({
 })
 
 export const TRANSACTION_REPLY_SCHEMAS: ReplySchemasByKind<
-  TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionsRefusal
+  TransactionBeginResult | TransactionEndResult | { kind: 'joined' | 'described' } | TransactionServiceRefusal
 > = {
   begun: { handle: isHandle, expiresAt: isTimestampMs },
   'request-kept': { result: isString },

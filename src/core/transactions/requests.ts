@@ -1,15 +1,15 @@
 // Request and response types of the transaction service.
 
 import type { TransactionId } from '../base/index.ts'
-import type { OffsetCommit, GroupsRefusal } from '../groups/index.ts'
-import type { EndTransactionCommand, TransactionPartition, RequestDigest } from './machine/commands.ts'
+import type { OffsetCommit, GroupServiceRefusal } from '../groups/index.ts'
+import type { EndTransactionCommand, TransactionPartition, IdempotentRequestDigest } from './machine/commands.ts'
 import type { TransactionOwnerBroker, TransactionStateRecord } from './machine/records.ts'
 import type { TransactionHandle } from '../contracts/index.ts'
 
 /** Wraps the error with which a group rejected the offsets of a transaction. */
 export interface TransactionOffsetsRefusal {
   readonly kind: 'offsets-refused'
-  readonly refusal: GroupsRefusal
+  readonly refusal: GroupServiceRefusal
 }
 
 export interface BeginTransactionRequest {
@@ -22,7 +22,7 @@ export interface BeginTransactionRequest {
   /** How long to wait for an earlier transaction with the same name or idempotency key to end. */
   readonly waitMs: number
   readonly partitions: readonly TransactionPartition[]
-  readonly request: RequestDigest | null
+  readonly request: IdempotentRequestDigest | null
 }
 
 export type TransactionBeginResult =

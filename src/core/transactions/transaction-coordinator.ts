@@ -6,7 +6,7 @@ import { isBugInjected, type TransactionId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
 import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { Clock, Codec, Events, Random } from '../ports/index.ts'
+import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
 import type {
   UnusedProducerId,
   TransactionPartition,
@@ -38,24 +38,24 @@ import type {
 } from './requests.ts'
 import type { TransactionMarkerWriter } from './marker-writer.ts'
 import type { TransactionMetrics } from './transaction-metrics.ts'
-import type { TransactionsRefusal } from '../contracts/index.ts'
+import type { TransactionServiceRefusal } from '../contracts/index.ts'
 import type { TransactionPeerCommand, TransactionPeerReply } from './peer-commands.ts'
 
 /** Dependencies shared by all transaction coordinators of a broker. */
 export interface TransactionCoordinatorContext {
   readonly clock: Clock
   readonly codec: Codec
-  readonly events: Events
+  readonly events: EventLogger
   readonly random: Random
   readonly timers: Timers
   readonly producerIds: ProducerIdAllocator
   readonly pen: StateBatchEncoder
-  readonly teller: TransactionMarkerWriter
+  readonly markerWriter: TransactionMarkerWriter
   readonly traffic: TransactionMetrics
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
   /** Whether a broker was fenced or restarted after it began a transaction. */
-  readonly isGone: (runner: TransactionOwnerBroker) => boolean
+  readonly isBrokerGone: (runner: TransactionOwnerBroker) => boolean
   readonly countsRows: () => boolean
 }
 
@@ -132,7 +132,7 @@ export class TransactionCoordinator {
   }
 
   /** Begins a transaction, after waiting for any earlier one with the same name or key to end. */
-  async #begin(handle: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionsRefusal> {
+  async #begin(handle: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionServiceRefusal> {
     const { waitMs, name, owner, runner, timeoutMs, partitions, request } = handle
     const { timers, producerIds, random } = this.#context
     const untilMs = timers.nowMs() + waitMs
@@ -161,14 +161,19 @@ export class TransactionCoordinator {
         case 'request-kept':
           return reply
         default:
-          return reply as TransactionsRefusal
+          return reply as TransactionServiceRefusal
       }
     }
   }
 
-  async #join({ id, partitions, groups }: JoinTransactionRequest): Promise<{ kind: 'joined' } | TransactionsRefusal> {
+  async #join({
+    id,
+    partitions,
+    groups,
+  }: JoinTransactionRequest): Promise<{ kind: 'joined' } | TransactionServiceRefusal> {
     if (this.#hasJoined(id, partitions, groups)) return { kind: 'joined' }
-    return (await this.#submit({ kind: 'join', id, partitions, groups })) as { kind: 'joined' } | TransactionsRefusal
+    return (await this.#submit({ kind: 'join', id, partitions, groups })) as
+      { kind: 'joined' } | TransactionServiceRefusal
   }
 
   /**
@@ -191,10 +196,10 @@ export class TransactionCoordinator {
     isCommitted,
     result,
     waitMs,
-  }: EndTransactionRequest): Promise<TransactionEndResult | TransactionsRefusal> {
+  }: EndTransactionRequest): Promise<TransactionEndResult | TransactionServiceRefusal> {
     if (NARU_INJECT_BUGS && isBugInjected('mark-undecided')) this.#notifyBeforeDecision(id, isCommitted)
     const reply = await this.#submit({ kind: 'end', id, by, isCommitted, result })
-    if (reply.kind !== 'ended') return reply as TransactionsRefusal
+    if (reply.kind !== 'ended') return reply as TransactionServiceRefusal
     const isVisible = reply.isComplete || (await this.#waitUntilNotified(id, waitMs))
     if (!isVisible && this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
     return { kind: 'ended', isCommitted, isVisible }
@@ -204,16 +209,16 @@ export class TransactionCoordinator {
     const known = this.#view?.get(String(producerId))
     if (known?.state !== 'open' || known.producerEpoch !== producerEpoch) return
     const state = isCommitted ? 'committing' : 'aborting'
-    void this.#context.teller.notifyParticipants({ ...known, state }, () => this.#coordinator.hasEnded)
+    void this.#context.markerWriter.notifyParticipants({ ...known, state }, () => this.#coordinator.hasEnded)
   }
 
   async #describe({
     id,
   }: Pick<EndTransactionRequest, 'id'>): Promise<
-    { kind: 'described'; transaction: DescribedTransaction } | TransactionsRefusal
+    { kind: 'described'; transaction: DescribedTransaction } | TransactionServiceRefusal
   > {
     const reply = await this.#submit({ kind: 'describe', id })
-    if (reply.kind !== 'described') return reply as TransactionsRefusal
+    if (reply.kind !== 'described') return reply as TransactionServiceRefusal
     return { kind: 'described', transaction: this.#described(reply.transaction) }
   }
 
@@ -266,7 +271,7 @@ export class TransactionCoordinator {
   }
 
   #endOrphan({ producerId, producerEpoch, state, runner }: TransactionStateRecord): void {
-    if (state !== 'open' || runner === undefined || !this.#context.isGone(runner)) return
+    if (state !== 'open' || runner === undefined || !this.#context.isBrokerGone(runner)) return
     this.#submitWithRetry({ kind: 'orphaned', producerId, producerEpoch })
   }
 
@@ -300,7 +305,7 @@ export class TransactionCoordinator {
     const progress: NotificationProgress = { isOver: false }
     this.#notifications.set(producerId, progress)
     const isOver = (): boolean => this.#coordinator.hasEnded
-    await this.#context.teller.notifyParticipants(transaction, isOver)
+    await this.#context.markerWriter.notifyParticipants(transaction, isOver)
     if (isOver()) return
     progress.isOver = true
     this.#submitWithRetry({ kind: 'complete', producerId, producerEpoch })

@@ -18,7 +18,7 @@ import {
   type CoordinatorRegistryContext,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import type { NotCoordinatorRefusal, TransactionHandle, TransactionsRefusal } from '../contracts/index.ts'
+import type { NotCoordinatorRefusal, TransactionHandle, TransactionServiceRefusal } from '../contracts/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type {
   BeginTransactionRequest,
@@ -36,11 +36,11 @@ import type { TransactionCommandSender, TransactionPeerCommand, TransactionPeerR
 export interface TransactionServiceOptions
   extends
     CoordinatorRegistryContext,
-    Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isGone' | 'countsRows'> {
+    Omit<TransactionCoordinatorContext, 'pen' | 'notCoordinator' | 'traffic' | 'isBrokerGone' | 'countsRows'> {
   readonly nodeId: number
-  readonly groups: Pick<GroupService, 'hold'>
+  readonly groups: Pick<GroupService, 'commitPendingOffsets'>
   /** Sends a command to a coordinator on another broker. */
-  readonly askOther: TransactionCommandSender
+  readonly callRemoteCoordinator: TransactionCommandSender
 }
 
 /** How long a call is retried while no coordinator is available. */
@@ -49,7 +49,7 @@ const COORDINATOR_RETRY_INTERVAL_MS = 50
 
 export class TransactionService implements CoordinatedService {
   /** Transaction counters for the metrics endpoint. */
-  readonly traffic = new TransactionMetrics()
+  readonly metrics = new TransactionMetrics()
   readonly #options: TransactionServiceOptions
   readonly #coordinators: CoordinatorRegistry<TransactionCoordinator>
   /** Round-robin counter that spreads transactions without a name or key over the local coordinators. */
@@ -62,10 +62,10 @@ export class TransactionService implements CoordinatedService {
     const { codec, clock } = options
     const context: TransactionCoordinatorContext = {
       ...options,
-      traffic: this.traffic,
+      traffic: this.metrics,
       pen: new StateBatchEncoder(codec, clock),
       notCoordinator: (partition) => this.#coordinators.notCoordinator(partition),
-      isGone: (runner) => this.#isGone(runner),
+      isBrokerGone: (runner) => this.#isBrokerGone(runner),
       countsRows: () => options.routes.image.featureLevel >= TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
     }
     const open = (replica: ConstructorParameters<typeof TransactionCoordinator>[0]): TransactionCoordinator =>
@@ -114,7 +114,7 @@ export class TransactionService implements CoordinatedService {
   /**
    * Whether a runner was fenced or has restarted. Returns false if the metadata image is older than the transaction.
    */
-  #isGone({ nodeId, epoch }: TransactionOwnerBroker): boolean {
+  #isBrokerGone({ nodeId, epoch }: TransactionOwnerBroker): boolean {
     const { image } = this.#options.routes
     if (image.nextEpoch < epoch) return false
     const broker = image.broker(nodeId)
@@ -123,7 +123,7 @@ export class TransactionService implements CoordinatedService {
 
   // --- producer API --------------------------------------------------------------------------------------------------
 
-  async begin(handleLocally: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionsRefusal> {
+  async begin(handleLocally: BeginTransactionRequest): Promise<TransactionBeginResult | TransactionServiceRefusal> {
     const { featureLevel } = this.#options.routes.image
     if (featureLevel < TRANSACTIONS_FEATURE_LEVEL) {
       return { kind: 'transactions-need-upgrade', featureLevel, needed: TRANSACTIONS_FEATURE_LEVEL }
@@ -143,32 +143,35 @@ export class TransactionService implements CoordinatedService {
     { coordinator, producerId, producerEpoch, token }: TransactionHandle,
     partitions: readonly TransactionPartition[],
     groups: readonly string[],
-  ): Promise<TransactionsRefusal | null> {
+  ): Promise<TransactionServiceRefusal | null> {
     const id = { producerId, producerEpoch, token }
     const reply = await this.#callCoordinator({ kind: 'join-transaction', coordinator, id, partitions, groups })
     return reply.kind === 'joined' ? null : reply
   }
 
   /** Adds group offsets that take effect when the transaction commits. */
-  async hold(
+  async commitPendingOffsets(
     handle: TransactionHandle,
     handleLocally: TransactionOffsetsRequest,
-  ): Promise<{ kind: 'held' } | TransactionOffsetsRefusal | TransactionsRefusal> {
+  ): Promise<{ kind: 'held' } | TransactionOffsetsRefusal | TransactionServiceRefusal> {
     const refusal = await this.join(handle, [], [handleLocally.group])
     if (refusal !== null) return refusal
     const { producerId, producerEpoch, coordinator } = handle
-    const held = await this.#options.groups.hold({
+    const offsetsResult = await this.#options.groups.commitPendingOffsets({
       ...handleLocally,
       transaction: { producerId, producerEpoch, coordinator },
     })
-    return held.kind === 'held' ? held : { kind: 'offsets-refused', refusal: held }
+    return offsetsResult.kind === 'held' ? offsetsResult : { kind: 'offsets-refused', refusal: offsetsResult }
   }
 
   /**
    * Commits or aborts a transaction. Resolves once the decision is committed and either all participants have received
    * it or `waitMs` has passed.
    */
-  end(coordinator: number, handleLocally: EndTransactionRequest): Promise<TransactionEndResult | TransactionsRefusal> {
+  end(
+    coordinator: number,
+    handleLocally: EndTransactionRequest,
+  ): Promise<TransactionEndResult | TransactionServiceRefusal> {
     return this.#callCoordinator({ kind: 'end-transaction', coordinator, ...handleLocally })
   }
 
@@ -177,7 +180,7 @@ export class TransactionService implements CoordinatedService {
   async describe(
     coordinator: number,
     id: EndTransactionRequest['id'],
-  ): Promise<DescribedTransaction | TransactionsRefusal> {
+  ): Promise<DescribedTransaction | TransactionServiceRefusal> {
     const reply = await this.#callCoordinator({ kind: 'describe-transaction', coordinator, id })
     return reply.kind === 'described' ? reply.transaction : reply
   }
@@ -207,8 +210,8 @@ export class TransactionService implements CoordinatedService {
   #partitionFor({ name, request }: BeginTransactionRequest): number {
     const text = name ?? request?.keyHash ?? null
     if (text !== null) return this.#coordinators.partitionOf(text) ?? 0
-    const here = [...this.#coordinators.all()].filter(({ canCommit }) => canCommit)
-    return here.length === 0 ? 0 : here[this.#roundRobin++ % here.length].partition
+    const localResult = [...this.#coordinators.all()].filter(({ canCommit }) => canCommit)
+    return localResult.length === 0 ? 0 : localResult[this.#roundRobin++ % localResult.length].partition
   }
 
   /**
@@ -226,8 +229,9 @@ export class TransactionService implements CoordinatedService {
     const isIdempotent =
       command.kind !== 'begin-transaction' || command.request === null || command.runner !== undefined
     for (const untilMs = timers.nowMs() + COORDINATOR_WAIT_MS; ;) {
-      const here = await this.handleLocally(command)
-      const reply = here.kind === 'not-coordinator' ? await this.#callRemoteCoordinator(here, command) : here
+      const localResult = await this.handleLocally(command)
+      const reply =
+        localResult.kind === 'not-coordinator' ? await this.#callRemoteCoordinator(localResult, command) : localResult
       const isTransient =
         (reply.kind === 'unknown-outcome' && isIdempotent) ||
         reply.kind === 'not-coordinator' ||
@@ -242,18 +246,18 @@ export class TransactionService implements CoordinatedService {
    * without responding.
    */
   async #callRemoteCoordinator<Command extends TransactionPeerCommand>(
-    asked: NotCoordinatorRefusal,
+    refusal: NotCoordinatorRefusal,
     command: Command,
   ): Promise<TransactionPeerReply<Command> | { kind: 'unknown-outcome' }> {
     let checkLeader!: () => void
     const hasMoved = new Promise<{ kind: 'unknown-outcome' }>((resolve) => {
       checkLeader = () => {
         const { leader } = this.#coordinators.notCoordinator(command.coordinator)
-        if (leader?.nodeId !== asked.leader?.nodeId) resolve({ kind: 'unknown-outcome' })
+        if (leader?.nodeId !== refusal.leader?.nodeId) resolve({ kind: 'unknown-outcome' })
       }
     })
     this.#remoteCallChecks.add(checkLeader)
-    const reply = await Promise.race([this.#options.askOther(asked, command), hasMoved])
+    const reply = await Promise.race([this.#options.callRemoteCoordinator(refusal, command), hasMoved])
     this.#remoteCallChecks.delete(checkLeader)
     return reply
   }

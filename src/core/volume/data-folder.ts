@@ -13,7 +13,7 @@
 // data. A non-empty folder without an identity is rejected.
 
 import { topicIdFromRandomBytes } from '../base/index.ts'
-import { type Codec, type Disk, DiskError, type Events, type Random } from '../ports/index.ts'
+import { type Codec, type Disk, DiskError, type EventLogger, type Random } from '../ports/index.ts'
 import { StorageRefusal, UNUSABLE_FOLDER_ADVICE } from './storage-refusal.ts'
 
 export interface DataFolderIdentity {
@@ -26,7 +26,7 @@ export interface DataFolderDependencies {
   readonly disk: Disk
   readonly codec: Codec
   readonly random: Random
-  readonly events: Events
+  readonly events: EventLogger
 }
 
 const FORMAT = 1

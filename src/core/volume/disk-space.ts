@@ -2,7 +2,7 @@
 // requests are rejected, while reads and deletions continue. Below `critical`, even data that other brokers accepted
 // should be rejected. Leaving a level requires a margin above its watermark, to prevent flapping.
 
-import type { Disk, Events } from '../ports/index.ts'
+import type { Disk, EventLogger } from '../ports/index.ts'
 
 export interface DiskWatermarkSetting {
   readonly bytes: number
@@ -37,13 +37,13 @@ const FLOOR_PERCENT_MAX = 5
 
 export class DiskSpaceMonitor {
   readonly #disk: Disk
-  readonly #events: Events
+  readonly #events: EventLogger
   #settings: DiskSpaceSettings
   #freeBytes = Number.POSITIVE_INFINITY
   #totalBytes = 0
   #level: DiskPressureLevel = 'ok'
 
-  constructor(disk: Disk, events: Events, settings: DiskSpaceSettings = DISK_SPACE_DEFAULTS) {
+  constructor(disk: Disk, events: EventLogger, settings: DiskSpaceSettings = DISK_SPACE_DEFAULTS) {
     this.#disk = disk
     this.#events = events
     this.#settings = settings

@@ -23,7 +23,7 @@ export interface GroupCommitMember {
   /** Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. */
   write(gather: Uint8Array): void
   /** Adds the files and folders with unsynced writes to `round`. Returns false if there is nothing to sync. */
-  beginSync(round: SyncRound): boolean
+  beginSync(round: GroupCommitRound): boolean
   /** Called when the round's sync has succeeded, so that the member can acknowledge its batches. */
   onSynced(): void
   /** Called in the tick after all members have acknowledged, for work that should not delay responses. */
@@ -32,7 +32,7 @@ export interface GroupCommitMember {
   abandon(error: unknown): void
 }
 
-export interface SyncRound {
+export interface GroupCommitRound {
   readonly files: DiskFile[]
   readonly folders: Set<string>
 }
@@ -200,7 +200,7 @@ export class GroupCommit {
 
   #startSync(): void {
     this.#ticks = 0
-    const round: SyncRound = { files: [], folders: new Set() }
+    const round: GroupCommitRound = { files: [], folders: new Set() }
     const idle: GroupCommitMember[] = []
     for (const member of this.#written) (member.beginSync(round) ? this.#syncing : idle).push(member)
     this.#written.clear()
@@ -217,7 +217,7 @@ export class GroupCommit {
     )
   }
 
-  async #sync({ files, folders }: SyncRound): Promise<void> {
+  async #sync({ files, folders }: GroupCommitRound): Promise<void> {
     if (folders.size === 0) return this.#disk.sync(files)
     await Promise.all([...Array.from(folders, (folder) => this.#disk.syncFolder(folder)), this.#disk.sync(files)])
   }

@@ -1,6 +1,6 @@
 export { DataFolder, type DataFolderIdentity } from './data-folder.ts'
 export { DISK_SPACE_DEFAULTS, DiskSpaceMonitor } from './disk-space.ts'
-export { type GroupCommitMember, GroupCommit, type SyncRound } from './group-commit.ts'
+export { type GroupCommitMember, GroupCommit, type GroupCommitRound } from './group-commit.ts'
 export { JOURNAL_PATH } from './journal/journal.ts'
 export { JournaledDisk } from './journal/journaled-disk.ts'
 export { clearJournalLosses, type JournalDataLoss, readJournalLosses } from './losses.ts'

@@ -21,9 +21,9 @@ export class ReadBuffer {
     return this.#bytes.subarray(0, bytes)
   }
 
-  lend(bytes: Uint8Array, nextOffset: number, use: BorrowedBytesCallback<Uint8Array>): void {
-    const lent = this.onReturned === null ? bytes : bytes.slice()
-    use(lent as Borrowed<Uint8Array>, nextOffset)
-    this.onReturned?.(lent)
+  readBorrowed(bytes: Uint8Array, nextOffset: number, use: BorrowedBytesCallback<Uint8Array>): void {
+    const borrowed = this.onReturned === null ? bytes : bytes.slice()
+    use(borrowed as Borrowed<Uint8Array>, nextOffset)
+    this.onReturned?.(borrowed)
   }
 }

@@ -9,7 +9,7 @@ const ADDRESSES_MAX = 10_000
 
 interface FailedAttempts {
   readonly sinceMs: number
-  readonly shown: Set<number | bigint>
+  readonly presentedCredentials: Set<number | bigint>
 }
 
 export class AuthFailureThrottle {
@@ -23,7 +23,7 @@ export class AuthFailureThrottle {
   /** Returns how long the address must wait before a new credential is verified, or 0 if it is not throttled. */
   waitMs(address: string): number {
     const tries = this.#tries.get(address)
-    if (tries === undefined || tries.shown.size < TRIES_MAX) return 0
+    if (tries === undefined || tries.presentedCredentials.size < TRIES_MAX) return 0
     return Math.max(0, Math.ceil(tries.sinceMs + WINDOW_MS - this.#nowMs()))
   }
 
@@ -32,10 +32,10 @@ export class AuthFailureThrottle {
     let tries = this.#tries.get(address)
     if (tries === undefined || nowMs - tries.sinceMs >= WINDOW_MS) {
       if (this.#tries.size >= ADDRESSES_MAX) this.#tries.clear()
-      tries = { sinceMs: nowMs, shown: new Set() }
+      tries = { sinceMs: nowMs, presentedCredentials: new Set() }
       this.#tries.set(address, tries)
     }
     // Keep only a short hash of the credential in memory.
-    if (tries.shown.size < TRIES_MAX) tries.shown.add(Bun.hash(credential))
+    if (tries.presentedCredentials.size < TRIES_MAX) tries.presentedCredentials.add(Bun.hash(credential))
   }
 }

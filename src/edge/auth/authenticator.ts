@@ -1,5 +1,5 @@
 // Authentication. This is the only code that reads credentials. It runs before routing on every transport, and turns
-// the Authorization header into a `Caller` or an error.
+// the Authorization header into a `AuthenticatedCaller` or an error.
 //
 // It uses this broker's metadata image, so a key change takes effect as soon as the image contains it. Long-lived
 // connections are notified of each change and stop any activity that is no longer allowed.
@@ -18,7 +18,7 @@ import {
 } from '../../core/cluster/index.ts'
 import type { Clock } from '../../core/ports/index.ts'
 import { Problem } from '../wire/index.ts'
-import { Caller, type CallerPermissions, credentialProblem } from './caller.ts'
+import { AuthenticatedCaller, type CallerPermissions, credentialProblem } from './caller.ts'
 import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signature.ts'
 import { isSameHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
 import { AccessMetadataRefresher } from './latest-access.ts'
@@ -30,7 +30,7 @@ import { parseUnverifiedTicket, isTicketSignatureValid, type ReadTicket, encodeT
 export interface AuthenticatorDeps {
   readonly image: { readonly access: AccessImage; readonly featureLevel: number }
   /** Sets the callback that runs whenever the access metadata changes. */
-  set onAccess(told: () => void)
+  set onAccess(listener: () => void)
   /** Cluster membership. While the broker holds its lease, it is receiving metadata changes. */
   readonly member: {
     readonly hasLease: boolean
@@ -56,8 +56,8 @@ export class RequestAuthenticator {
   readonly #clock: Clock
   #adminKey: ParsedApiKey | null
   readonly #marks: ForwardingSigner | null
-  readonly #anonymous: Caller
-  readonly #callerCache = new Map<string, Caller>()
+  readonly #anonymous: AuthenticatedCaller
+  readonly #callerCache = new Map<string, AuthenticatedCaller>()
   readonly #watchers = new Set<() => void>()
   #isMonitoringLease = false
   readonly #latest: AccessMetadataRefresher
@@ -67,7 +67,7 @@ export class RequestAuthenticator {
   /** Incremented whenever the admin key file or the issuer file changes. */
   #trustEpoch = 0
   /** A caller without permissions, used if authentication was skipped or failed. */
-  readonly unauthorizedCaller = Caller.fixed(ANONYMOUS_PRINCIPAL, [], false)
+  readonly unauthorizedCaller = AuthenticatedCaller.fixed(ANONYMOUS_PRINCIPAL, [], false)
 
   /**
    * `adminKey` comes from the admin key file. `marks` is null on a standalone broker. `tokens` is null if no JWT issuer
@@ -121,7 +121,7 @@ export class RequestAuthenticator {
   }
 
   /** Authenticates the value of an Authorization header against the local metadata and cache. */
-  authenticate(authorization: string | undefined): Caller | Problem {
+  authenticate(authorization: string | undefined): AuthenticatedCaller | Problem {
     if (authorization === undefined) return this.#anonymous
     const known = this.#callerCache.get(authorization)
     if (known !== undefined) return known.permissions.ended ?? known
@@ -148,7 +148,7 @@ export class RequestAuthenticator {
   }
 
   /** Like `authenticate`, but also verifies new JWTs and retries with the latest metadata before rejecting. */
-  async authenticateWithRefresh(authorization: string): Promise<Caller | Problem> {
+  async authenticateWithRefresh(authorization: string): Promise<AuthenticatedCaller | Problem> {
     const unproven = await this.verifyJwt(authorization)
     if (unproven !== null) return unproven
     const admitted = this.authenticate(authorization)
@@ -169,13 +169,13 @@ export class RequestAuthenticator {
     this.#notifyWatchers([...this.#watchers], 0)
   }
 
-  #remember(authorization: string, caller: Caller): void {
+  #remember(authorization: string, caller: AuthenticatedCaller): void {
     if (this.#callerCache.size >= CALLER_CACHE_MAX) this.#callerCache.clear()
     this.#callerCache.set(authorization, caller)
   }
 
   /** Authenticates a ticket. The caller acts as the ticket's issuer, restricted to reading the ticket's topics. */
-  authenticateTicket(text: string): Caller | Problem {
+  authenticateTicket(text: string): AuthenticatedCaller | Problem {
     const ticket = parseUnverifiedTicket(text)
     if (ticket === null) return credentialProblem('token-invalid', 'The ticket is malformed')
     const caller = this.#ticketCaller(ticket, text)
@@ -186,13 +186,13 @@ export class RequestAuthenticator {
    * Uses the ticket text as the caller's identity, so that other brokers apply the same topic restriction to forwarded
    * requests.
    */
-  #ticketCaller(ticket: ReadTicket, text: string): Caller {
+  #ticketCaller(ticket: ReadTicket, text: string): AuthenticatedCaller {
     const principal = parseTokenIdentity(ticket.identity)?.principal ?? ticket.identity
     return this.#caller(principal, (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs), text)
   }
 
   /** Issues a ticket on behalf of the caller for topics that it may read. */
-  issueTicket({ identity }: Caller, topics: readonly string[], expiresAt: number): string {
+  issueTicket({ identity }: AuthenticatedCaller, topics: readonly string[], expiresAt: number): string {
     const [hash] = this.#hashesOf(this.#source.image.access, identity, this.#source.nowMs())
     return encodeTicket({ identity, topics, expiresAt }, hash)
   }
@@ -234,7 +234,7 @@ export class RequestAuthenticator {
   }
 
   /** Authenticates a request that another broker forwarded, by its forwarding signature. */
-  authenticateForwarded(mark: string, request: SignedRequestTarget): Caller | Problem {
+  authenticateForwarded(mark: string, request: SignedRequestTarget): AuthenticatedCaller | Problem {
     // Older brokers do not sign forwarded requests. At feature levels that allow such brokers, access is always open.
     if (this.#source.image.featureLevel < ACCESS_CONTROL_FEATURE_LEVEL) return this.#anonymous
     const identity = this.#marks?.verify(mark, request) ?? null
@@ -247,7 +247,7 @@ export class RequestAuthenticator {
   }
 
   /** Returns the caller for an already authenticated identity, which need not be connected to this broker. */
-  callerForIdentity(identity: string): Caller {
+  callerForIdentity(identity: string): AuthenticatedCaller {
     if (identity === ANONYMOUS_PRINCIPAL) return this.#anonymous
     const ticket = parseUnverifiedTicket(identity)
     if (ticket !== null) return this.#ticketCaller(ticket, identity)
@@ -270,7 +270,7 @@ export class RequestAuthenticator {
   }
 
   /** Returns the forwarding signature to send to another broker with this caller's request. */
-  signForwarded({ identity }: Caller, request: SignedRequestTarget): string {
+  signForwarded({ identity }: AuthenticatedCaller, request: SignedRequestTarget): string {
     const isKnown = this.#source.image.featureLevel >= ACCESS_CONTROL_FEATURE_LEVEL
     return isKnown && this.#marks !== null ? this.#marks.sign(identity, request) : 'true'
   }
@@ -281,7 +281,7 @@ export class RequestAuthenticator {
    *
    * Earlier changes are not reported. A handler that has awaited anything since it was authorized must check again.
    */
-  watch(caller: Caller, onChange: () => void): () => void {
+  watch(caller: AuthenticatedCaller, onChange: () => void): () => void {
     this.#watchers.add(onChange)
     this.#monitorLease()
     caller.allowance?.countLongLived(1)
@@ -324,7 +324,7 @@ export class RequestAuthenticator {
     if (next < watchers.length) this.#clock.yieldToEventLoop(() => this.#notifyWatchers(watchers, next))
   }
 
-  #read(authorization: string): Caller | Problem {
+  #read(authorization: string): AuthenticatedCaller | Problem {
     const token = parseBearerToken(authorization)
     if (token === null)
       return credentialProblem('token-invalid', 'The Authorization header must have the form: Bearer <key>')
@@ -355,33 +355,33 @@ export class RequestAuthenticator {
     principal: string,
     evaluate: (access: AccessImage, nowMs: number) => CallerPermissions,
     identity: string = principal,
-  ): Caller {
+  ): AuthenticatedCaller {
     const source = this.#source
     let trustEpoch = this.#trustEpoch
-    let judgedBy = source.image.access
-    let judged = evaluate(judgedBy, source.nowMs())
-    const judgeNow = (): CallerPermissions => {
+    let evaluatedAccess = source.image.access
+    let permissions = evaluate(evaluatedAccess, source.nowMs())
+    const currentPermissions = (): CallerPermissions => {
       const { access } = source.image
-      const { expiresAt } = judged
-      const isOld = access !== judgedBy || trustEpoch !== this.#trustEpoch
+      const { expiresAt } = permissions
+      const isOld = access !== evaluatedAccess || trustEpoch !== this.#trustEpoch
       if (isOld || (expiresAt !== null && expiresAt <= source.nowMs())) {
-        judgedBy = access
+        evaluatedAccess = access
         trustEpoch = this.#trustEpoch
-        judged = evaluate(access, source.nowMs())
+        permissions = evaluate(access, source.nowMs())
       }
       // A broker that has lost its cluster lease may miss key revocations, so it normally rejects callers. There are
       // two exceptions. The admin key is not in the metadata log, so the cluster cannot revoke it. And if the cluster
       // is open and has no keys, no client can have enabled authentication.
-      const isOpen = judged.isFree && access.keys.size === 0 && this.#adminKey === null
+      const isOpen = permissions.isFree && access.keys.size === 0 && this.#adminKey === null
       const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
-      return isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease')) ? judged : OUT_OF_CONTACT
+      return isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease')) ? permissions : OUT_OF_CONTACT
     }
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image
       const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_FEATURE_LEVEL
       return isDistinguished ? this.#hashesOf(access, identity, source.nowMs()) : []
     }
-    return new Caller({ principal, identity, secrets }, judgeNow)
+    return new AuthenticatedCaller({ principal, identity, secrets }, currentPermissions)
   }
 }
 

@@ -58,7 +58,7 @@ export interface AuthenticatedIdentity {
   secrets(): readonly string[]
 }
 
-export class Caller implements ResourceOwner {
+export class AuthenticatedCaller implements ResourceOwner {
   /** The caller's quota on this broker. Null if it is unlimited. */
   readonly allowance: PrincipalQuota | null
   readonly #authenticated: AuthenticatedIdentity
@@ -71,14 +71,14 @@ export class Caller implements ResourceOwner {
   }
 
   /** Creates a caller whose permissions never change. */
-  static fixed(principal: string, grants: readonly Grant[], isFree: boolean): Caller {
+  static fixed(principal: string, grants: readonly Grant[], isFree: boolean): AuthenticatedCaller {
     const permissions = { grants, isFree, expiresAt: null, ended: null, allowed: new WeakSet() }
-    return new Caller({ principal, identity: principal, secrets: () => [] }, () => permissions)
+    return new AuthenticatedCaller({ principal, identity: principal, secrets: () => [] }, () => permissions)
   }
 
   /** Returns a copy of this caller whose usage counts against `allowance`. */
-  withQuota(allowance: PrincipalQuota | null): Caller {
-    return new Caller(this.#authenticated, this.#currentPermissions, allowance)
+  withQuota(allowance: PrincipalQuota | null): AuthenticatedCaller {
+    return new AuthenticatedCaller(this.#authenticated, this.#currentPermissions, allowance)
   }
 
   get principal(): string {
@@ -115,17 +115,17 @@ export class Caller implements ResourceOwner {
       : { by: this.principal }
   }
 
-  proofOf(thing: string): string {
+  proofOf(subject: string): string {
     const [secret] = this.#authenticated.secrets()
-    return secret === undefined ? '' : deriveOwnershipProof(secret, thing)
+    return secret === undefined ? '' : deriveOwnershipProof(secret, subject)
   }
 
-  verifyProof(thing: string, proof: string): boolean {
+  verifyProof(subject: string, proof: string): boolean {
     if (this.#currentPermissions().isFree) return true
     const secrets = this.#authenticated.secrets()
     return secrets.length === 0
       ? proof === ''
-      : secrets.some((secret) => isSameHash(deriveOwnershipProof(secret, thing), proof))
+      : secrets.some((secret) => isSameHash(deriveOwnershipProof(secret, subject), proof))
   }
 
   /**
@@ -174,9 +174,9 @@ export class Caller implements ResourceOwner {
    * Checks the describe permission for topics referenced by id, as in a cursor, because the response would reveal their
    * names and end offsets. Ids of deleted topics are left for the later lookup to reject.
    */
-  positionsRefusal(places: Iterable<{ readonly topicId: TopicId | null }>, image: ClusterImage): Problem | null {
+  positionsRefusal(positions: Iterable<{ readonly topicId: TopicId | null }>, image: ClusterImage): Problem | null {
     if (this.#currentPermissions().isFree) return null
-    for (const { topicId } of places) {
+    for (const { topicId } of positions) {
       const topic = topicId === null ? null : image.topicById(topicId)
       if (topic !== null && !this.mayOnTopic('describe', topic.name))
         return this.refusal('describe', { topic: topic.id })

@@ -1,6 +1,6 @@
 export { type AdminKeyReadResult, readAdminKey } from './admin-key.ts'
 export { AuditLog } from './audit.ts'
-export { Caller } from './caller.ts'
+export { AuthenticatedCaller } from './caller.ts'
 export { type AuthenticatorDeps, RequestAuthenticator } from './authenticator.ts'
 export { ForwardingSigner } from './forwarding-signature.ts'
 export { type ParsedApiKey, parseApiKey, generateApiKey } from './key-text.ts'

@@ -7,8 +7,8 @@ import { toBase32Letters } from '../../core/base/index.ts'
 
 const PROOF_LENGTH = 8
 
-export function deriveOwnershipProof(secret: string, thing: string): string {
-  return toBase32Letters(hmacSha256(secret, thing).subarray(0, PROOF_LENGTH))
+export function deriveOwnershipProof(secret: string, subject: string): string {
+  return toBase32Letters(hmacSha256(secret, subject).subarray(0, PROOF_LENGTH))
 }
 
 /** Derives the 32-bit epoch that proves ownership of a producer id. Callers without a secret use epoch 0. */
@@ -16,6 +16,6 @@ export function deriveProducerEpoch(secret: string, producerId: number): number 
   return hmacSha256(secret, `producer ${producerId}`).readUInt32LE()
 }
 
-function hmacSha256(secret: string, thing: string): Buffer {
-  return createHmac('sha256', secret).update(thing).digest()
+function hmacSha256(secret: string, subject: string): Buffer {
+  return createHmac('sha256', secret).update(subject).digest()
 }

@@ -101,12 +101,12 @@ export class ApiClient {
    * Sends a request and returns the parsed JSON response. Throws `BrokerResponseError` if the broker rejects the
    * request.
    */
-  async call<Answer>(
+  async call<Result>(
     method: string,
     path: string,
     body?: unknown,
     parse: (text: string) => unknown = JSON.parse,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     const response = await this.send(path, {
       method,
       ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
@@ -115,7 +115,7 @@ export class ApiClient {
       throw new CommandError(`the response from ${this.base} was interrupted`, EXIT_CODES.tryAgain)
     })
     try {
-      return (text === '' ? null : parse(text)) as Answer
+      return (text === '' ? null : parse(text)) as Result
     } catch {
       throw new CommandError(`the server at ${this.base} is not a Naru broker: its response is not JSON`)
     }
@@ -147,8 +147,8 @@ export class ApiClient {
       if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
         throw new CommandError(`the server at ${base} does not support HTTP/2`)
       }
-      const fault = await describeCertificateError(base, error)
-      if (fault !== null) throw new CommandError(fault)
+      const validationError = await describeCertificateError(base, error)
+      if (validationError !== null) throw new CommandError(validationError)
       const hint =
         'check that the broker is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
       throw new CommandError(`cannot connect to a broker at ${target}: ${hint}`, EXIT_CODES.tryAgain)

@@ -33,8 +33,8 @@ const CERTIFICATE_ERRORS: Readonly<Record<string, (certificate: Partial<PeerCert
 export async function describeCertificateError(base: string, error: unknown): Promise<string | null> {
   const code = error instanceof Error && 'code' in error ? String(error.code) : ''
   if (!Object.hasOwn(CERTIFICATE_ERRORS, code)) return null
-  const fault = CERTIFICATE_ERRORS[code](await fetchCertificate(new URL(base)))
-  return `the TLS certificate of ${base} ${fault}\n${SKIP_VERIFICATION_HINT}`
+  const validationError = CERTIFICATE_ERRORS[code](await fetchCertificate(new URL(base)))
+  return `the TLS certificate of ${base} ${validationError}\n${SKIP_VERIFICATION_HINT}`
 }
 
 /**

@@ -60,12 +60,12 @@ export function addKeyCommand(program: Command): void {
       const { actions, topics, groups, cluster, quota } = options
       const grants = [{ actions, topics, groups, cluster }]
       const remote = new ApiClient(options)
-      const made = await remote.call<NewKey>('POST', '/v1/keys', {
+      const created = await remote.call<NewKey>('POST', '/v1/keys', {
         name,
         grants,
         quota: quota && parseQuotas(quota),
       })
-      await printSecret(made.key)
+      await printSecret(created.key)
       const { access } = await remote.call<WhoAmIView>('GET', '/v1/whoami')
       if (access === 'open') {
         process.stderr.write(
@@ -92,8 +92,8 @@ export function addKeyCommand(program: Command): void {
     .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
       failIfTerminal()
       const path = `/v1/keys/${encodeURIComponent(id)}/rotate`
-      const made = await new ApiClient(options).call<NewKey>('POST', path, { overlapMs: options.overlap })
-      await printSecret(made.key)
+      const created = await new ApiClient(options).call<NewKey>('POST', path, { overlapMs: options.overlap })
+      await printSecret(created.key)
     })
 
   sub('revoke <id>', 'revoke an API key permanently').action(async (id: string, options: KeyOptions) => {

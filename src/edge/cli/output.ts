@@ -163,13 +163,13 @@ export function formatTable(
     if (widest === undefined || widths[widest] <= TRUNCATED_CHARS_MIN) break
     widths[widest]--
   }
-  const shown = (cell: string, width: number): string => (cell.length > width ? `${cell.slice(0, width - 1)}…` : cell)
+  const fitCell = (cell: string, width: number): string => (cell.length > width ? `${cell.slice(0, width - 1)}…` : cell)
   const isRight = header.map((_, column) => {
     const given = rows.map((row) => row[column]).filter((cell) => cell !== null && cell !== undefined)
     return given.length > 0 && given.every(isQuantity)
   })
   const placed = (cell: string, at: number): string =>
-    isRight[at] ? cell.padStart(widths[at]) : shown(cell, widths[at]).padEnd(widths[at])
+    isRight[at] ? cell.padStart(widths[at]) : fitCell(cell, widths[at]).padEnd(widths[at])
   return cells.map((row) => row.map(placed).join('  ').trimEnd())
 }
 
@@ -209,17 +209,17 @@ export class UsageError extends CommandError {
  * not a terminal.
  */
 export class ProgressDisplay {
-  readonly #isShown = process.stderr.isTTY && !isQuiet
-  #shownAtMs = -Infinity
+  readonly #isVisible = process.stderr.isTTY && !isQuiet
+  #renderedAtMs = -Infinity
   /** Escape sequence that erases the text currently displayed. */
   #eraser = ''
 
   /** Redraws at most ten times per second. `text` is called only for a redraw and may return several lines. */
   show(text: () => string): void {
-    if (!this.#isShown) return
+    if (!this.#isVisible) return
     const now = performance.now()
-    if (now - this.#shownAtMs < 100) return
-    this.#shownAtMs = now
+    if (now - this.#renderedAtMs < 100) return
+    this.#renderedAtMs = now
     // Truncate each line, because a wrapped line would not be erased completely.
     const width = (process.stderr.columns || 80) - 1
     const lines = text().split('\n')

@@ -43,12 +43,12 @@ Examples:
  * string if the default is empty.
  */
 function formatDefaultAndRange(setting: (typeof SETTINGS)[keyof typeof SETTINGS]): string {
-  const shown = (value: number): string =>
+  const formatValue = (value: number): string =>
     setting.argument === 'bytes' ? `${value} = ${formatBytes(value).replace('.0', '')}` : String(value)
   const { default: fallback } = setting
   if ('bounds' in setting) {
     const { min, max } = setting.bounds
-    return `(default ${shown(setting.default)}; ${shown(min)} to ${shown(max)})`
+    return `(default ${formatValue(setting.default)}; ${formatValue(min)} to ${formatValue(max)})`
   }
   return String(fallback) === '' ? '' : `(default ${String(fallback)})`
 }

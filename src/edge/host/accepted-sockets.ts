@@ -5,7 +5,7 @@
 
 import { dlopen, ptr } from 'bun:ffi'
 
-export interface AcceptedSockets {
+export interface AcceptedSocketInspector {
   /**
    * Returns the remote port of a descriptor. Returns 0 if it is closed, a file, an outgoing connection, or a connection
    * to another local port.
@@ -36,7 +36,7 @@ const SO_ATTACH_REUSEPORT_CBPF = 51
 const BPF_RETURN = 6
 
 /** Creates an inspector for the connections accepted on `port`. Returns null on unsupported platforms. */
-export function inspectAcceptedSockets(port: number): AcceptedSockets | null {
+export function inspectAcceptedSockets(port: number): AcceptedSocketInspector | null {
   const libc = process.platform === 'linux' ? loadLibc() : null
   if (libc === null) return null
   const address = new Uint8Array(ADDRESS_BYTES)

@@ -6,7 +6,7 @@
 
 import * as fs from 'node:fs'
 import { join } from 'node:path'
-import { assert, Budget } from '../../core/base/index.ts'
+import { assert, WeightedSemaphore } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
 import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCache } from './open-files.ts'
 
@@ -37,7 +37,7 @@ const FOLDER_MODE = 0o700
 export class HostDisk implements Disk {
   readonly #root: string
   readonly openFiles: FileDescriptorCache
-  readonly #folderSyncs = new Budget('folder syncs', FOLDER_SYNC_CONCURRENCY)
+  readonly #folderSyncs = new WeightedSemaphore('folder syncs', FOLDER_SYNC_CONCURRENCY)
   /** All unclosed files by path, including those whose descriptor has been evicted. */
   readonly #files = new Map<string, Set<HostFile>>()
 
@@ -152,7 +152,7 @@ export class HostDisk implements Disk {
       for (let file = files[next++]; file !== undefined; file = files[next++]) await syncOne(file)
     }
     const workers = Array.from({ length: Math.min(SYNC_CONCURRENCY, files.length) }, syncRest)
-    for (const lane of await Promise.allSettled(workers)) if (lane.status === 'rejected') throw lane.reason
+    for (const result of await Promise.allSettled(workers)) if (result.status === 'rejected') throw result.reason
   }
 
   async syncFolder(folder: string): Promise<void> {

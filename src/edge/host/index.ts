@@ -1,5 +1,5 @@
 export { TlsCertificateStore, type CertificateFiles, type CertificateReloadResult } from './certificates.ts'
-export { type AcceptedSockets, inspectAcceptedSockets, preferNewestListener } from './accepted-sockets.ts'
+export { type AcceptedSocketInspector, inspectAcceptedSockets, preferNewestListener } from './accepted-sockets.ts'
 export { openArchive } from './archive/archive.ts'
 export { readBootId } from './boot-id.ts'
 export { hostClock } from './clock.ts'
@@ -12,4 +12,4 @@ export { checkFolderAccess, restrictFolderPermissions } from './file-permissions
 export { descriptorLimit, maxOpenFilesFor, type FileDescriptorCache, maxPartitionsFor } from './open-files.ts'
 export { hostRandom } from './random.ts'
 export { isWorldAccessible, readSecretFile, type SecretFileResult } from './secret-file.ts'
-export { type OutputPipe, inspectOutputPipe } from './output-pipe.ts'
+export { type OutputPipeStatus, inspectOutputPipe } from './output-pipe.ts'

@@ -6,7 +6,7 @@
 import { dlopen } from 'bun:ffi'
 import { fstatSync } from 'node:fs'
 
-export interface OutputPipe {
+export interface OutputPipeStatus {
   /** Bytes that were written and not read yet. */
   readonly unreadBytes: number
   readonly isReaderGone: boolean
@@ -26,7 +26,7 @@ const POLLERR = 0x08
 const POLLHUP = 0x10
 
 /** Creates an inspector for `fd`. Returns null if it is a file or terminal, or if the platform is unsupported. */
-export function inspectOutputPipe(fd: number): OutputPipe | null {
+export function inspectOutputPipe(fd: number): OutputPipeStatus | null {
   const kind = fstatSync(fd)
   if (process.platform !== 'linux' || !(kind.isFIFO() || kind.isSocket())) return null
   const libc = loadLibc()

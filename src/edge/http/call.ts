@@ -1,9 +1,9 @@
 // The per-request context and shared dependencies that every data-path handler receives.
 
-import type { Budget } from '../../core/base/index.ts'
+import type { WeightedSemaphore } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchStart, ReadMode } from '../../core/contracts/index.ts'
-import type { Caller, RequestAuthenticator } from '../auth/index.ts'
+import type { AuthenticatedCaller, RequestAuthenticator } from '../auth/index.ts'
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
 import type { BodyMemoryBudget } from './body/body-memory-budget.ts'
 import type { RequestBodyReader } from './body/body.ts'
@@ -19,13 +19,13 @@ import type { RequestSpan } from './span.ts'
 export type RequestHeaderMap = Readonly<Record<string, string | undefined>>
 
 /** The server's connection controls. In-process requests have none. */
-export interface Connection extends ServerConnectionInfo {
+export interface ServerConnectionControls extends ServerConnectionInfo {
   timeout(request: Request, seconds: number): void
   upgrade(request: Request, options: object): boolean
 }
 
 /** The topics, start position and filters of an event stream. */
-export interface StreamRequest extends ReadMode {
+export interface EventStreamRequest extends ReadMode {
   readonly topics: readonly string[]
   /** The partition to read, or null for all partitions of each topic. */
   readonly partition: number | null
@@ -38,12 +38,12 @@ export interface PushUpgradeHandler {
   /** Upgrades the request to a WebSocket. Returns null on success, in which case no HTTP response is needed. */
   upgrade(
     request: Request,
-    caller: Caller,
+    caller: AuthenticatedCaller,
     offeredProtocols: string | undefined,
-    connection: Connection,
+    connection: ServerConnectionControls,
   ): Problem | null
   /** Opens an event stream. `onEnd` is called once, when the stream ends or the request is rejected. */
-  stream(request: StreamRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem>
+  stream(request: EventStreamRequest, caller: AuthenticatedCaller, onEnd: () => void): Promise<Response | Problem>
   /** The number of open event streams. */
   readonly streamCount: number
 }
@@ -51,13 +51,13 @@ export interface PushUpgradeHandler {
 export interface HttpRequestContext {
   readonly request: Request
   /** The authenticated caller. It has no permissions on open routes, or until a new credential has been verified. */
-  caller: Caller
+  caller: AuthenticatedCaller
   readonly headers: RequestHeaderMap
   /** The request path, not percent-decoded. */
   readonly path: string
   /** The query string, without the question mark. */
   readonly queryText: string
-  readonly connection: Connection | null
+  readonly connection: ServerConnectionControls | null
   /** The trace span, or null if the request is not traced. */
   readonly span: RequestSpan | null
 }
@@ -73,11 +73,11 @@ export interface DataPathDeps {
   readonly responseMemory: ResponseMemoryBudget
   readonly records: RecordsJsonWriter
   /** Limits the number of concurrent topic searches. */
-  readonly searches: Budget
+  readonly searches: WeightedSemaphore
   readonly lingerMs: number
   readonly heartbeatMs: number
   /** Forwards a client's request to the broker at `address`. */
-  forwardToBroker(request: Request, caller: Caller, address: string): Promise<Response>
+  forwardToBroker(request: Request, caller: AuthenticatedCaller, address: string): Promise<Response>
   /** Reports an unexpected error that can no longer be returned in a response. */
   onFailure(error: unknown): void
 }

@@ -16,11 +16,11 @@ export { RecordLineMap } from './body/line-numbers.ts'
 export { type ProduceBodyKind, BodyKindCache, mediaTypeOf, validateJsonCharset } from './body/media-type.ts'
 export type {
   HttpRequestContext,
-  Connection,
+  ServerConnectionControls,
   DataPathDeps,
   RequestHeaderMap,
   PushUpgradeHandler,
-  StreamRequest,
+  EventStreamRequest,
 } from './call.ts'
 export { CONNECTION_IDLE_TIMEOUT_S, disableIdleTimeout, restoreIdleTimeout } from './idle-timeout.ts'
 export type { ProcessMonitor } from './monitor.ts'

@@ -7,8 +7,8 @@
 // unsent. Buffered responses are faster and almost always sent immediately, so they are used while few are unsent, and
 // each is counted at the size of the largest. All other responses are streamed and counted exactly.
 
-import { Budget, limits } from '../../core/base/index.ts'
-import type { PrincipalQuota, Caller } from '../auth/index.ts'
+import { WeightedSemaphore, limits } from '../../core/base/index.ts'
+import type { PrincipalQuota, AuthenticatedCaller } from '../auth/index.ts'
 import { type ByteWriter, Problem } from '../wire/index.ts'
 import { bodyResponse, jsonTextResponse } from './responses.ts'
 import type { ResponseBufferPool } from './response-buffer-pool.ts'
@@ -36,11 +36,11 @@ export interface ServerConnectionInfo {
 interface TrackedRequest {
   readonly request: Request
   readonly connection: ServerConnectionInfo | null
-  readonly caller: Caller
+  readonly caller: AuthenticatedCaller
 }
 
 export class ResponseMemoryBudget {
-  readonly #counted = new Budget('answers in flight', limits.ANSWER_BYTES_MAX - BUFFERED_TOTAL_BYTES_MAX)
+  readonly #counted = new WeightedSemaphore('answers in flight', limits.ANSWER_BYTES_MAX - BUFFERED_TOTAL_BYTES_MAX)
   readonly #bytesByConnection = new Map<string, number>()
   /** The server that accepted the requests. Null for in-process requests, whose responses are received immediately. */
   #connection: ServerConnectionInfo | null = null
@@ -156,13 +156,13 @@ export class ResponseMemoryReservation {
   readonly #allowance: PrincipalQuota | null
 
   constructor(
-    answers: ResponseMemoryBudget,
+    responseMemory: ResponseMemoryBudget,
     request: Request,
     connection: ServerConnectionInfo | null,
     allowance: PrincipalQuota | null,
   ) {
     this.#allowance = allowance
-    this.#budget = answers
+    this.#budget = responseMemory
     this.#request = request
     this.#connection = connection
   }

@@ -48,13 +48,14 @@ export function registerBrokerMetrics(registry: MetricsRegistry, broker: Broker,
 }
 
 /** Registers the counters of produced and fetched records and bytes. They exclude internal topics. */
-function registerThroughputMetrics(registry: MetricsRegistry, { traffic }: Broker): void {
-  registry.total('naru_produce_records_total', () => traffic.producedRecords)
-  registry.total('naru_produce_bytes_total', () => traffic.producedBytes)
-  registry.total('naru_produce_batches_total', () => traffic.producedBatches)
-  registry.total('naru_fetch_records_total', () => traffic.fetchedRecords)
-  for (const via of DELIVERY_MODES) registry.total('naru_fetch_bytes_total', () => traffic.fetchedBytes[via], { via })
-  registry.total('naru_produce_replayed_total', () => traffic.replayedBySequence, { by: 'sequence' })
+function registerThroughputMetrics(registry: MetricsRegistry, { throughput }: Broker): void {
+  registry.total('naru_produce_records_total', () => throughput.producedRecords)
+  registry.total('naru_produce_bytes_total', () => throughput.producedBytes)
+  registry.total('naru_produce_batches_total', () => throughput.producedBatches)
+  registry.total('naru_fetch_records_total', () => throughput.fetchedRecords)
+  for (const via of DELIVERY_MODES)
+    registry.total('naru_fetch_bytes_total', () => throughput.fetchedBytes[via], { via })
+  registry.total('naru_produce_replayed_total', () => throughput.replayedBySequence, { by: 'sequence' })
 }
 
 function registerDiskMetrics(registry: MetricsRegistry, broker: Broker): void {

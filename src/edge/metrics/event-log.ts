@@ -5,7 +5,7 @@ import {
   type Counter,
   type EventFields,
   type EventLevel,
-  type Events,
+  type EventLogger,
   type EventSink,
   createEventLogger,
   type Meter,
@@ -26,7 +26,7 @@ const FIELD_CHARS_MAX = 1_000
 
 export class EventLog {
   /** The logger that other components use to emit events. */
-  readonly events: Events
+  readonly events: EventLogger
   readonly #retained: RetainedLogEvent[] = []
   readonly #processId = Date.now().toString(36)
   #count = 0

@@ -148,12 +148,12 @@ export class MetricsRegistry implements Meter {
    * Returns the series with these labels, and creates it if it does not exist. Throws if the name, type or labels do
    * not match the catalogue, which indicates a bug.
    */
-  #getOrCreateSeries<Made extends Series>(
+  #getOrCreateSeries<Created extends Series>(
     name: string,
     type: MetricFamily['type'],
     labels: MetricLabels,
-    make: (f: MetricFamily) => Made,
-  ): Made {
+    create: (f: MetricFamily) => Created,
+  ): Created {
     const family = this.#familyOf(name, type)
     const given = Object.keys(labels)
     if (given.length !== family.labels.length || !family.labels.every((label) => label in labels)) {
@@ -163,8 +163,8 @@ export class MetricsRegistry implements Meter {
     this.#families.set(name, series)
     const key = family.labels.map((label) => labels[label]).join('\n')
     const known = series.get(key)
-    if (known !== undefined) return known as Made
-    const created = make(family)
+    if (known !== undefined) return known as Created
+    const created = create(family)
     series.set(key, created)
     return created
   }

@@ -12,7 +12,7 @@ export function registerReplicationMetrics(registry: MetricsRegistry, broker: Br
   registry.beforeScrape(async () => {
     status = await broker.measureReplication()
   })
-  const { traffic } = broker
+  const { throughput } = broker
   registry.gauge('naru_log_damaged_partitions', () => status?.damagedCount ?? 0)
   registry.gauges('naru_replica_lag_bytes', () => samplesByBroker('follower', status?.lags, ({ bytes }) => bytes))
   registry.gauges('naru_replica_lag_seconds', () => samplesByBroker('follower', status?.lags, ({ ms }) => ms / 1000))
@@ -22,10 +22,10 @@ export function registerReplicationMetrics(registry: MetricsRegistry, broker: Br
   registry.totals('naru_replica_fetch_bytes_total', () =>
     samplesByBroker('leader', status?.fetchedBytes, (bytes) => bytes),
   )
-  registry.total('naru_isr_shrinks_total', () => traffic.isrShrinks)
-  registry.total('naru_isr_expands_total', () => traffic.isrExpands)
+  registry.total('naru_isr_shrinks_total', () => throughput.isrShrinks)
+  registry.total('naru_isr_expands_total', () => throughput.isrExpands)
   for (const kind of ELECTION_KINDS)
-    registry.total('naru_leader_elections_total', () => traffic.elections[kind], { kind })
+    registry.total('naru_leader_elections_total', () => throughput.elections[kind], { kind })
   registry.gauge('naru_reassignment_remaining_bytes', () => status?.movingBytes ?? 0)
 }
 

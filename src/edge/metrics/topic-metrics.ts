@@ -13,30 +13,30 @@ type Sample = readonly [MetricLabels, number]
 const TRACKED_TOPIC_WEIGHT = 2
 
 export function registerTopicMetrics(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
-  const { traffic } = broker
+  const { throughput } = broker
   let tracked: ReadonlySet<string> = new Set()
   registry.beforeScrape(async () => {
     const busiest = new BusiestTopicSelector(tracked, namesMax)
-    await broker.inSlices(traffic.topics(), ([topic, { recentBytes }]) => busiest.add(topic, recentBytes))
+    await broker.inSlices(throughput.topics(), ([topic, { recentBytes }]) => busiest.add(topic, recentBytes))
     tracked = busiest.topics()
   })
   const each = (read: (topic: string) => number) => (): Sample[] =>
     Array.from(tracked, (topic) => [{ topic }, read(topic)])
   registry.totals(
     'naru_topic_produce_records_total',
-    each((topic) => traffic.topic(topic).producedRecords),
+    each((topic) => throughput.topic(topic).producedRecords),
   )
   registry.totals(
     'naru_topic_produce_bytes_total',
-    each((topic) => traffic.topic(topic).producedBytes),
+    each((topic) => throughput.topic(topic).producedBytes),
   )
   registry.totals(
     'naru_topic_fetch_records_total',
-    each((topic) => traffic.topic(topic).fetchedRecords),
+    each((topic) => throughput.topic(topic).fetchedRecords),
   )
   registry.totals(
     'naru_topic_fetch_bytes_total',
-    each((topic) => traffic.topic(topic).fetchedBytes),
+    each((topic) => throughput.topic(topic).fetchedBytes),
   )
   registry.gauges(
     'naru_topic_log_bytes',

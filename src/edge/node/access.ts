@@ -4,7 +4,7 @@
 
 import type { Broker } from '../../core/broker/index.ts'
 import { type AccessMode, ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL } from '../../core/cluster/index.ts'
-import type { Clock, Events, Meter } from '../../core/ports/index.ts'
+import type { Clock, EventLogger, Meter } from '../../core/ports/index.ts'
 import {
   type ParsedApiKey,
   AuditLog,
@@ -15,13 +15,14 @@ import {
 } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { isLoopback } from '../peer/index.ts'
-import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
+import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 
 /** Reads the admin key. Returns null if `--admin-key-file` is not set. */
 export function loadAdminKey({ adminKeyFile }: Config): ParsedApiKey | null {
   if (adminKeyFile === '') return null
   const read = readAdminKey(adminKeyFile)
-  if (read.kind === 'unusable') throw new StartupError(`--admin-key-file: ${read.why}`, INVALID_CONFIGURATION)
+  if (read.kind === 'unusable')
+    throw new StartupError(`--admin-key-file: ${read.why}`, NON_RETRYABLE_STARTUP_ERROR_OPTIONS)
   return read.key
 }
 
@@ -33,7 +34,7 @@ export function loadTokenVerifier({ jwtFile }: Config): JwtVerifier | null {
   } catch (error) {
     throw new StartupError(
       `--jwt-file: ${error instanceof Error ? error.message : String(error)}`,
-      INVALID_CONFIGURATION,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   }
 }
@@ -64,7 +65,7 @@ export function openAuditLog({ auditFile }: Config, clock: Clock, meter: Meter):
   } catch (error) {
     throw new StartupError(
       `--audit-file: ${error instanceof Error ? error.message : String(error)}`,
-      INVALID_CONFIGURATION,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   }
 }
@@ -77,7 +78,7 @@ export async function initializeAccessMode(
   broker: Broker,
   config: Config,
   adminKey: ParsedApiKey | null,
-  events: Events,
+  events: EventLogger,
 ): Promise<void> {
   const { host, access: asked, allowOrigins, join, tlsCert } = config
   const known = broker.image.access.mode

@@ -1,7 +1,7 @@
 // Derives the node id and the addresses of a broker from its settings and its host name.
 
 import type { Config } from '../config.ts'
-import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
+import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 
 const WILDCARD_HOSTS = new Set(['0.0.0.0', '::', '[::]'])
 
@@ -16,7 +16,7 @@ export function resolveNodeId({ nodeId }: Pick<Config, 'nodeId'>, hostname: stri
   throw new StartupError(
     '--node-id hostname takes the id from the host name, which must end in a dash and a number, such as ' +
       `naru-2. The host name of this machine is "${hostname}"`,
-    INVALID_CONFIGURATION,
+    NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
   )
 }
 
@@ -27,7 +27,7 @@ export function seedAddresses({ seeds, join, tlsCert }: Pick<Config, 'seeds' | '
     const seed = entry.trim()
     const url = URL.parse(seed.includes('://') ? seed : `${tlsCert === '' ? 'http' : 'https'}://${seed}`)
     if (url === null || url.origin === 'null')
-      throw new StartupError(`${flag}: "${entry}" is not host:port`, INVALID_CONFIGURATION)
+      throw new StartupError(`${flag}: "${entry}" is not host:port`, NON_RETRYABLE_STARTUP_ERROR_OPTIONS)
     return url.origin
   })
   return [...new Set(addresses)]
@@ -52,7 +52,7 @@ export function advertisedAddress(
   throw new StartupError(
     `other brokers cannot connect to ${config.host}: pass --advertise with the URL of this broker, or list its host name ` +
       `"${hostname}" in --seeds`,
-    INVALID_CONFIGURATION,
+    NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
   )
 }
 

@@ -1,19 +1,19 @@
 // Determines, before the broker starts, which cluster its data directory belongs to and how it reaches the other
 // brokers.
 //
-// A broker with an empty directory joins or forms a cluster, as decided by `findCluster` in core/control. A directory
-// that has an identity stays with its cluster, and brokers of another cluster reject it.
+// A broker with an empty directory joins or forms a cluster, as decided by `discoverOrFormCluster` in core/control. A
+// directory that has an identity stays with its cluster, and brokers of another cluster reject it.
 
 import { createHash } from 'node:crypto'
 import { hostname } from 'node:os'
 import {
   type BrokerClusterOptions,
-  findCluster,
+  discoverOrFormCluster,
   type ClusterFormationDecision,
   type SeedStatus,
 } from '../../core/control/index.ts'
 import { isRecoveredClusterId } from '../../core/base/index.ts'
-import type { Disk, Events, Meter } from '../../core/ports/index.ts'
+import type { Disk, EventLogger, Meter } from '../../core/ports/index.ts'
 import { DataFolder } from '../../core/volume/index.ts'
 import { ForwardingSigner } from '../auth/index.ts'
 import type { Config } from '../config.ts'
@@ -37,9 +37,9 @@ import {
   ForwardedRequestChannel,
 } from '../peer/index.ts'
 import { advertisedAddress, resolveNodeId, seedAddresses } from './cluster-address.ts'
-import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
+import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 
-export interface ClusterLink {
+export interface ClusterConnection {
   readonly cluster: BrokerClusterOptions
   readonly transport: PeerTransport
   /** Verifies the signatures of requests that other brokers forward. */
@@ -50,7 +50,7 @@ export interface ClusterLink {
 }
 
 /** The parts of the starting broker that the link uses. */
-export interface ClusterLinkHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'acceptsLegacyHandshake'> {
+export interface ClusterConnectionHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'acceptsLegacyHandshake'> {
   /** Routes incoming peer sockets to `acceptor` from now on. */
   acceptPeers(acceptor: PeerAcceptor): void
   /** Sets the explanation that clients receive while the broker cannot join a cluster. Null clears it. */
@@ -68,16 +68,16 @@ const LOGGED_REASONS_MAX = 64
  * Finds the broker's cluster and creates the peer transport. Returns null if no cluster secret is configured. `url` is
  * the address on which this broker listens. Throws `StartupError` or the errors of `DataFolder`.
  */
-export async function linkToCluster(
+export async function connectToCluster(
   config: Config,
   disk: Disk,
   url: string,
   foreignFiles: readonly string[],
-  events: Events,
+  events: EventLogger,
   meter: Meter,
-  hooks: ClusterLinkHooks,
+  hooks: ClusterConnectionHooks,
   tls: PeerDialDeps['tls'],
-): Promise<ClusterLink | null> {
+): Promise<ClusterConnection | null> {
   const dependencies = { disk, codec: hostCodec, random: hostRandom, events }
   const nodeId = resolveNodeId(config, hostname())
   const expected = nodeId === null ? {} : { nodeId }
@@ -105,13 +105,13 @@ export async function linkToCluster(
   if (formation !== null) {
     events.info(formation.kind === 'form' ? 'cluster-formed' : 'cluster-joining', { clusterId: identity.clusterId })
   }
-  const knowsPeers = [...book.entries()].length > 0
+  const hasKnownPeers = [...book.entries()].length > 0
   // After a quorum recovery, the seeds may still point to brokers of the old cluster.
-  const ignoresOtherClusters = knowsPeers || isRecoveredClusterId(identity.clusterId)
+  const ignoresOtherClusters = hasKnownPeers || isRecoveredClusterId(identity.clusterId)
   if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, ignoresOtherClusters, events)
   // A broker with seeds or known peers never forms a cluster, unless it is the founder and has not finished its first
   // start.
-  const joins = !folder.isFounder && (seeds.length > 0 || knowsPeers)
+  const joins = !folder.isFounder && (seeds.length > 0 || hasKnownPeers)
   const { directoryOf, acceptsLegacyHandshake } = hooks
   const transport = new PeerTransport({
     ...world,
@@ -142,7 +142,7 @@ function readSecrets(path: string, isExposed: boolean): ClusterSecrets {
   } catch (error) {
     throw new StartupError(
       `--cluster-secret-file: ${error instanceof Error ? error.message : String(error)}`,
-      INVALID_CONFIGURATION,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   }
 }
@@ -151,7 +151,7 @@ function readSecrets(path: string, isExposed: boolean): ClusterSecrets {
  * Logs an error if the data directory belongs to a cluster but no cluster secret is set. The broker cannot reach a
  * quorum without the secret, and would wait for a controller indefinitely.
  */
-function warnOfMissingSecret(config: Config, events: Events): void {
+function warnOfMissingSecret(config: Config, events: EventLogger): void {
   const others = [...new PeerAddressBook(config.data, events).entries()].map(([nodeId]) => nodeId)
   if (others.length === 0) return
   events.error('cluster-secret-missing', {
@@ -172,13 +172,13 @@ interface ClusterSearchOptions {
    */
   readonly revealsSeeds: boolean
   readonly book: PeerAddressBook
-  readonly events: Events
-  readonly hooks: ClusterLinkHooks
+  readonly events: EventLogger
+  readonly hooks: ClusterConnectionHooks
 }
 
 /**
- * Runs `findCluster` over the network and logs each reason for waiting once. Throws `StartupError` only for a rejection
- * from a broker that has proved that it has the cluster secret.
+ * Runs `discoverOrFormCluster` over the network and logs each reason for waiting once. Throws `StartupError` only for a
+ * rejection from a broker that has proved that it has the cluster secret.
  */
 async function searchCluster(search: ClusterSearchOptions): Promise<ClusterFormationDecision> {
   const { world, self, seeds, mayForm, book, events, hooks } = search
@@ -232,7 +232,7 @@ async function searchCluster(search: ClusterSearchOptions): Promise<ClusterForma
     // cluster already exists.
     const remembered = [...book.entries()].map(([, address]) => address)
     const callers = (): readonly string[] => [...new Set([...listener.callers, ...remembered])]
-    const formation = await findCluster({ clock, processId, seeds, mayForm, probe, callers, onBlocked })
+    const formation = await discoverOrFormCluster({ clock, processId, seeds, mayForm, probe, callers, onBlocked })
     const peers = formation.kind === 'join' ? (peersOfCluster.get(formation.clusterId) ?? []) : []
     for (const { nodeId, address } of peers) if (nodeId !== self.nodeId) book.put(nodeId, address)
     return formation
@@ -280,16 +280,16 @@ function explainBlockers(
  * are ignored.
  */
 async function checkSeeds(
-  world: PeerDialDeps,
+  deps: PeerDialDeps,
   self: PeerIdentity,
   seeds: readonly string[],
   ignoresOtherClusters: boolean,
-  events: Events,
+  events: EventLogger,
 ): Promise<void> {
   const check = async (address: string): Promise<void> => {
     const seed = new URL(address).host
     for (let isWaiting = false; ; isWaiting = true) {
-      const result = await performPeerIntroduction(world, self, address)
+      const result = await performPeerIntroduction(deps, self, address)
       if (result.kind === 'met') return
       const { refused } = result
       if (refused.isOtherCluster === true && ignoresOtherClusters)

@@ -12,7 +12,7 @@
 // are pruned when the table grows large.
 
 import { readdirSync, statSync } from 'node:fs'
-import { type AcceptedSockets, inspectAcceptedSockets, type FileDescriptorCache } from '../host/index.ts'
+import { type AcceptedSocketInspector, inspectAcceptedSockets, type FileDescriptorCache } from '../host/index.ts'
 import { Problem } from '../wire/index.ts'
 
 interface RemoteAddressSource {
@@ -53,7 +53,7 @@ export class ConnectionLimiter {
   /** Silent connections are closed only while the number of open connections exceeds this value. */
   #silentMax: number
   /** Access to the accepted sockets. Undefined until first use, and null if the platform does not support it. */
-  #sockets: AcceptedSockets | null | undefined
+  #sockets: AcceptedSocketInspector | null | undefined
   #stopTimer: () => void = () => {}
 
   /** `descriptors` is the file descriptor limit of the process. */
@@ -172,7 +172,9 @@ export class ConnectionLimiter {
    * Visits each accepted connection, yielding to the event loop between slices of descriptors. Returns false if the
    * platform cannot list sockets.
    */
-  async #eachSocket(visit: (port: number, descriptor: number, sockets: AcceptedSockets) => void): Promise<boolean> {
+  async #eachSocket(
+    visit: (port: number, descriptor: number, sockets: AcceptedSocketInspector) => void,
+  ): Promise<boolean> {
     if (this.#sockets === undefined) this.#sockets = inspectAcceptedSockets(this.#port)
     const sockets = this.#sockets
     if (sockets === null) return false

@@ -1,13 +1,13 @@
 // Reloads the files that an operator can replace while the broker runs: TLS certificates, JWT issuers, the admin key
 // and the cluster secret. They are checked on SIGHUP and also periodically, because renewal tools rarely send a signal.
 
-import type { Events } from '../../core/ports/index.ts'
+import type { EventLogger } from '../../core/ports/index.ts'
 import { type RequestAuthenticator, type ParsedApiKey, readAdminKey, type JwtVerifier } from '../auth/index.ts'
 import type { Config } from '../config.ts'
 import { TlsCertificateStore } from '../host/index.ts'
 import type { HttpServer } from '../server/index.ts'
 import type { ClusterSecrets } from '../peer/index.ts'
-import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
+import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 
 const RELOAD_INTERVAL_MS = 60_000
 
@@ -17,7 +17,10 @@ export function loadCertificates({ tlsCert, tlsKey, tlsClientCa }: Config): TlsC
   try {
     return new TlsCertificateStore({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
   } catch (error) {
-    throw new StartupError(`TLS: ${error instanceof Error ? error.message : String(error)}`, INVALID_CONFIGURATION)
+    throw new StartupError(
+      `TLS: ${error instanceof Error ? error.message : String(error)}`,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
+    )
   }
 }
 
@@ -27,7 +30,7 @@ export function loadCertificates({ tlsCert, tlsKey, tlsClientCa }: Config): TlsC
 export function createCertificateReloader(
   certificates: TlsCertificateStore,
   server: Pick<HttpServer, 'renewTls'>,
-  events: Events,
+  events: EventLogger,
 ): () => void {
   let isDue = false
   return () => {
@@ -49,7 +52,7 @@ export function createCertificateReloader(
 export function createIssuerReloader(
   tokens: JwtVerifier,
   gate: Pick<RequestAuthenticator, 'trustChanged'>,
-  events: Events,
+  events: EventLogger,
 ): () => void {
   return createFileReloader('issuers', events, () => {
     const hasChanged = tokens.renew()
@@ -63,7 +66,7 @@ export function createAdminKeyReloader(
   path: string,
   key: ParsedApiKey,
   gate: Pick<RequestAuthenticator, 'replaceAdminKey'>,
-  events: Events,
+  events: EventLogger,
 ): () => void {
   let { hash } = key
   return createFileReloader('admin-key', events, () => {
@@ -77,14 +80,14 @@ export function createAdminKeyReloader(
 }
 
 /** Returns a function that reloads the cluster secret file. Established peer connections stay open. */
-export function createClusterSecretReloader(secrets: ClusterSecrets, events: Events): () => void {
+export function createClusterSecretReloader(secrets: ClusterSecrets, events: EventLogger): () => void {
   return createFileReloader('cluster-secret', events, () => secrets.reload())
 }
 
 /** Wraps a reload function with logging. If the file cannot be read, the previous contents stay in effect. */
 function createFileReloader(
   what: 'issuers' | 'admin-key' | 'cluster-secret',
-  events: Events,
+  events: EventLogger,
   renew: () => boolean,
 ): () => void {
   return () => {

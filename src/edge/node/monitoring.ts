@@ -33,7 +33,7 @@ export function startMonitoring(
   const endStats = stats.start()
   const timer = setInterval(() => {
     void health.evaluate()
-    void broker.sampleTraffic()
+    void broker.sampleThroughput()
   }, HEALTH_CHECK_INTERVAL_MS)
   timer.unref()
   const end = (): void => {

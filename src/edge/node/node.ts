@@ -5,9 +5,13 @@
 // lets running ones finish. It then syncs and closes all files, closes the peer connections and releases the lock.
 
 import { Broker } from '../../core/broker/index.ts'
-import { ACCESS_CONTROL_FEATURE_LEVEL, isBrokerVacant, NEWEST_FEATURE_LEVEL } from '../../core/cluster/index.ts'
+import {
+  ACCESS_CONTROL_FEATURE_LEVEL,
+  isBrokerAwaitingReplacement,
+  NEWEST_FEATURE_LEVEL,
+} from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
-import type { Disk, Events, Meter } from '../../core/ports/index.ts'
+import type { Disk, EventLogger, Meter } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
@@ -40,7 +44,7 @@ import {
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import { PushServer, type PushServerOptions } from '../push/index.ts'
-import { type ClusterLink, type ClusterLinkHooks, linkToCluster } from './cluster-link.ts'
+import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-link.ts'
 import {
   loadAdminKey,
   openAuditLog,
@@ -59,7 +63,7 @@ import {
   createClusterSecretReloader,
   createIssuerReloader,
 } from './credential-reload.ts'
-import { StartupError, wrapStartupErrors, INVALID_CONFIGURATION } from './startup-error.ts'
+import { StartupError, wrapStartupErrors, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
 import { WebSocketRouter } from './websocket-router.ts'
 import { parseTopicDefaults } from './topic-defaults.ts'
@@ -105,9 +109,12 @@ export async function serve(config: Config): Promise<void> {
   const tokens = loadTokenVerifier(config)
   const audit = openAuditLog(config, hostClock, metrics)
   const certificates = loadCertificates(config)
-  const fault = checkFolderAccess(config.data)
-  if (fault !== null) {
-    throw new StartupError(`cannot write to the data directory ${config.data}: ${fault}`, INVALID_CONFIGURATION)
+  const error = checkFolderAccess(config.data)
+  if (error !== null) {
+    throw new StartupError(
+      `cannot write to the data directory ${config.data}: ${error}`,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
+    )
   }
   const lock = lockFolder(config.data)
   if (lock.kind === 'held') {
@@ -143,20 +150,20 @@ export async function serve(config: Config): Promise<void> {
   const server = openListener(config, sockets, connections, certificates, () => startBlocker)
   connections.start(server.port)
   let broker: Broker | null = null
-  const hooks: ClusterLinkHooks = {
+  const hooks: ClusterConnectionHooks = {
     acceptPeers: (acceptor) => sockets.openToPeers(acceptor, clock),
     setStartBlocker(explanation) {
       startBlocker = explanation
     },
     directoryOf(nodeId) {
       const registered = broker?.image.broker(nodeId) ?? null
-      return registered === null || isBrokerVacant(registered) ? null : registered.directoryId
+      return registered === null || isBrokerAwaitingReplacement(registered) ? null : registered.directoryId
     },
     acceptsLegacyHandshake: () => (broker?.image.featureLevel ?? 0) < ACCESS_CONTROL_FEATURE_LEVEL,
   }
   const tls = certificates && (() => certificates.clientTls)
   const link = await wrapStartupErrors(() =>
-    linkToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
+    connectToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
   )
   link?.transport.start()
   broker = await startBroker(disk, loop, config, maxPartitionsFor(filesMax), link, events, metrics, halt)
@@ -188,7 +195,7 @@ export async function serve(config: Config): Promise<void> {
     meter: metrics,
     metrics: (accept) => metrics.scrape(accept),
     certificates,
-    askPeer: link === null ? undefined : (url, init) => link.requests.fetch(url, init),
+    sendPeerRequest: link === null ? undefined : (url, init) => link.requests.fetch(url, init),
     tracer: spans && new Tracer(spans, config.traceRatio),
   })
   link?.requests.open((request) => server.handleRequest(request))
@@ -218,7 +225,7 @@ function registerAllMetrics(
   metrics: MetricsRegistry,
   broker: Broker,
   disk: JournaledDisk,
-  link: ClusterLink | null,
+  link: ClusterConnection | null,
   { rack, metricsTop }: Config,
 ): void {
   registerProcessMetrics(metrics)
@@ -237,7 +244,7 @@ function registerAllMetrics(
 function createSpanExporter(
   { otlpEndpoint: endpoint }: Config,
   { identity: { clusterId, nodeId } }: Broker,
-  events: Events,
+  events: EventLogger,
   meter: Meter,
 ): SpanExporter | null {
   const { version } = BUILD_INFO
@@ -245,7 +252,7 @@ function createSpanExporter(
   return endpoint === '' ? null : new SpanExporter({ endpoint, collector, clusterId, nodeId, version, events, meter })
 }
 
-async function openDisk(files: HostDisk, events: Events): Promise<JournaledDisk> {
+async function openDisk(files: HostDisk, events: EventLogger): Promise<JournaledDisk> {
   return wrapStartupErrors(() =>
     JournaledDisk.open(files, { codec: hostCodec, random: hostRandom, events }, isSegmentPath),
   )
@@ -273,7 +280,10 @@ function openListener(
     })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new StartupError(`cannot listen on ${config.host}:${config.port}: ${why}`, INVALID_CONFIGURATION)
+    throw new StartupError(
+      `cannot listen on ${config.host}:${config.port}: ${why}`,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
+    )
   }
 }
 
@@ -282,8 +292,8 @@ async function startBroker(
   loop: EventLoopMonitor,
   config: Config,
   partitionsMax: number,
-  link: ClusterLink | null,
-  events: Events,
+  link: ClusterConnection | null,
+  events: EventLogger,
   meter: Meter,
   halt: (why: string, error: unknown) => void,
 ): Promise<Broker> {
@@ -339,9 +349,9 @@ async function shutDownOnSignal(
   connections: ConnectionLimiter,
   push: PushServer,
   broker: Broker,
-  link: ClusterLink | null,
+  link: ClusterConnection | null,
   config: Config,
-  events: Events,
+  events: EventLogger,
 ): Promise<void> {
   const signal = await new Promise<string>((resolve) => {
     process.once('SIGTERM', () => resolve('SIGTERM'))

@@ -8,7 +8,7 @@ import { StorageRefusal } from '../../core/volume/index.ts'
 const EX_CONFIG = 78
 
 /** Options for a `StartupError` that a retry cannot fix, because a setting or the resource that it names is invalid. */
-export const INVALID_CONFIGURATION = { mayPass: false }
+export const NON_RETRYABLE_STARTUP_ERROR_OPTIONS = { mayPass: false }
 
 /** Thrown if the broker cannot start. The message is shown to the user unchanged. */
 export class StartupError extends Error {

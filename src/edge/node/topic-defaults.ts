@@ -1,7 +1,7 @@
 import type { Broker } from '../../core/broker/index.ts'
 import { checkTopicConfig } from '../../core/cluster/index.ts'
 import type { Config } from '../config.ts'
-import { StartupError, INVALID_CONFIGURATION } from './startup-error.ts'
+import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 
 /** Parses `--topic-defaults partitions=4,retentionMs=86400000`. The values are checked by the same table as a topic's own settings. */
 export function parseTopicDefaults({
@@ -10,7 +10,8 @@ export function parseTopicDefaults({
   const given: Record<string, unknown> = {}
   for (const pair of topicDefaults) {
     const equals = pair.indexOf('=')
-    if (equals < 1) throw new StartupError(`--topic-defaults: expected key=value, got "${pair}"`, INVALID_CONFIGURATION)
+    if (equals < 1)
+      throw new StartupError(`--topic-defaults: expected key=value, got "${pair}"`, NON_RETRYABLE_STARTUP_ERROR_OPTIONS)
     const value = pair.slice(equals + 1)
     given[pair.slice(0, equals)] = /^-?[0-9]+$/.test(value) ? Number(value) : value
   }
@@ -19,7 +20,7 @@ export function parseTopicDefaults({
   if (errors.length > 0) {
     throw new StartupError(
       `--topic-defaults: ${errors.map((e) => `${e.pointer.slice(1)}: ${e.message}`).join('; ')}`,
-      INVALID_CONFIGURATION,
+      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
     )
   }
   return { partitions: Number(partitions), replicationFactor: Number(replicationFactor), config: patch }

@@ -5,7 +5,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
-import type { Events } from '../../core/ports/index.ts'
+import type { EventLogger } from '../../core/ports/index.ts'
 import { isPeerAddress } from './trust/hello.ts'
 
 /** The files that the address book creates in the data directory. */
@@ -15,10 +15,10 @@ const AddressBookSchema = z.record(z.string().regex(/^[1-9][0-9]{0,8}$/), z.stri
 
 export class PeerAddressBook {
   readonly #path: string
-  readonly #events: Events
+  readonly #events: EventLogger
   readonly #addresses: Map<number, string>
 
-  constructor(folder: string, events: Events) {
+  constructor(folder: string, events: EventLogger) {
     this.#path = join(folder, ADDRESS_BOOK_FILES[0])
     this.#events = events
     this.#addresses = readAddressBook(this.#path)

@@ -3,7 +3,7 @@
 import { connect } from 'node:net'
 import type { Clock, Random } from '../../core/ports/index.ts'
 import { DialerHandshake } from './trust/handshake.ts'
-import { type RequestedChannel, isTlsOrLoopback, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
+import { type RequestedChannel, isTlsOrLoopback, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
 import { EphemeralKeyExchange } from './trust/frame-cipher.ts'
 import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
@@ -29,7 +29,7 @@ export function dialPeer(
   deps: PeerDialDeps,
   self: PeerIdentity,
   address: string,
-  lane: RequestedChannel,
+  channel: RequestedChannel,
   owner: PeerSocketOwner,
 ): PeerSocket {
   const { clock, random, tls } = deps
@@ -37,7 +37,7 @@ export function dialPeer(
   const raw = new WebSocket(socketUrl(address), options as unknown as string[])
   raw.binaryType = 'arraybuffer'
   const exchange = isTlsOrLoopback(address) ? null : new EphemeralKeyExchange()
-  const dialing = new DialerHandshake(self, deps.currentSecrets(), lane, generateNonce(random), exchange)
+  const dialing = new DialerHandshake(self, deps.currentSecrets(), channel, generateNonce(random), exchange)
   const socket = new PeerSocket(adaptWebSocket(raw), dialing, owner, clock.monotonic())
   raw.addEventListener('open', () => raw.send(dialing.hello))
   raw.addEventListener('message', ({ data }: MessageEvent<string | ArrayBuffer>) => {
@@ -51,7 +51,8 @@ export function dialPeer(
 }
 
 export type PeerIntroductionResult =
-  { kind: 'met'; peer: PeerIdentity; peers: readonly KnownPeer[] } | { kind: 'refused'; refused: PeerCloseReason }
+  | { kind: 'met'; peer: PeerIdentity; peers: readonly KnownPeerAddress[] }
+  | { kind: 'refused'; refused: PeerCloseReason }
 
 /** Exchanges identities with the broker at `address`, receives its list of known peers, and closes the connection. */
 export function performPeerIntroduction(

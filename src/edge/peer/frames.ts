@@ -5,7 +5,7 @@
 //   u8 subject (255: keepalive)   u8 flags (1: last frame of the message)   payload
 
 import { limits } from '../../core/base/index.ts'
-import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../core/ports/index.ts'
+import { PEER_MESSAGE_BYTES_MAX, type PeerMessageSubject, PEER_MESSAGE_SUBJECTS } from '../../core/ports/index.ts'
 
 /**
  * Maximum size of a peer frame. It is below the server's WebSocket limit, so that a larger frame is rejected with a
@@ -17,7 +17,7 @@ export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
  * reject larger frames.
  */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
-const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerSubject> = new Set(['replication', 'place', 'request'])
+const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerMessageSubject> = new Set(['replication', 'place', 'request'])
 const HEADER_BYTES = 2
 const LAST_FRAME_FLAG = 1
 const KEEPALIVE_SUBJECT = 255
@@ -28,7 +28,7 @@ export const KEEPALIVE_FRAME: Uint8Array = Uint8Array.of(KEEPALIVE_SUBJECT, LAST
 const buffer = new Uint8Array(PEER_FRAME_BYTES_MAX)
 
 /** Yields the frames of a message. Each frame is valid only until the next one is requested. */
-export function* encodePeerFrames(subject: PeerSubject, parts: readonly Uint8Array[]): Iterable<Uint8Array> {
+export function* encodePeerFrames(subject: PeerMessageSubject, parts: readonly Uint8Array[]): Iterable<Uint8Array> {
   const bytesMax = LARGE_FRAME_SUBJECTS.has(subject) ? PEER_FRAME_BYTES_MAX : SMALL_FRAME_BYTES_MAX
   let frameLength = HEADER_BYTES
   for (const part of parts) {
@@ -48,14 +48,14 @@ export function* encodePeerFrames(subject: PeerSubject, parts: readonly Uint8Arr
   yield finishFrame(subject, frameLength, LAST_FRAME_FLAG)
 }
 
-function finishFrame(subject: PeerSubject, bytes: number, flags: number): Uint8Array {
-  buffer[0] = peerSubjects.indexOf(subject)
+function finishFrame(subject: PeerMessageSubject, bytes: number, flags: number): Uint8Array {
+  buffer[0] = PEER_MESSAGE_SUBJECTS.indexOf(subject)
   buffer[1] = flags
   return buffer.subarray(0, bytes)
 }
 
 export type FrameAssemblyResult =
-  | { kind: 'message'; subject: PeerSubject; bytes: Uint8Array }
+  | { kind: 'message'; subject: PeerMessageSubject; bytes: Uint8Array }
   /** The frame was a keepalive or did not complete a message. */
   | { kind: 'more' }
   | { kind: 'garbage'; why: string }
@@ -80,7 +80,7 @@ export class PeerMessageAssembler {
       return frame.length === HEADER_BYTES ? INCOMPLETE : invalidFrame('a keepalive frame must be empty')
     if (this.#subject !== null && subject !== this.#subject)
       return invalidFrame('a new message started before the previous one ended')
-    const name = peerSubjects[subject]
+    const name = PEER_MESSAGE_SUBJECTS[subject]
     if (name === undefined) return invalidFrame(`unknown subject ${subject}: run the same version of naru`)
     this.#subject = subject
     this.#parts.push(frame.subarray(HEADER_BYTES))

@@ -1,18 +1,18 @@
 // Counts and logs failed incoming handshakes by reason. Unauthenticated clients can cause them at any rate, so each
 // reason is logged at most once every ten seconds, with the number of failures since its last log line.
 
-import type { Clock, Meter, Events } from '../../core/ports/index.ts'
+import type { Clock, Meter, EventLogger } from '../../core/ports/index.ts'
 import { closeCodeName, type PeerCloseReason } from './close-reason.ts'
 
 const LOG_INTERVAL_MS = 10_000
 
 export class HandshakeFailureReporter {
   readonly #clock: Clock
-  readonly #events: Events
+  readonly #events: EventLogger
   readonly #meter: Meter
   readonly #lastLogged = new Map<string, { atMs: number; suppressedCount: number }>()
 
-  constructor(clock: Clock, events: Events, meter: Meter) {
+  constructor(clock: Clock, events: EventLogger, meter: Meter) {
     this.#clock = clock
     this.#events = events
     this.#meter = meter

@@ -54,13 +54,13 @@ export class PeerLink {
    */
   classifyProcess(processId: string | undefined, nowMs: number): 'heir' | 'unsure' | 'twin' {
     if (this.processId === null || processId === undefined || this.processId === processId) return 'heir'
-    const heardAtMs = Math.max(...Array.from(this.#channels.values(), (channel) => channel.lastReceivedAtMs))
-    if (nowMs - heardAtMs >= LIVENESS_WINDOW_MS) return 'heir'
+    const lastReceivedAtMs = Math.max(...Array.from(this.#channels.values(), (channel) => channel.lastReceivedAtMs))
+    if (nowMs - lastReceivedAtMs >= LIVENESS_WINDOW_MS) return 'heir'
     const sinceMs = this.#competingProcesses.get(processId) ?? nowMs
     this.#competingProcesses.set(processId, sinceMs)
     if (this.#competingProcesses.size > COMPETING_PROCESSES_MAX)
       this.#competingProcesses.delete(this.#competingProcesses.keys().next().value!)
-    return heardAtMs - sinceMs >= LIVENESS_WINDOW_MS ? 'twin' : 'unsure'
+    return lastReceivedAtMs - sinceMs >= LIVENESS_WINDOW_MS ? 'twin' : 'unsure'
   }
 
   put(channel: PeerChannelName, socket: PeerSocket): void {

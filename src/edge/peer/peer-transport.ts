@@ -1,25 +1,25 @@
-// Implements the `Peers` port over WebSockets. Each pair of brokers has two channels, `control` and `bulk`, which use
-// the same TCP port as clients.
+// Implements the `PeerNetwork` port over WebSockets. Each pair of brokers has two channels, `control` and `bulk`, which
+// use the same TCP port as clients.
 //
 // The broker with the lower node id dials both channels. A broker that has the higher id, or has only an address, sends
 // an introduction so that both learn each other's address. Addresses come from the seeds, introductions, the cluster
 // metadata and the persisted address book. Connections to known brokers are retried with backoff.
 
 import {
-  type Events,
+  type EventLogger,
   type PeerChannelName,
   type Meter,
   type Peer,
   type PeerListener,
   InvalidPeerMessageError,
-  type Peers,
-  type PeerSubject,
+  type PeerNetwork,
+  type PeerMessageSubject,
 } from '../../core/ports/index.ts'
 import type { PeerAddressBook } from './address-book.ts'
 import { PeerRetryScheduler } from './retry-scheduler.ts'
 import { dialPeer, type PeerDialDeps, performPeerIntroduction, isConnectionRefused, generateNonce } from './dial.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
-import { type PeerHello, isLoopback, isPeerAddress, type KnownPeer, type PeerIdentity } from './trust/hello.ts'
+import { type PeerHello, isLoopback, isPeerAddress, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { PeerLink } from './link.ts'
 import { PendingHandshakes } from './pending-sockets.ts'
 import { HandshakeFailureReporter } from './handshake-failures.ts'
@@ -37,7 +37,7 @@ export interface PeerTransportOptions extends PeerDialDeps {
   readonly book: PeerAddressBook
   /** Seed addresses, whose node ids are not yet known. */
   readonly seeds: readonly string[]
-  readonly events: Events
+  readonly events: EventLogger
   /** Returns the data directory id that the metadata has registered for a node id, or null if there is none. */
   directoryOf(nodeId: number): string | null
   /**
@@ -60,11 +60,11 @@ const LIVENESS_CHECK_INTERVAL_MS = 500
  */
 const TIMER_LATENESS_MS_MAX = 1_000
 
-export class PeerTransport implements Peers, PeerSocketOwner {
+export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   readonly #options: PeerTransportOptions
   readonly #self: PeerIdentity
   readonly #links = new Map<number, PeerLink>()
-  readonly #listeners = new Map<PeerSubject, PeerListener>()
+  readonly #listeners = new Map<PeerMessageSubject, PeerListener>()
   /** Maps each open socket to its link, or to null if it is not an established channel. */
   readonly #sockets = new Map<PeerSocket, PeerLink | null>()
   readonly #retries: PeerRetryScheduler
@@ -111,13 +111,13 @@ export class PeerTransport implements Peers, PeerSocketOwner {
     return [...this.#links.values()].filter(({ isUp }) => isUp).length
   }
 
-  send(to: number, lane: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
+  send(to: number, channel: PeerChannelName, subject: PeerMessageSubject, parts: readonly Uint8Array[]): boolean {
     const link = this.#links.get(to)
     if (link === undefined || !link.isUp) return false
-    return link.channel(lane)!.send(subject, parts, this.#nowMs())
+    return link.channel(channel)!.send(subject, parts, this.#nowMs())
   }
 
-  listen(subject: PeerSubject, listener: PeerListener): void {
+  listen(subject: PeerMessageSubject, listener: PeerListener): void {
     this.#listeners.set(subject, listener)
     for (const { isUp, peer } of this.#links.values()) if (isUp) listener.onUp?.(peer)
   }
@@ -162,7 +162,7 @@ export class PeerTransport implements Peers, PeerSocketOwner {
         isExposed: tls === null && !isLoopback(raw.remoteAddress),
         acceptsLegacyHandshake: () => this.#options.acceptsLegacyHandshake(),
         validateHello: (hello) => this.#validateHello(hello),
-        peers: () => [...book.entries()].map(([nodeId, address]): KnownPeer => ({ nodeId, address })),
+        peers: () => [...book.entries()].map(([nodeId, address]): KnownPeerAddress => ({ nodeId, address })),
       },
       generateNonce(random),
     )
@@ -211,9 +211,9 @@ export class PeerTransport implements Peers, PeerSocketOwner {
    */
   #checkDuplicateProcess({ nodeId, directoryId, processId, address }: PeerIdentity): PeerCloseReason | null {
     const link = this.#links.get(nodeId)
-    const verdict = link?.peer.directoryId === directoryId ? link.classifyProcess(processId, this.#nowMs()) : 'heir'
-    if (verdict === 'heir') return null
-    if (verdict === 'unsure') return { code: PeerCloseCode.busy, reason: POSSIBLE_DUPLICATE_REASON }
+    const result = link?.peer.directoryId === directoryId ? link.classifyProcess(processId, this.#nowMs()) : 'heir'
+    if (result === 'heir') return null
+    if (result === 'unsure') return { code: PeerCloseCode.busy, reason: POSSIBLE_DUPLICATE_REASON }
     const known = this.#options.book.addressOf(nodeId) ?? ''
     this.#logOnce(
       'peer-twice',
@@ -225,14 +225,14 @@ export class PeerTransport implements Peers, PeerSocketOwner {
 
   // --- Events of incoming and outgoing sockets ---
 
-  onEstablished(socket: PeerSocket, { lane, peer, text }: CompletedHandshake): void {
+  onEstablished(socket: PeerSocket, { lane: channel, peer, text }: CompletedHandshake): void {
     const { nodeId, directoryId, address, clusterId, processId } = peer
     const isAccepted = text !== null
     const from = this.#accepted.get(socket)
     this.#pending.delete(socket)
     this.#accepted.delete(socket)
     if (from !== undefined) this.#provenHosts.add(from)
-    if (lane === 'introduce') {
+    if (channel === 'introduce') {
       // If the sender has not joined a cluster, it cannot be dialled yet. Otherwise its handshake shows that it is
       // running, so connect to it without backoff.
       if (clusterId === null) return
@@ -253,16 +253,16 @@ export class PeerTransport implements Peers, PeerSocketOwner {
     this.#dialing.delete(socket)
     if (isAccepted) this.know(nodeId, address)
     // The peer reconnected, so it has lost the previous connection and all messages in flight on both channels.
-    if (existingLink?.isUp === true && existingLink.channel(lane) !== undefined)
+    if (existingLink?.isUp === true && existingLink.channel(channel) !== undefined)
       existingLink.close('the peer reconnected after losing a connection')
     const link = this.#linkTo({ nodeId, directoryId }, processId ?? null)
     const wasUp = link.isUp
     this.#sockets.set(socket, link)
-    link.put(lane, socket)
+    link.put(channel, socket)
     if (!wasUp && link.isUp) this.#onUp(link)
   }
 
-  onMessage(socket: PeerSocket, subject: PeerSubject, bytes: Uint8Array): void {
+  onMessage(socket: PeerSocket, subject: PeerMessageSubject, bytes: Uint8Array): void {
     const link = this.#sockets.get(socket)
     if (link === null || link === undefined) return
     const refuse = (error: unknown): void => this.#refuseMessage(socket, link.peer, subject, error)
@@ -276,7 +276,7 @@ export class PeerTransport implements Peers, PeerSocketOwner {
   /**
    * Logs an invalid peer message and closes the channel that delivered it. An invalid message never crashes the broker.
    */
-  #refuseMessage(socket: PeerSocket, { nodeId }: Peer, subject: PeerSubject, error: unknown): void {
+  #refuseMessage(socket: PeerSocket, { nodeId }: Peer, subject: PeerMessageSubject, error: unknown): void {
     const refused = ++this.#refusedMessages
     const isRefusal = error instanceof InvalidPeerMessageError
     const why = isRefusal ? error.message : error instanceof Error ? (error.stack ?? error.message) : String(error)
@@ -356,9 +356,9 @@ export class PeerTransport implements Peers, PeerSocketOwner {
       return this.#introduce(address, `node ${nodeId}`)
     }
     if ([...this.#dialing.values()].includes(nodeId)) return
-    for (const lane of CHANNELS) {
-      if (link?.channel(lane) !== undefined) continue
-      const socket = dialPeer(this.#options, this.#self, address, lane, this)
+    for (const channel of CHANNELS) {
+      if (link?.channel(channel) !== undefined) continue
+      const socket = dialPeer(this.#options, this.#self, address, channel, this)
       this.#sockets.set(socket, null)
       this.#dialing.set(socket, nodeId)
     }

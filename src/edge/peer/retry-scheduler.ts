@@ -5,8 +5,9 @@ import type { Clock, Random } from '../../core/ports/index.ts'
 
 const INITIAL_RETRY_DELAY_MS = 100
 /**
- * Maximum delay between connection attempts. A broker that restarts with an empty disk waits `FORMATION_LISTEN_MS`
- * before it forms a new cluster. This delay must be much shorter, so that its old cluster contacts it first.
+ * Maximum delay between connection attempts. A broker that restarts with an empty disk waits
+ * `CLUSTER_DISCOVERY_WAIT_MS` before it forms a new cluster. This delay must be much shorter, so that its old cluster
+ * contacts it first.
  */
 export const RETRY_INTERVAL_MS_MAX = 300
 

@@ -3,7 +3,7 @@
 // frame.
 
 import { totalByteLength } from '../../core/base/index.ts'
-import type { PeerSubject } from '../../core/ports/index.ts'
+import type { PeerMessageSubject } from '../../core/ports/index.ts'
 import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './frames.ts'
 import type { PeerHandshake, HandshakeStep } from './trust/handshake.ts'
 import type { FrameCipher } from './trust/frame-cipher.ts'
@@ -24,7 +24,7 @@ export type CompletedHandshake = Extract<HandshakeStep, { kind: 'done' }>
 
 export interface PeerSocketOwner {
   onEstablished(socket: PeerSocket, established: CompletedHandshake): void
-  onMessage(socket: PeerSocket, subject: PeerSubject, bytes: Uint8Array): void
+  onMessage(socket: PeerSocket, subject: PeerMessageSubject, bytes: Uint8Array): void
   /**
    * Called exactly once, even if the handshake never completed. `refused` is the close reason that was received or
    * sent.
@@ -75,7 +75,7 @@ export class PeerSocket {
   }
 
   /** Sends a message. Returns false if the socket is closed, its send buffer is full, or a frame was dropped. */
-  send(subject: PeerSubject, parts: readonly Uint8Array[], nowMs: number): boolean {
+  send(subject: PeerMessageSubject, parts: readonly Uint8Array[], nowMs: number): boolean {
     if (this.#isClosed || this.#raw.bufferedBytes() + totalByteLength(parts) > BUFFERED_BYTES_MAX) return false
     this.#sentAtMs = nowMs
     for (const frame of encodePeerFrames(subject, parts)) {

@@ -7,7 +7,7 @@ import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import type { PushMemberRegistry } from './member/member-registry.ts'
 import type { PushHeartbeatTimer } from './heartbeat-timer.ts'
 import type { SocketFlushScheduler } from './flush-scheduler.ts'
-import type { SlowReaderTracker } from './slow-readers.ts'
+import type { SlowConsumerTracker } from './slow-readers.ts'
 
 export interface PushContext {
   readonly broker: Broker
@@ -17,7 +17,7 @@ export interface PushContext {
   readonly drafts: SharedChunkEncodingResources
   readonly feeds: SharedFeedRegistry
   readonly pulse: PushHeartbeatTimer
-  readonly slow: SlowReaderTracker
+  readonly slow: SlowConsumerTracker
   readonly flushes: SocketFlushScheduler
   readonly heartbeatMs: number
   /** How long a client may read none of the data sent to it before its connection is closed. */

@@ -14,7 +14,7 @@ import {
   encodeRetryEvent,
 } from './messages.ts'
 import { PushQuotaThrottle } from './quota-throttle.ts'
-import type { SlowReader } from './slow-readers.ts'
+import type { SlowConsumerConnection } from './slow-readers.ts'
 import type { PushContext } from './context.ts'
 
 /**
@@ -23,7 +23,7 @@ import type { PushContext } from './context.ts'
  */
 const RECONNECT_DELAY_MS_MIN = 1_000
 
-export class PushEventStream implements SubscriptionSink, SlowReader {
+export class PushEventStream implements SubscriptionSink, SlowConsumerConnection {
   readonly transport = 'sse'
   readonly readable: ReadableStream<Uint8Array>
   readonly #context: PushContext

@@ -8,8 +8,14 @@
 
 import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { GroupsRefusal, MemberPoll, MembershipResult, JoinCommand, Membership } from '../../core/groups/index.ts'
-import type { Caller } from '../auth/index.ts'
+import type {
+  GroupServiceRefusal,
+  MemberPoll,
+  MembershipResult,
+  JoinCommand,
+  Membership,
+} from '../../core/groups/index.ts'
+import type { AuthenticatedCaller } from '../auth/index.ts'
 import type { ClientOp } from './schemas/push-ops.ts'
 import { Problem, readCursor } from '../wire/index.ts'
 import { memberRefusalToProblem } from '../api/groups/index.ts'
@@ -30,8 +36,8 @@ const COORDINATOR_RETRY_INTERVAL_MS = 250
 type CommitOp = Extract<ClientOp, { op: 'commit' }>
 
 export interface GroupMemberMessageSink extends SubscriptionSink {
-  sendAssigned(to: ActiveSubscription, places: readonly AssignedPartitionOffset[], generation: number): void
-  sendRevoked(to: ActiveSubscription, places: readonly MemberPartition[], generation: number): void
+  sendAssigned(to: ActiveSubscription, partitions: readonly AssignedPartitionOffset[], generation: number): void
+  sendRevoked(to: ActiveSubscription, partitions: readonly MemberPartition[], generation: number): void
   /** Called when the group has removed the member. */
   fenced(to: PushGroupMember, problem: Problem): void
 }
@@ -131,7 +137,7 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /** Commits the client's offsets. Resolves to null on success, or to the error. */
-  commit(op: CommitOp, caller: Caller): Promise<Problem | null> {
+  commit(op: CommitOp, caller: AuthenticatedCaller): Promise<Problem | null> {
     const committing = this.#commitNow(op, caller)
     this.#commits = committing.then(
       () => {},
@@ -289,7 +295,7 @@ export class PushGroupMember implements ActiveSubscription {
     if (this.#isTooLarge) return false
     this.#owesPosition = false
     this.#credit?.spend(chunk.recordCount, bytes)
-    this.#context.broker.traffic.recordFetch('ws', chunk.topic, chunk.recordCount, bytes)
+    this.#context.broker.throughput.recordFetch('ws', chunk.topic, chunk.recordCount, bytes)
     this.#bytesSinceYield += bytes
     return true
   }
@@ -316,9 +322,9 @@ export class PushGroupMember implements ActiveSubscription {
    * `rebalanceMs`. The new owners of those partitions wait for this.
    */
   async #revokeAndAwaitRelease({ member }: Membership): Promise<void> {
-    const places = this.#assigned.revoke(member.revoke)
-    if (places.length === 0 || this.#isClosed) return
-    this.#outlet.sendRevoked(this, places, member.generation)
+    const partitions = this.#assigned.revoke(member.revoke)
+    if (partitions.length === 0 || this.#isClosed) return
+    this.#outlet.sendRevoked(this, partitions, member.generation)
     if (!this.#assigned.isRevokedFullyCommitted) await new Promise<void>((resolve) => (this.#onReleased = resolve))
     this.#onReleased = null
     this.#assigned.releaseRevoked()
@@ -326,7 +332,7 @@ export class PushGroupMember implements ActiveSubscription {
 
   // --- Client requests ---
 
-  async #commitNow({ cursor = '', offsets = [] }: CommitOp, caller: Caller): Promise<Problem | null> {
+  async #commitNow({ cursor = '', offsets = [] }: CommitOp, caller: AuthenticatedCaller): Promise<Problem | null> {
     const positions = cursor === '' ? [] : readCursor(cursor)
     if (positions instanceof Problem) return positions
     if (this.#join.topics.length > 1 && positions.some(({ topicId }) => topicId === null)) {
@@ -388,7 +394,7 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /** Handles an error from the group by waiting before a retry, ending the subscription, or fencing the member. */
-  async #handleGroupError(refusal: GroupsRefusal): Promise<void> {
+  async #handleGroupError(refusal: GroupServiceRefusal): Promise<void> {
     if (this.#isClosed) return
     switch (refusal.kind) {
       case 'closing':
@@ -409,7 +415,7 @@ export class PushGroupMember implements ActiveSubscription {
     }
   }
 
-  #problemOf(refusal: GroupsRefusal): Problem {
+  #problemOf(refusal: GroupServiceRefusal): Problem {
     return memberRefusalToProblem(refusal, this.member, this.#context.broker.image)
   }
 
@@ -424,6 +430,6 @@ export class PushGroupMember implements ActiveSubscription {
 }
 
 /** Returns true if the error means that the group has removed the member. */
-function isFencing({ kind }: GroupsRefusal): boolean {
+function isFencing({ kind }: GroupServiceRefusal): boolean {
   return kind === 'unknown-member' || kind === 'unknown-group'
 }

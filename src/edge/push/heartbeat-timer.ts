@@ -2,7 +2,7 @@
 // are spread over buckets so that each tick handles only one bucket. Each tick also checks the slow readers.
 
 import type { Clock } from '../../core/ports/index.ts'
-import type { SlowReaderTracker } from './slow-readers.ts'
+import type { SlowConsumerTracker } from './slow-readers.ts'
 
 /** A subscription whose `beat` method is called once per heartbeat interval. */
 export interface HeartbeatTarget {
@@ -14,12 +14,12 @@ const HEARTBEATS_PER_SLICE = 512
 
 export class PushHeartbeatTimer {
   readonly #clock: Clock
-  readonly #slow: SlowReaderTracker
+  readonly #slow: SlowConsumerTracker
   readonly #buckets: readonly Set<HeartbeatTarget>[]
   #next = 0
   #cancel: (() => void) | null = null
 
-  constructor(clock: Clock, heartbeatMs: number, slow: SlowReaderTracker) {
+  constructor(clock: Clock, heartbeatMs: number, slow: SlowConsumerTracker) {
     this.#clock = clock
     this.#slow = slow
     this.#buckets = Array.from(

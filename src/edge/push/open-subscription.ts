@@ -13,7 +13,7 @@ import { type SubscriptionSink, Subscription } from './subscription.ts'
 import { type ChunkOffsetReset, ChunkReader } from './feed/chunk-reader.ts'
 
 /** Describes the records that a subscription reads. It is a fetch with no end offset. */
-export interface PushRequest extends ReadMode {
+export interface PushSubscriptionRequest extends ReadMode {
   readonly topics: readonly string[]
   /** The partition to read, or null for all partitions of each topic. */
   readonly partition: number | null
@@ -27,7 +27,10 @@ export interface OpenedPushSession {
   readonly resets: readonly ChunkOffsetReset[]
 }
 
-export async function openPushSession(broker: Broker, request: PushRequest): Promise<OpenedPushSession | Problem> {
+export async function openPushSession(
+  broker: Broker,
+  request: PushSubscriptionRequest,
+): Promise<OpenedPushSession | Problem> {
   const { start } = request
   const opened = await broker.openFetch(toFetchRequest(request, start))
   if (!(opened instanceof FetchSession)) return refusalToProblem(opened)
@@ -47,7 +50,7 @@ export function createSubscription(
   context: PushContext,
   outlet: SubscriptionSink,
   { name, credit }: { name: string; credit: SubscriptionCredit | null },
-  request: PushRequest,
+  request: PushSubscriptionRequest,
   opened: OpenedPushSession,
 ): Subscription {
   const reader = new ChunkReader(context.drafts, opened.session, request.tags, {
@@ -58,13 +61,19 @@ export function createSubscription(
 }
 
 /** Returns a key that is equal for subscriptions that read the same partitions with the same filter and read mode. */
-function readKey({ partition, tags, isNearest, isUncommitted }: PushRequest, { session }: OpenedPushSession): string {
+function readKey(
+  { partition, tags, isNearest, isUncommitted }: PushSubscriptionRequest,
+  { session }: OpenedPushSession,
+): string {
   const ids = new Set(session.positions.map(({ topic }) => topic.id))
   const wanted = tags === null ? null : [...tags].sort()
   return JSON.stringify([[...ids], partition, wanted, isNearest, isUncommitted])
 }
 
-function toFetchRequest({ topics, partition, isNearest, isUncommitted }: PushRequest, start: FetchStart): FetchRequest {
+function toFetchRequest(
+  { topics, partition, isNearest, isUncommitted }: PushSubscriptionRequest,
+  start: FetchStart,
+): FetchRequest {
   return { topics, partition, start, until: null, clamp: true, isStanding: true, isNearest, isUncommitted }
 }
 

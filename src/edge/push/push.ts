@@ -1,10 +1,10 @@
 // Serves push delivery over WebSockets and event streams, which share one set of feeds. The HTTP server routes the
 // relevant requests here.
 
-import { BrokenInvariant, limits, yieldToEventLoop } from '../../core/base/index.ts'
+import { InvariantViolationError, limits, yieldToEventLoop } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { Clock, Events, Meter } from '../../core/ports/index.ts'
-import type { AuditLog, Caller, RequestAuthenticator } from '../auth/index.ts'
+import type { Clock, EventLogger, Meter } from '../../core/ports/index.ts'
+import type { AuditLog, AuthenticatedCaller, RequestAuthenticator } from '../auth/index.ts'
 import {
   fetchSessionCursor,
   COMMON_RESPONSE_HEADERS,
@@ -15,12 +15,12 @@ import {
 } from '../wire/index.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
-import { openPushSession, type PushRequest, createSubscription } from './open-subscription.ts'
+import { openPushSession, type PushSubscriptionRequest, createSubscription } from './open-subscription.ts'
 import { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import { PushMemberRegistry } from './member/member-registry.ts'
 import { PushHeartbeatTimer } from './heartbeat-timer.ts'
 import { SocketFlushScheduler } from './flush-scheduler.ts'
-import { SlowReaderTracker } from './slow-readers.ts'
+import { SlowConsumerTracker } from './slow-readers.ts'
 import { createWebSocketSettings } from './socket/socket-settings.ts'
 import { PushSocket } from './socket/socket.ts'
 import { negotiateSubprotocol } from './socket/upgrade.ts'
@@ -40,11 +40,11 @@ export interface PushServerOptions {
   readonly heartbeatMs: number
   /** A socket is closed if it receives nothing, not even a pong, for this many seconds. Bun requires at least 8. */
   readonly idleS: number
-  readonly events: Events
+  readonly events: EventLogger
 }
 
 export interface PushSocketData {
-  readonly caller: Caller
+  readonly caller: AuthenticatedCaller
   socket: PushSocket | null
 }
 
@@ -81,7 +81,7 @@ export class PushServer {
     const { broker, gate, audit = null, clock, meter, nodeId, slowMs, heartbeatMs } = options
     this.#options = options
     const turn = (): Promise<void> => yieldToEventLoop(clock)
-    const slow = new SlowReaderTracker(limits.PUSH_BUFFERED_BYTES_MAX)
+    const slow = new SlowConsumerTracker(limits.PUSH_BUFFERED_BYTES_MAX)
     this.#context = {
       broker,
       gate,
@@ -120,7 +120,7 @@ export class PushServer {
    */
   upgrade(
     request: Request,
-    caller: Caller,
+    caller: AuthenticatedCaller,
     offeredProtocols: string | undefined,
     server: PushUpgradeServer,
   ): Problem | null {
@@ -137,7 +137,11 @@ export class PushServer {
    * Opens an event stream. Returns its response, or an error to send as an ordinary HTTP response. `onEnd` is called
    * when the stream ends or fails to open.
    */
-  async stream(pushRequest: PushRequest, caller: Caller, onEnd: () => void): Promise<Response | Problem> {
+  async stream(
+    pushRequest: PushSubscriptionRequest,
+    caller: AuthenticatedCaller,
+    onEnd: () => void,
+  ): Promise<Response | Problem> {
     const refusal = this.#checkAdmission()
     const opened = refusal ?? (await openPushSession(this.#options.broker, pushRequest))
     if (opened instanceof Problem) {
@@ -271,12 +275,12 @@ function toStreamResponse(stream: PushEventStream, extraHeaders: Readonly<Record
   return new Response(stream.readable, { headers: { ...EVENT_STREAM_HEADERS, ...extraHeaders } })
 }
 
-function reportPushFailure(events: Events, error: unknown): void {
+function reportPushFailure(events: EventLogger, error: unknown): void {
   events.error('push-failed', { error: error instanceof Error ? (error.stack ?? error.message) : String(error) })
   // Rethrow outside the connection's error handling, so that a broken invariant stops the process.
-  if (error instanceof BrokenInvariant) queueMicrotask(() => raise(error))
+  if (error instanceof InvariantViolationError) queueMicrotask(() => raise(error))
 }
 
-function raise(error: BrokenInvariant): never {
+function raise(error: InvariantViolationError): never {
   throw error
 }

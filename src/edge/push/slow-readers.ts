@@ -2,17 +2,17 @@
 // them. If the limit is exceeded, the connection that has been slow the longest is closed, without waiting for its
 // `slowMs` timeout.
 
-export interface SlowReader {
+export interface SlowConsumerConnection {
   /** Checks the reader's timeout. Called on every heartbeat timer tick until the reader is removed. */
   checkTimeout(nowMs: number): void
   /** Closes the connection and removes it from the tracker. */
   disconnect(): void
 }
 
-export class SlowReaderTracker {
+export class SlowConsumerTracker {
   readonly #bytesMax: number
   /** Bytes buffered for each reader at the time it became slow, oldest first. */
-  readonly #bufferedBytes = new Map<SlowReader, number>()
+  readonly #bufferedBytes = new Map<SlowConsumerConnection, number>()
   #bytes = 0
 
   constructor(bytesMax: number) {
@@ -30,7 +30,7 @@ export class SlowReaderTracker {
   /**
    * Adds a reader that has become slow, then disconnects the oldest slow readers until the total is within the limit.
    */
-  add(reader: SlowReader, bytes: number): void {
+  add(reader: SlowConsumerConnection, bytes: number): void {
     this.#bufferedBytes.set(reader, bytes)
     this.#bytes += bytes
     for (const oldest of this.#bufferedBytes.keys()) {
@@ -40,7 +40,7 @@ export class SlowReaderTracker {
   }
 
   /** Removes a reader that has caught up or has been closed. */
-  delete(reader: SlowReader): void {
+  delete(reader: SlowConsumerConnection): void {
     this.#bytes -= this.#bufferedBytes.get(reader) ?? 0
     this.#bufferedBytes.delete(reader)
   }

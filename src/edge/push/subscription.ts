@@ -201,7 +201,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     }
     this.#owesPosition = false
     this.#credit?.spend(chunk.recordCount, bytes)
-    this.#context.broker.traffic.recordFetch(this.#outlet.transport, chunk.topic, chunk.recordCount, bytes)
+    this.#context.broker.throughput.recordFetch(this.#outlet.transport, chunk.topic, chunk.recordCount, bytes)
     this.#bytesSinceYield += bytes
     return true
   }

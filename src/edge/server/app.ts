@@ -4,7 +4,7 @@
 // Every request passes through the same stages: the Host and Origin checks, authorization, forwarding to the
 // responsible leader in a cluster, and the route handler.
 
-import { Budget, limits } from '../../core/base/index.ts'
+import { WeightedSemaphore, limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Meter } from '../../core/ports/index.ts'
 import { type LimitsView, limitsView, Problem, RecordsJsonWriter } from '../wire/index.ts'
@@ -18,7 +18,7 @@ import {
   DeadlineList,
   BodyKindCache,
   type HttpRequestContext,
-  type Connection,
+  type ServerConnectionControls,
   type RequestHeaderMap,
   type PushUpgradeHandler,
   ResponseBufferPool,
@@ -66,7 +66,7 @@ export interface HttpAppOptions extends AdmissionDeps {
   readonly log: RequestLog
   /** Absent if tracing is disabled. */
   readonly tracer?: Tracer | null | undefined
-  readonly askPeer?: PeerRequestSender | undefined
+  readonly sendPeerRequest?: PeerRequestSender | undefined
   /** Called for unexpected errors. A broken invariant stops the broker. */
   onFailure(error: unknown, requestId?: string): void
 }
@@ -80,7 +80,7 @@ export interface RequestMetricsRecorder {
 }
 
 export interface HttpApplication {
-  fetch(request: Request, connection?: Connection | null): Response | Promise<Response>
+  fetch(request: Request, connection?: ServerConnectionControls | null): Response | Promise<Response>
   /** Builds the response for a request that failed with an unexpected error. */
   failed(error: unknown): Response
   /** Prepares for broker shutdown by stopping uploads and forwarded requests. See `RequestBodyReader`. */
@@ -105,35 +105,36 @@ class HttpApp implements HttpApplication {
     const { uploads, lingerMs, heartbeatMs, push } = options
     const deadlines = new DeadlineList()
     const buffers = new ResponseBufferPool()
-    const room = new BodyMemoryBudget(deadlines)
+    const bodyMemory = new BodyMemoryBudget(deadlines)
     this.#broker = broker
     this.#options = options
     this.#admission = new AdmissionController(options, () => broker.isStandalone)
     this.#bodies = new RequestBodyReader(deadlines, uploads)
     this.#forwarder = new RequestForwarder(broker, {
       bodies: this.#bodies,
-      room,
+      bodyMemory: bodyMemory,
       deadlines,
       gate: options.gate,
       tlsOfClient: options.tlsOfClient,
-      askPeer: options.askPeer,
+      sendPeerRequest: options.sendPeerRequest,
     })
     this.#responses = new ResponseMemoryBudget(buffers, () => push.streamCount)
-    const askOther: RouteContext['data']['forwardToBroker'] = (...asked) => this.#forwarder.queryBroker(...asked)
+    const forwardToBroker: RouteContext['data']['forwardToBroker'] = (...forwarded) =>
+      this.#forwarder.queryBroker(...forwarded)
     this.#context = {
       data: {
         broker,
         authenticator: options.gate,
         bodies: this.#bodies,
         kinds: new BodyKindCache(),
-        bodyMemory: room,
+        bodyMemory: bodyMemory,
         records: new RecordsJsonWriter(broker.codec),
         buffers,
         responseMemory: this.#responses,
-        searches: new Budget('searches', limits.SEARCHES_MAX),
+        searches: new WeightedSemaphore('searches', limits.SEARCHES_MAX),
         lingerMs,
         heartbeatMs,
-        forwardToBroker: askOther,
+        forwardToBroker: forwardToBroker,
         onFailure: (error) => options.onFailure(error),
       },
       control: {
@@ -144,19 +145,19 @@ class HttpApp implements HttpApplication {
         version: options.version,
         limits: limitsView({ ...uploads, lingerMs, partitionsMax: broker.partitionsMax, ...options.limits }),
         monitor: options.monitor,
-        forwardToBroker: askOther,
+        forwardToBroker: forwardToBroker,
         metrics: (accept) => options.metrics(accept),
       },
       push,
     }
     registerPoolGauges(options.meter, 'answers', limits.ANSWER_BYTES_MAX, () => this.#responses.usedBytes)
     // Small and large request bodies have separate memory budgets. A body is rejected if its budget is exhausted.
-    const [small, large] = room.budgets
+    const [small, large] = bodyMemory.budgets
     registerPoolGauges(options.meter, 'small-bodies', small.limit, () => small.used)
     registerPoolGauges(options.meter, 'bodies', large.limit, () => large.used)
   }
 
-  fetch(request: Request, connection: Connection | null = null): Response | Promise<Response> {
+  fetch(request: Request, connection: ServerConnectionControls | null = null): Response | Promise<Response> {
     const startedMs = performance.now()
     const options = this.#options
     const { counts, hostOriginGuard } = options
@@ -179,10 +180,10 @@ class HttpApp implements HttpApplication {
     try {
       const refusal = hostOriginGuard.checkRequest(request, headers)
       const unauthorized = denied === null ? null : requestInfo
-      const answer = refusal === null ? this.#dispatch(found, call, unauthorized) : this.#rejectByGuard(call, refusal)
-      return answer instanceof Promise
-        ? this.#completeAsync(answer, found, call, startedMs)
-        : this.#complete(answer, found, call, startedMs)
+      const response = refusal === null ? this.#dispatch(found, call, unauthorized) : this.#rejectByGuard(call, refusal)
+      return response instanceof Promise
+        ? this.#completeAsync(response, found, call, startedMs)
+        : this.#complete(response, found, call, startedMs)
     } catch (error) {
       return this.#complete(this.failed(error, call), found, call, startedMs)
     }
@@ -195,11 +196,11 @@ class HttpApp implements HttpApplication {
   failed(error: unknown, call: HttpRequestContext | null = null): Response {
     const requestId = this.#options.log.idOf(call ?? { headers: {} })
     this.#options.onFailure(error, requestId)
-    const answer = problemResponse(
+    const response = problemResponse(
       new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
     )
-    answer.headers.set(REQUEST_ID_HEADER, requestId)
-    return answer
+    response.headers.set(REQUEST_ID_HEADER, requestId)
+    return response
   }
 
   stop(drainMs: number): void {
@@ -208,14 +209,14 @@ class HttpApp implements HttpApplication {
   }
 
   async #completeAsync(
-    answer: Promise<Response>,
+    reply: Promise<Response>,
     found: RouteMatch | null,
     call: HttpRequestContext,
     startedMs: number,
   ): Promise<Response> {
     let response: Response
     try {
-      response = await answer
+      response = await reply
     } catch (error) {
       response = this.failed(error, call)
     }
@@ -317,14 +318,14 @@ class HttpApp implements HttpApplication {
 
   /** Routes a request in a cluster, forwarding it if another broker leads the resource. */
   async #routeInCluster(route: Route, address: RouteParams, call: HttpRequestContext): Promise<Response> {
-    const asked = this.#forwarder.forwardIfRemote(route, address, call)
-    const answer = asked instanceof Promise ? await asked : asked
-    if (answer instanceof Response) return answer
+    const forwarded = this.#forwarder.forwardIfRemote(route, address, call)
+    const response = forwarded instanceof Promise ? await forwarded : forwarded
+    if (response instanceof Response) return response
     return this.#forwarder.finalizeLocalResponse(
       route,
       address,
       call,
-      await route.handle(this.#context, address, answer),
+      await route.handle(this.#context, address, response),
     )
   }
 

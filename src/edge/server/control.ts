@@ -24,19 +24,19 @@ export function createControlHandler(operation: ControlOperation): Route['handle
 async function runOperation(
   operation: ControlOperation,
   known: readonly string[],
-  { data: { bodies, bodyMemory: room }, control }: RouteContext,
+  { data: { bodies, bodyMemory }, control }: RouteContext,
   address: RouteParams,
   { request, caller, headers, queryText, connection }: HttpRequestContext,
 ): Promise<Response> {
   const declared = parseContentLength(headers['content-length'])
   const query = QueryParams.parse(queryText, known)
   if (query instanceof Problem) return bodies.refuse(request, declared, query)
-  const share = room.reserve()
+  const share = bodyMemory.reserve()
   try {
     const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
     if (body instanceof Problem) return await bodies.refuse(request, declared, body)
-    const fault = validateBody(operation, headers, body)
-    if (fault !== null) return problemResponse(fault)
+    const error = validateBody(operation, headers, body)
+    if (error !== null) return problemResponse(error)
     const response = await operation.run(control, { address, caller, query, headers, body, request, connection })
     return operation.method === 'HEAD' ? new Response(null, response) : response
   } finally {

@@ -184,8 +184,12 @@ function collectProblemCodes(
  * Adds one error response per HTTP status, listing all codes with that status. All use the same schema, so that
  * generated clients have a single error type.
  */
-function withErrorResponses(answers: Responses, problems: readonly ProblemCode[], isHead: boolean): Responses {
-  const responses = { ...answers }
+function withErrorResponses(
+  declaredResponses: Responses,
+  problems: readonly ProblemCode[],
+  isHead: boolean,
+): Responses {
+  const responses = { ...declaredResponses }
   const codesByStatus = new Map<number, ProblemCode[]>()
   for (const code of problems) {
     const { status } = problemCodes[code]

@@ -3,7 +3,7 @@
 // A client can supply its own id. Otherwise, error responses and logged requests get an id of the form
 // `<broker>-<start>-<number>`. Other successful requests get none, to avoid the overhead.
 
-import type { Events } from '../../core/ports/index.ts'
+import type { EventLogger } from '../../core/ports/index.ts'
 import type { Config } from '../config.ts'
 import type { HttpRequestContext } from '../http/index.ts'
 import type { RouteMatch } from './route.ts'
@@ -12,7 +12,7 @@ export const REQUEST_ID_HEADER = 'naru-request-id'
 const CLIENT_REQUEST_ID_PATTERN = /^[A-Za-z0-9._-]{1,64}$/
 
 export class RequestLog {
-  readonly #events: Events
+  readonly #events: EventLogger
   readonly #mode: Config['accessLog']
   readonly #slowMs: number
   readonly #prefix: string
@@ -20,7 +20,7 @@ export class RequestLog {
 
   constructor(
     nodeId: number,
-    events: Events,
+    events: EventLogger,
     { accessLog, slowRequestMs }: Pick<Config, 'accessLog' | 'slowRequestMs'>,
   ) {
     this.#events = events

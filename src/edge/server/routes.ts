@@ -175,8 +175,8 @@ function handleAtomicProduce(
 
 /** Returns a function that serves a document. The document is generated on the first request and then cached. */
 function lazyDocumentResponse(text: () => string): () => Response {
-  let made: Uint8Array | null = null
-  return () => bodyResponse((made ??= new TextEncoder().encode(text())), 'application/json')
+  let cached: Uint8Array | null = null
+  return () => bodyResponse((cached ??= new TextEncoder().encode(text())), 'application/json')
 }
 
 function documentHandler(text: () => string): Route['handle'] {

@@ -5,16 +5,16 @@
 // The port opens before the broker is ready, because other brokers use the same port during startup. Until then,
 // clients receive a `loading` error.
 
-import { BrokenInvariant } from '../../core/base/index.ts'
+import { InvariantViolationError } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { Events, Meter } from '../../core/ports/index.ts'
+import type { EventLogger, Meter } from '../../core/ports/index.ts'
 import type { Config } from '../config.ts'
 import { type LimitsView, Problem } from '../wire/index.ts'
 import { urlPathStartIndex } from './router.ts'
 import {
   jsonResponse,
   problemResponse,
-  type Connection,
+  type ServerConnectionControls,
   type RequestHeaderMap,
   type PushUpgradeHandler,
   type ProcessMonitor,
@@ -31,7 +31,7 @@ import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 
 export interface HttpServerDeps extends AdmissionDeps {
-  readonly events: Events
+  readonly events: EventLogger
   /** Request metrics, updated when a request reaches the broker and when it completes. */
   readonly counts: RequestMetricsRecorder
   readonly meter: Meter
@@ -43,7 +43,7 @@ export interface HttpServerDeps extends AdmissionDeps {
   readonly limits: LimitsView
   /** Null if TLS is disabled. */
   readonly certificates: ActiveTlsCertificates | null
-  readonly askPeer?: PeerRequestSender | undefined
+  readonly sendPeerRequest?: PeerRequestSender | undefined
   readonly tracer?: Tracer | null
 }
 
@@ -99,7 +99,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     monitor: deps.monitor,
     metrics: (accept) => deps.metrics(accept),
     tlsOfClient: () => deps.certificates?.clientTls,
-    askPeer: deps.askPeer,
+    sendPeerRequest: deps.sendPeerRequest,
     log: new RequestLog(broker.identity.nodeId, deps.events, config),
     tracer: deps.tracer,
     onFailure(error, requestId) {
@@ -108,7 +108,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
         error: error instanceof Error ? (error.stack ?? error.message) : String(error),
       })
       // Rethrow outside the request handler, so that the error terminates the process.
-      if (error instanceof BrokenInvariant) queueMicrotask(() => raise(error))
+      if (error instanceof InvariantViolationError) queueMicrotask(() => raise(error))
     },
   })
 }
@@ -118,9 +118,9 @@ export interface HttpListenOptions {
   readonly websocket: Bun.WebSocketHandler<unknown>
   readonly peerPath: string
   /** Upgrades another broker's request on `peerPath` to a WebSocket. Returns null on success. */
-  upgradePeer(request: Request, connection: Connection): Problem | null
+  upgradePeer(request: Request, connection: ServerConnectionControls): Problem | null
   /** Called for every client request. Returns an error if its connection must be closed, otherwise null. */
-  checkConnection(request: Request, connection: Connection): Problem | null
+  checkConnection(request: Request, connection: ServerConnectionControls): Problem | null
   /** Explains why the start is blocked and how to unblock it. Returns null if the start needs no intervention. */
   startBlocker?(): string | null
   readonly certificates: ActiveTlsCertificates | null
@@ -143,7 +143,7 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       return gate.requiresCredentials || (!gate.isOpen && headers['authorization'] !== undefined)
     },
   })
-  const peer = (request: Request, connection: Connection): Response => {
+  const peer = (request: Request, connection: ServerConnectionControls): Response => {
     const refusal = guard.checkPeerRequest(request, headersOf(request)) ?? listening.upgradePeer(request, connection)
     return refusal === null ? new Response(null) : problemResponse(refusal)
   }
@@ -219,6 +219,6 @@ function headersOf(request: Request): RequestHeaderMap {
   return request.headers.toJSON() as RequestHeaderMap
 }
 
-function raise(error: BrokenInvariant): never {
+function raise(error: InvariantViolationError): never {
   throw error
 }

@@ -8,9 +8,9 @@ import { Problem } from './problems/problem.ts'
 export interface ResourceOwner {
   readonly principal: string
   /** Returns this caller's proof for a resource. Empty if callers are not distinguished. */
-  proofOf(thing: string): string
+  proofOf(subject: string): string
   /** Whether the proof was issued to this caller for the resource. Always true if access is open. */
-  verifyProof(thing: string, proof: string): boolean
+  verifyProof(subject: string, proof: string): boolean
 }
 
 /** The regular expression source that matches an ownership proof. */

@@ -20,7 +20,7 @@ export { type InflatedBatch, RecordsJsonWriter, type RecordsWriteOptions } from 
 export { produceResultFields, partialProduceProblem } from './produce-result.ts'
 export {
   findingView,
-  type FindingView,
+  type HealthFindingView,
   healthReport,
   HealthReportSchema,
   type HealthReportView,

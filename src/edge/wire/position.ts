@@ -8,7 +8,7 @@
 // Unix seconds and a time without a zone are both rejected, with a suggested correction.
 
 import { limits } from '../../core/base/index.ts'
-import type { FetchStart, FetchUntil } from '../../core/contracts/index.ts'
+import type { FetchStart, FetchEndBound } from '../../core/contracts/index.ts'
 import { readCursor } from './cursor.ts'
 import { parseDurationMs } from './duration-size.ts'
 import { Problem } from './problems/problem.ts'
@@ -51,7 +51,7 @@ export function parseStartParameter(
   return malformed(parameter)
 }
 
-export function parseUntilPosition(text: string, nowMs: number): FetchUntil | Problem {
+export function parseUntilPosition(text: string, nowMs: number): FetchEndBound | Problem {
   if (text === 'latest') return { kind: 'latest' }
   if (text.startsWith('@')) {
     const ms = parseTimeParam(text.slice(1), nowMs, 'until')

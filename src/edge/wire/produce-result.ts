@@ -3,7 +3,7 @@
 
 import type { TopicId } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { PartitionResult } from '../../core/contracts/index.ts'
+import type { PartitionProduceResult } from '../../core/contracts/index.ts'
 import type { ProduceOutcome } from '../../core/produce/index.ts'
 import { writeCursor } from './cursor.ts'
 import type { RequestOutcome, Problem } from './problems/problem.ts'
@@ -20,7 +20,7 @@ export function produceResultFields(broker: Broker, { topic, partitions }: Produ
  * Fast path for the common single-partition result. It formats the offset only once if the base and last offsets are
  * equal.
  */
-function singlePartitionFields(broker: Broker, topicId: TopicId, result: PartitionResult): string {
+function singlePartitionFields(broker: Broker, topicId: TopicId, result: PartitionProduceResult): string {
   const { partition, baseOffset, lastOffset, count, appendedAt } = result
   const epoch = broker.route(topicId)?.leaderEpoch(partition)
   const base = String(baseOffset)
@@ -30,7 +30,7 @@ function singlePartitionFields(broker: Broker, topicId: TopicId, result: Partiti
   return `"partitions":[{${where}}],"cursor":"${topicId}_${partition}.${next}"`
 }
 
-function partitionText(result: PartitionResult): string {
+function partitionText(result: PartitionProduceResult): string {
   const { partition, baseOffset, lastOffset, count, appendedAt } = result
   return `{"partition":${partition},"baseOffset":${baseOffset},"lastOffset":${lastOffset},"count":${count},"appendedAt":${appendedAt}}`
 }
@@ -39,7 +39,7 @@ function partitionText(result: PartitionResult): string {
  * Returns the cursor after the last stored record of each written partition. If nothing was stored, returns the start
  * of the topic.
  */
-function cursorAfter(broker: Broker, topicId: TopicId, partitions: readonly PartitionResult[]): string {
+function cursorAfter(broker: Broker, topicId: TopicId, partitions: readonly PartitionProduceResult[]): string {
   const route = broker.route(topicId)
   if (partitions.length === 0) return `${topicId}_0.${route?.replica(0)?.startOffset ?? 0}`
   return writeCursor(
@@ -61,23 +61,23 @@ export interface FirstUnacceptedRecord {
 }
 
 /**
- * Adds the records stored before a failure to its problem. `kept` counts only records stored by this request, so
+ * Adds the records stored before a failure to its problem. `storedCount` counts only records stored by this request, so
  * duplicates from an earlier attempt do not make the outcome partial.
  */
 export function partialProduceProblem(
   broker: Broker,
   problem: Problem,
   outcome: ProduceOutcome | null,
-  kept: number,
+  storedCount: number,
   first: FirstUnacceptedRecord,
 ): Problem {
   const position = {
     ...(first.record === null ? null : { firstUnacceptedRecord: first.record }),
     ...(first.line === null ? null : { firstUnacceptedLine: first.line }),
   }
-  if (outcome === null || kept === 0) return problem.with(outcome === null ? {} : position)
+  if (outcome === null || storedCount === 0) return problem.with(outcome === null ? {} : position)
   const { topic, partitions } = outcome
   const reportedOutcome: RequestOutcome = problem.outcome === 'unknown' ? 'unknown' : 'partial'
   const cursor = cursorAfter(broker, topic.id, partitions)
-  return problem.with({ topic: topic.name, accepted: kept, ...position, partitions, cursor }, reportedOutcome)
+  return problem.with({ topic: topic.name, accepted: storedCount, ...position, partitions, cursor }, reportedOutcome)
 }

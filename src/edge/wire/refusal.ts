@@ -336,12 +336,12 @@ const problemCodeByBodyError: Readonly<Record<BodyValidationError['code'], Probl
  * Converts a body validation error to a problem. For a streamed body, the caller adds the records stored before the
  * error.
  */
-export function bodyErrorToProblem(fault: BodyValidationError): Problem {
-  const where = fault.line === null ? '' : `line ${fault.line}: `
-  const what = fault.pointer === '' ? fault.message : `${fault.pointer}: ${fault.message}`
-  return new Problem(problemCodeByBodyError[fault.code], where + what, {
-    errors: [{ pointer: fault.pointer, message: fault.message }],
-    ...(fault.line === null ? null : { line: fault.line }),
+export function bodyErrorToProblem(error: BodyValidationError): Problem {
+  const where = error.line === null ? '' : `line ${error.line}: `
+  const what = error.pointer === '' ? error.message : `${error.pointer}: ${error.message}`
+  return new Problem(problemCodeByBodyError[error.code], where + what, {
+    errors: [{ pointer: error.pointer, message: error.message }],
+    ...(error.line === null ? null : { line: error.line }),
   })
 }
 

@@ -17,12 +17,12 @@ export function fetchSessionCursor(session: FetchSession, startOffsets: readonly
 
 function* cursorPositions(session: FetchSession, startOffsets: readonly number[] | null): Iterable<CursorPosition> {
   for (const [i, position] of session.positions.entries()) {
-    const { topic, reader: place, offset } = position
+    const { topic, reader, offset } = position
     // Omit a partition whose leader has not responded yet. It starts at the position given in the request.
-    if (!place.isPositioned) continue
+    if (!reader.isPositioned) continue
     yield {
       topicId: topic.id,
-      partition: place.partition,
+      partition: reader.partition,
       offset,
       epoch: lastReadEpoch(position),
       ...(startOffsets && { read: offset - startOffsets[i] }),
@@ -36,6 +36,6 @@ function* cursorPositions(session: FetchSession, startOffsets: readonly number[]
  */
 export function servingBrokerIds({ positions }: FetchSession): number[] | null {
   if (!positions.some(({ isNearest }) => isNearest)) return null
-  const brokers = new Set(positions.map(({ reader: place }) => place.servedBy).filter((broker) => broker !== null))
+  const brokers = new Set(positions.map(({ reader }) => reader.servedBy).filter((broker) => broker !== null))
   return [...brokers].sort((a, b) => a - b)
 }

@@ -38,8 +38,8 @@ export function parseTransactionId(text: string, holder: ResourceOwner): ParsedT
     return new Problem('unknown-transaction', `This is not a transaction id. Use the id from ${where}.`)
   }
   if (token !== null) {
-    const thing = proofSubject(`${coordinator}-${producerId}-${producerEpoch}-${token}`)
-    if (!holder.verifyProof(thing, proof)) return notOwnerProblem(holder, 'transaction')
+    const subject = proofSubject(`${coordinator}-${producerId}-${producerEpoch}-${token}`)
+    if (!holder.verifyProof(subject, proof)) return notOwnerProblem(holder, 'transaction')
   }
   return {
     coordinator: Number(coordinator),

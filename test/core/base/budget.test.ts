@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'bun:test'
 
-import { Budget } from '../../../src/core/base/index.ts'
+import { WeightedSemaphore } from '../../../src/core/base/index.ts'
 
 describe('Budget', () => {
   test('a memory budget grants reservations up to its limit and rejects those that would exceed it', () => {
-    const budget = new Budget('answers', 10)
+    const budget = new WeightedSemaphore('answers', 10)
     expect(budget.tryTake(6)).toBe(true)
     expect(budget.tryTake(5)).toBe(false)
     expect(budget.tryTake(4)).toBe(true)
@@ -15,7 +15,7 @@ describe('Budget', () => {
   })
 
   test('a memory budget grants a reservation larger than its limit only if nothing else is reserved', () => {
-    const budget = new Budget('answers', 10)
+    const budget = new WeightedSemaphore('answers', 10)
     expect(budget.tryTake(25)).toBe(true)
     expect(budget.tryTake(1)).toBe(false)
     budget.release(25)
@@ -24,7 +24,7 @@ describe('Budget', () => {
   })
 
   test('a memory budget serves waiting callers in FIFO order and rejects new reservations while any caller waits', async () => {
-    const budget = new Budget('answers', 10)
+    const budget = new WeightedSemaphore('answers', 10)
     expect(budget.tryTake(8)).toBe(true)
     const large = budget.wait(9)
     const small = budget.wait(1)
@@ -36,7 +36,7 @@ describe('Budget', () => {
   })
 
   test('a memory budget serves the next waiting caller when the first one cancels its wait', async () => {
-    const budget = new Budget('answers', 10)
+    const budget = new WeightedSemaphore('answers', 10)
     expect(budget.tryTake(8)).toBe(true)
     const large = budget.wait(9)
     const small = budget.wait(1)
@@ -48,7 +48,7 @@ describe('Budget', () => {
   })
 
   test('Budget.take() always reserves the requested amount, even beyond the budget limit', () => {
-    const budget = new Budget('answers', 10)
+    const budget = new WeightedSemaphore('answers', 10)
     budget.take(15)
     expect(budget.tryTake(1)).toBe(false)
     budget.release(15)
@@ -56,7 +56,7 @@ describe('Budget', () => {
   })
 
   test('a memory budget serves a request to enlarge a reservation before new reservations, and lets only one such request wait', async () => {
-    const budget = new Budget('bodies', 10)
+    const budget = new WeightedSemaphore('bodies', 10)
     expect(budget.tryTake(4)).toBe(true)
     expect(budget.tryTake(4)).toBe(true)
     const newcomer = budget.wait(4)
@@ -73,14 +73,14 @@ describe('Budget', () => {
   })
 
   test('a memory budget lets a reservation grow beyond the limit if it is the only reservation', () => {
-    const budget = new Budget('bodies', 10)
+    const budget = new WeightedSemaphore('bodies', 10)
     expect(budget.tryTake(8)).toBe(true)
     expect(budget.tryGrow(8, 8)).toBe(true)
     expect(budget.used).toBe(16)
   })
 
   test('a memory budget lets another caller wait to enlarge its reservation after the first caller cancels its wait', async () => {
-    const budget = new Budget('bodies', 10)
+    const budget = new WeightedSemaphore('bodies', 10)
     expect(budget.tryTake(10)).toBe(true)
     const turn = budget.waitToGrow(5, 1)!
     turn.end()

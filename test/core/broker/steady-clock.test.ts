@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
-import { SteadyClock } from '../../../src/core/broker/steady-clock.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
+import { JumpResistantClock } from '../../../src/core/broker/steady-clock.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { EventRecorder } from '../log/log-rig.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
@@ -11,7 +11,7 @@ const TEN_YEARS_MS = 3_650 * DAY_MS
 function createSteadyClock() {
   const clock = new SimClock()
   const events = new EventRecorder()
-  return { clock, events, believed: new SteadyClock(clock, events) }
+  return { clock, events, believed: new JumpResistantClock(clock, events) }
 }
 
 for (const byMs of [TEN_YEARS_MS, DAY_MS, 2_000, -2_000, -DAY_MS]) {
@@ -74,7 +74,7 @@ test('an append during a brief ten-year clock jump does not affect later timesta
   expect(rig.complaints).toContain('clock-jumped')
   expect(rig.complaints).not.toContain('log-clock-ahead')
   const route = rig.broker.routeOf('t')
-  if (!(route instanceof TopicRoute)) throw new Error(route.kind)
+  if (!(route instanceof TopicRoutingTable)) throw new Error(route.kind)
   const replica = route.replicas[0]
   expect(rig.run(Promise.resolve(replica.offsetAtTime(rig.clock.now() + 1)))).toBe(3)
   rig.pass(3_000_000)

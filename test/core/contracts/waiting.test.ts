@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { FetchWaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
+import { FetchWaitManager, FetchWaitList } from '../../../src/core/contracts/waiting.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
@@ -17,7 +17,7 @@ test.each([
       quietSinceMs: -Infinity,
       afterRound: () => () => {},
     })
-    const rooms = Array.from({ length: partitions }, () => new WaitList())
+    const rooms = Array.from({ length: partitions }, () => new FetchWaitList())
     const wakes = Array.from({ length: 300 }, () => waiting.wait(rooms, Infinity, () => {}))
 
     waiting.wake(rooms[0])

@@ -40,7 +40,7 @@ class FailureDetectorRig {
     return this.bench.image
   }
 
-  controllerGone(nodeId: number): void {
+  onControllerExited(nodeId: number): void {
     this.gone.push(nodeId)
   }
 

@@ -1,9 +1,9 @@
 import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
 import {
-  findCluster,
+  discoverOrFormCluster,
   type ClusterFormationDecision,
-  FORMATION_LISTEN_MS,
+  CLUSTER_DISCOVERY_WAIT_MS,
   type SeedStatus,
 } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -33,13 +33,13 @@ function runFormation({
   const startMs = clock.monotonic()
   const reasons = new Set<string>()
   let formation: ClusterFormationDecision | null = null
-  void findCluster({
+  void discoverOrFormCluster({
     clock,
     processId: 'self',
     seeds: Object.keys(seeds),
     mayForm,
     probe: (address) => Promise.resolve({ ...seeds, ...callers }[address]),
-    callers: () => (clock.monotonic() - startMs < FORMATION_LISTEN_MS - 50 ? [] : Object.keys(callers)),
+    callers: () => (clock.monotonic() - startMs < CLUSTER_DISCOVERY_WAIT_MS - 50 ? [] : Object.keys(callers)),
     onBlocked: (address, why) => reasons.add(`${address}: ${why}`),
   }).then((decided) => (formation = decided))
   for (let step = 0; step < 1_000; step++) {

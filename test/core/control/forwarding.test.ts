@@ -4,14 +4,14 @@ import { describe, expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import type { ClusterCommand } from '../../../src/core/cluster/index.ts'
 import { CommandForwarder } from '../../../src/core/control/forwarding.ts'
-import type { ControllerDecision } from '../../../src/core/control/metadata.ts'
+import type { ControllerCommandResult } from '../../../src/core/control/metadata.ts'
 import { Timers } from '../../../src/core/timers/timers.ts'
-import { type PeerListener, InvalidPeerMessageError, type Peers } from '../../../src/core/ports/index.ts'
+import { type PeerListener, InvalidPeerMessageError, type PeerNetwork } from '../../../src/core/ports/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 const CREATE_TOPIC_COMMAND = { kind: 'create-topic', name: 't' } as const
-const UNKNOWN_TOPIC_DECISION: ControllerDecision = {
+const UNKNOWN_TOPIC_DECISION: ControllerCommandResult = {
   kind: 'decided',
   reply: { kind: 'unknown-topic', name: 't' },
   end: 7,
@@ -37,10 +37,10 @@ class StubCluster {
   }
 }
 
-class StubBroker implements Peers {
+class StubBroker implements PeerNetwork {
   readonly forwarding: CommandForwarder
   readonly decided: ClusterCommand['kind'][] = []
-  script: (ControllerDecision | Promise<ControllerDecision>)[] = [UNKNOWN_TOPIC_DECISION]
+  script: (ControllerCommandResult | Promise<ControllerCommandResult>)[] = [UNKNOWN_TOPIC_DECISION]
   controller: number | null = null
   reachedUpTo = 0
   /** The offset that the metadata image has reached, which may be ahead of the changes applied to replicas. */
@@ -59,7 +59,10 @@ class StubBroker implements Peers {
       timers: new Timers(brokers.clock),
       random: new SimRandom(nodeId, 'forwarding'),
       metadata: this,
-      levels: { decide: () => Promise.resolve({ kind: 'refused', why: 'not-controller' } as const), heard: () => {} },
+      levels: {
+        decide: () => Promise.resolve({ kind: 'refused', why: 'not-controller' } as const),
+        recordBrokerLevel: () => {},
+      },
       quorum: { voters: [], decide: async () => ({ kind: 'refused', why: 'not-controller' }) },
       failures: { checkBroker: () => {}, defersRegistration: () => false },
     })
@@ -73,12 +76,12 @@ class StubBroker implements Peers {
     this.#onController = told
   }
 
-  async decide(command: ClusterCommand): Promise<ControllerDecision> {
+  async decide(command: ClusterCommand): Promise<ControllerCommandResult> {
     this.decided.push(command.kind)
     return this.script.length > 1 ? this.script.shift()! : this.script[0]
   }
 
-  holds(end: number): boolean {
+  includesRecordsBelow(end: number): boolean {
     return end <= this.heldUpTo
   }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import type { ClusterDelta } from '../../../src/core/cluster/index.ts'
 import { MetadataService } from '../../../src/core/control/metadata.ts'
-import { NO_PEERS } from '../../../src/core/ports/index.ts'
+import { NO_PEER_NETWORK } from '../../../src/core/ports/index.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -25,7 +25,7 @@ test('metadata changes that arrive while an earlier change is being applied are 
     replica: replicaIdOf(1, 'folder'),
     joins: false,
     isUsed: false,
-    peers: NO_PEERS,
+    peers: NO_PEER_NETWORK,
     snapshotBytes: 1 << 20,
     halt,
     defaults: { partitions: 1, replicationFactor: 1, config: {} },

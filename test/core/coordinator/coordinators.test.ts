@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { BrokerSettings } from '../../../src/core/broker/index.ts'
 import { MemberPoll } from '../../../src/core/groups/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { GroupRig, formatMemberAssignment, requireMembership } from '../groups/group-rig.ts'
 
@@ -108,7 +108,7 @@ test('when a coordinator loses leadership, its waiting and uncommitted requests 
   const described = rig.broker.groups.describe('g')
   const partition = rig.records('__groups').findIndex((records) => records.some(({ key }) => key === 'group/g'))
   const route = rig.broker.routeOf('__groups')
-  if (!(route instanceof TopicRoute)) throw new Error(route.kind)
+  if (!(route instanceof TopicRoutingTable)) throw new Error(route.kind)
   route.replica(partition)!.stopServing('lead-ended')
   expect(rig.run(heartbeat)).toEqual({ kind: 'not-coordinator', leader: null })
   rig.run(waiting)

@@ -42,7 +42,7 @@ test.each([
       image: { featureLevel: 5, topicNamed: () => topic },
       checkLocalLeadership: () => ({ kind: 'not-leader', leader }),
     },
-    askOther: ({ leader: asked }: { leader: typeof HANGING_BROKER }) =>
+    callRemoteCoordinator: ({ leader: asked }: { leader: typeof HANGING_BROKER }) =>
       asked.nodeId === NEXT_COORDINATOR.nodeId ? Promise.resolve(BEGUN_RESPONSE) : new Promise(() => {}),
   }
   const transactions = new TransactionService(options as unknown as TransactionServiceOptions)

@@ -1,7 +1,7 @@
 // Tests how fetches and queues treat records with a TTL.
 
 import { expect, test } from 'bun:test'
-import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import type { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { validateRecordForTopic } from '../../../src/core/produce/record-refusal.ts'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../queues/queue-rig.ts'
@@ -45,7 +45,7 @@ test('after compaction is enabled on a topic, an expired record removes older re
 })
 
 test('rejects a record with a TTL below feature level 5', () => {
-  const route = startQueueRig().broker.routeOf('jobs') as TopicRoute
+  const route = startQueueRig().broker.routeOf('jobs') as TopicRoutingTable
   const record = new RecordFieldSpans()
   record.ttlMs = MINUTE_MS
   expect(validateRecordForTopic(route, record, 0, 4)).toMatchObject({

@@ -4,14 +4,14 @@ import { StateBatchEncoder } from '../../../src/core/coordinator/state-batch-enc
 import { PartitionStateLog } from '../../../src/core/coordinator/partition-state-log.ts'
 import {
   type DescribedGroup,
-  type GroupsRefusal,
+  type GroupServiceRefusal,
   MemberPoll,
   type MembershipResult,
   type JoinCommand,
   type Membership,
   type OffsetCommit,
 } from '../../../src/core/groups/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { BrokerRig, type DecodedTestRecord, drainFetchSession } from '../../support/broker-rig.ts'
 
@@ -42,7 +42,7 @@ export class GroupRig extends BrokerRig {
     return readAllFromPoll(poll)
   }
 
-  refusedPoll(group: string, member: string, commit: readonly OffsetCommit[] = []): GroupsRefusal {
+  refusedPoll(group: string, member: string, commit: readonly OffsetCommit[] = []): GroupServiceRefusal {
     const poll = this.run(this.broker.groups.poll({ group, member, generation: null, commit, waitMs: 0 }))
     if (poll instanceof MemberPoll) throw new Error('it was not refused')
     return poll
@@ -87,7 +87,7 @@ export class GroupRig extends BrokerRig {
    */
   appendUnchecked(partition: number, key: string, value: string): void {
     const route = this.broker.routeOf('__groups')
-    const replica = route instanceof TopicRoute ? route.replica(partition) : null
+    const replica = route instanceof TopicRoutingTable ? route.replica(partition) : null
     const journal = new PartitionStateLog(
       replica!,
       new StateBatchEncoder(hostCodec, this.clock),

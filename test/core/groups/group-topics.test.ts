@@ -5,13 +5,13 @@
 import { expect, test } from 'bun:test'
 import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
 import { createGroupTopicLookup } from '../../../src/core/groups/group-topics.ts'
-import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
+import type { TopicRouter } from '../../../src/core/replicas/topic-routes.ts'
 
 const TOPIC = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
 
 test('reports no end offset to groups until a new partition leader knows its high watermark', () => {
   const replica = { visibleEnd: 24, highWatermark: 25, isCommitUnknown: true }
-  const routes = { route: () => ({ replica: () => replica }) } as unknown as TopicRoutes
+  const routes = { route: () => ({ replica: () => replica }) } as unknown as TopicRouter
   expect(createGroupTopicLookup(routes, 1).endOffset(TOPIC, 0)).toBe(null)
   replica.isCommitUnknown = false
   expect(createGroupTopicLookup(routes, 1).endOffset(TOPIC, 0)).toBe(24)

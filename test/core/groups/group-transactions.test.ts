@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import {
-  type GroupsRefusal,
+  type GroupServiceRefusal,
   MemberPoll,
   type GroupTransaction,
   type OffsetCommit,
@@ -32,7 +32,8 @@ function addPendingOffsets(
   offsets: readonly OffsetCommit[],
 ): string {
   const transaction = transactionOf(producerId)
-  return rig.run(rig.broker.groups.hold({ group: 'g', member, generation: null, offsets, transaction })).kind
+  return rig.run(rig.broker.groups.commitPendingOffsets({ group: 'g', member, generation: null, offsets, transaction }))
+    .kind
 }
 
 function resolvePendingOffsets(rig: GroupRig, producerId: number, isCommitted: boolean): string {
@@ -57,7 +58,7 @@ test.each([
     rig.poll('g', 'a')
     const poll = openPoll(rig, 'b')
     expect(poll.session.positions).toEqual([])
-    expect(poll.undecided as GroupsRefusal).toMatchObject({ kind: 'offsets-pending', partition: 1 })
+    expect(poll.undecided as GroupServiceRefusal).toMatchObject({ kind: 'offsets-pending', partition: 1 })
     const woken = poll.session.wait(rig.broker.monotonicMs() + 30_000)
     const before = rig.broker.monotonicMs()
     expect(resolvePendingOffsets(rig, 7, isCommitted)).toBe('settled')
@@ -117,7 +118,9 @@ test('transactional offsets that reach a group after their transaction has ended
   const { id: topicId } = rig.broker.image.topicNamed('orders')!
   const late = { group: 'g', member: null, generation: null, offsets: [{ topicId, partition: 0, nextOffset: 1 }] }
   const { producerId, producerEpoch } = id
-  expect(rig.run(groups.hold({ ...late, transaction: { producerId, producerEpoch, coordinator } })).kind).toBe('held')
+  expect(
+    rig.run(groups.commitPendingOffsets({ ...late, transaction: { producerId, producerEpoch, coordinator } })).kind,
+  ).toBe('held')
   expect(rig.commit('g', null, [{ topicId, partition: 0, nextOffset: 0 }])).toBe('offsets-pending')
   rig.pass(1_000)
   expect(rig.commit('g', null, [{ topicId, partition: 0, nextOffset: 0 }])).toBe('committed')

@@ -134,10 +134,10 @@ test("the health check reports partition-hot for a partition that gets most of i
     records('even', [2_000, 2_100, 2_000, 1_900])
     records('quiet', [0, 500, 0, 0])
     rig.pass(MINUTE_MS)
-    rig.run(broker.sampleTraffic())
+    rig.run(broker.sampleThroughput())
     return found()
   }
-  rig.run(broker.sampleTraffic())
+  rig.run(broker.sampleThroughput())
   const seen = Array.from({ length: 6 }, minute)
   expect(seen.slice(0, 2)).toEqual([[], []])
   expect(seen.at(-1)).toEqual([
@@ -148,12 +148,12 @@ test("the health check reports partition-hot for a partition that gets most of i
 test('computes topic rates between two samples and drops the counters when the topic is deleted', () => {
   const { rig } = rigWithHealth()
   const { broker } = rig.create('orders', 1)
-  const sample = (): void => rig.run(broker.sampleTraffic())
+  const sample = (): void => rig.run(broker.sampleThroughput())
   const rates = () => broker.statsOf(broker.image.topicNamed('orders')!).rates
   rig.produce('orders', ['before the first sample'])
   sample()
   rig.produce('orders', ['a', 'b', 'c', 'd'])
-  broker.traffic.recordFetch('poll', 'orders', 6, 300)
+  broker.throughput.recordFetch('poll', 'orders', 6, 300)
   rig.pass(2_000)
   sample()
   expect(rates().producedRecords).toBeCloseTo(2, 2)
@@ -162,10 +162,10 @@ test('computes topic rates between two samples and drops the counters when the t
   sample()
   expect(rates()).toMatchObject({ producedRecords: 0, fetchedRecords: 0 })
   expect(broker.statsOf(broker.image.topicNamed('orders')!)).toMatchObject({ records: 5, isDamaged: false })
-  const before = broker.traffic.topic('orders')
+  const before = broker.throughput.topic('orders')
   rig.submit({ kind: 'delete-topic', name: 'orders' })
   sample()
-  expect(broker.traffic.topic('orders')).not.toBe(before)
+  expect(broker.throughput.topic('orders')).not.toBe(before)
 })
 
 test('the health check reports transaction-hangs for a transaction that has been open for 6 minutes, and disk-refusing for a full disk', () => {

@@ -8,14 +8,14 @@ import {
   baseSequenceOf,
   BATCH_HEADER_BYTES,
   BatchBuilder,
-  type BatchFields,
+  type BatchHeaderOptions,
   batchBytesOf,
   type BatchCompression,
   findMetaEntry,
   lastOffsetOf,
   leaderEpochOf,
   metaBytesOf,
-  MetaType,
+  MetaEntryType,
   NO_PRODUCER,
   producerIdOf,
   readIdempotencyEntry,
@@ -69,7 +69,7 @@ const builder = new BatchBuilder(hostCodec)
 export function buildKeyedBatch(
   { records, compression = 'none', producer, requestKey }: KeyedBatchInput,
   now: number,
-  fields: BatchFields = {},
+  fields: BatchHeaderOptions = {},
 ): Uint8Array {
   for (const [i, { key, value, tags = [] }] of records.entries()) {
     spans.clear()
@@ -238,7 +238,7 @@ function decodeKeyedBatches(bytes: Uint8Array): KeyedModelBatch[] {
     }
     expect(reader.isDamaged).toBe(false)
     const metaAt = at + BATCH_HEADER_BYTES
-    const horizonAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.deleteHorizon)
+    const horizonAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaEntryType.deleteHorizon)
     batches.push({
       base: baseOffsetOf(bytes, at),
       last: lastOffsetOf(bytes, at),
@@ -254,7 +254,7 @@ function decodeKeyedBatches(bytes: Uint8Array): KeyedModelBatch[] {
 
 function identityOf(bytes: Uint8Array, at: number): string | null {
   const metaAt = at + BATCH_HEADER_BYTES
-  const keyAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency)
+  const keyAt = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaEntryType.idempotency)
   const producerId = producerIdOf(bytes, at)
   if (keyAt < 0 && producerId === NO_PRODUCER) return null
   const key =

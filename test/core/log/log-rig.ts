@@ -8,7 +8,7 @@ import {
   type LogReadResult,
   type LogContext,
 } from '../../../src/core/log/index.ts'
-import type { Disk, EventFields, Events, Meter } from '../../../src/core/ports/index.ts'
+import type { Disk, EventFields, EventLogger, Meter } from '../../../src/core/ports/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
@@ -48,7 +48,7 @@ export const noopMeter: Meter = {
   histogram: () => ({ observe: () => {} }),
 }
 
-export class EventRecorder implements Events {
+export class EventRecorder implements EventLogger {
   readonly list: { event: string; fields: EventFields }[] = []
 
   info(event: string, fields: EventFields = {}): void {
@@ -102,7 +102,7 @@ export function decodeBatchValues(bytes: Uint8Array): { offset: number; value: s
   return values
 }
 
-export type TestDiskFactory = (disk: SimDisk, events: Events) => Promise<Disk>
+export type TestDiskFactory = (disk: SimDisk, events: EventLogger) => Promise<Disk>
 
 export const openUnjournaledDisk: TestDiskFactory = async (disk) => disk
 

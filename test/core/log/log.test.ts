@@ -65,7 +65,7 @@ test('read() returns bytes that the caller owns, while borrowed bytes are valid 
   const kept = first.kind === 'batches' ? first.bytes.slice() : new Uint8Array(0)
   let lent: Uint8Array = new Uint8Array(0)
   let copied: Uint8Array = lent
-  const lending = rig.log.lend(0, 10, 1 << 20, (bytes): undefined => {
+  const lending = rig.log.readBorrowed(0, 10, 1 << 20, (bytes): undefined => {
     lent = bytes
     copied = bytes.slice()
   })
@@ -74,7 +74,7 @@ test('read() returns bytes that the caller owns, while borrowed bytes are valid 
   expect(lent).not.toEqual(kept)
   rig.read(10, 20)
   expect(first).toMatchObject({ bytes: kept })
-  expect(rig.log.lend(20, 30, 100, () => undefined)).toEqual({ kind: 'nothing' })
+  expect(rig.log.readBorrowed(20, 30, 100, () => undefined)).toEqual({ kind: 'nothing' })
 })
 
 test('appends in consecutive ticks share one sync, and appends during a sync share the next', () => {

@@ -60,7 +60,7 @@ function digestAllReads(rig: LogRig, sizes: readonly number[]): string[] {
   for (let from = 0; from < endOffset; from++) {
     for (const bytesMax of sizes) {
       let lent = { next: -1, hash: '' }
-      const lending = rig.log.lend(from, endOffset, bytesMax, (bytes, next): undefined => {
+      const lending = rig.log.readBorrowed(from, endOffset, bytesMax, (bytes, next): undefined => {
         lent = { next, hash: hashOf(bytes) }
       })
       if (lending instanceof Promise) rig.clock.run(lending)

@@ -2,7 +2,7 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
-import { isSegmentPath, type LogConfig, type RepairSource } from '../../../src/core/log/index.ts'
+import { isSegmentPath, type LogConfig, type RepairSourceReplica } from '../../../src/core/log/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { randomPowerLossPolicy } from '../../sim/disk.ts'
 import { buildLogBatch, TEST_LOG_CONFIG, LogRig } from './log-rig.ts'
@@ -65,7 +65,7 @@ test('repair rejects a replacement batch that was corrupted in transit', () => {
   verify(rig)
   const bytes = createReplica().disk.contentOf(segmentsOf(rig)[0]).slice()
   bytes[84] ^= 1
-  const source: RepairSource = { nodeId: 2, read: () => Promise.resolve({ bytes, anchorEpoch: 0 }) }
+  const source: RepairSourceReplica = { nodeId: 2, read: () => Promise.resolve({ bytes, anchorEpoch: 0 }) }
   expect(rig.clock.run(rig.log.repairer.repair(rig.log.damage!, [source], () => {}))).toBe(false)
 })
 
@@ -158,7 +158,7 @@ function verify(rig: LogRig): number {
 }
 
 /** Reads everything in advance, because each rig has its own clock. */
-function sourceOf(rig: LogRig): RepairSource {
+function sourceOf(rig: LogRig): RepairSourceReplica {
   const reads = Array.from({ length: rig.log.endOffset }, (_, offset) => rig.read(offset))
   return {
     nodeId: 2,

@@ -1,7 +1,7 @@
 // A minimal state machine for tests: named counters that cannot go below zero and can expire.
 
 import {
-  type Decision,
+  type StateMachineDecision,
   type StateMachine,
   StateMachineRuntime,
   type SubmitResult,
@@ -28,7 +28,7 @@ export type CounterView = Readonly<Record<string, number>>
 class Counters implements StateMachine<CounterCommand, CounterRecord, CounterReply, CounterView> {
   #values = new Map<string, number>()
 
-  decide(command: CounterCommand): Decision<CounterRecord, CounterReply> {
+  decide(command: CounterCommand): StateMachineDecision<CounterRecord, CounterReply> {
     if (command.name === 'throws') throw new Error('planted: it cannot be decided')
     const value = this.#values.get(command.name) ?? 0
     if (command.kind === 'lease') return { records: [{ ...command, kind: 'leased' }], reply: { kind: 'is', value } }

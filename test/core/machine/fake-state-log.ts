@@ -2,7 +2,7 @@
 
 import type {
   StateLog,
-  StateLogAppended,
+  StateLogAppendResult,
   StateLogListener,
   StateLogRefusal,
   StoredRecord,
@@ -35,7 +35,7 @@ export class FakeStateLog implements StateLog {
     this.#listener = listener
   }
 
-  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     if (this.refuseWith !== null) return { kind: this.refuseWith }
     const baseOffset = this.endOffset
     this.log.push(...records)

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import {
-  type Decision,
+  type StateMachineDecision,
   type StateMachine,
   type RecordCodec,
   StateMachineRuntime,
@@ -28,7 +28,7 @@ const LEASE_MS = 100
 class Leases implements StateMachine<Command, Lease, 'done', readonly string[]> {
   readonly #held = new Set<string>()
 
-  decide({ kind, name }: Command): Decision<Lease, 'done', Command> {
+  decide({ kind, name }: Command): StateMachineDecision<Lease, 'done', Command> {
     if (kind === 'prolong') return { records: [], reply: 'done', timers: [leaseTimer(name)] }
     const timers = kind === 'grant' ? [leaseTimer(name)] : []
     return { records: [{ name, isHeld: kind === 'grant' }], reply: 'done', timers }

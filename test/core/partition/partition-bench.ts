@@ -9,11 +9,11 @@ import {
   type PartitionChange,
   type PartitionConfig,
 } from '../../../src/core/partition/index.ts'
-import type { Events, Meter } from '../../../src/core/ports/index.ts'
+import type { EventLogger, Meter } from '../../../src/core/ports/index.ts'
 import {
   BatchBuilder,
   batchBytesOf,
-  type BatchFields,
+  type BatchHeaderOptions,
   type IdempotencyEntry,
   RecordReader,
   RecordFieldSpans,
@@ -113,7 +113,7 @@ export class PartitionRig {
     return this.open()
   }
 
-  batch(values: readonly string[], fields: BatchFields = {}): Uint8Array {
+  batch(values: readonly string[], fields: BatchHeaderOptions = {}): Uint8Array {
     const record = new RecordFieldSpans()
     for (const value of values) {
       record.clear()
@@ -124,7 +124,11 @@ export class PartitionRig {
     return this.#builder.finish(fields)
   }
 
-  append(values: readonly string[], fields: BatchFields = {}, expectOffset?: number): ReturnType<Partition['append']> {
+  append(
+    values: readonly string[],
+    fields: BatchHeaderOptions = {},
+    expectOffset?: number,
+  ): ReturnType<Partition['append']> {
     return this.partition.append(this.batch(values, fields), expectOffset === undefined ? {} : { expectOffset })
   }
 
@@ -177,7 +181,7 @@ export class PartitionRig {
     const complain = (event: string): void => {
       this.complaints.push(event)
     }
-    const events: Events = { info: () => {}, warn: complain, error: complain }
+    const events: EventLogger = { info: () => {}, warn: complain, error: complain }
     const halt = (why: string): void => complain(why)
     const { disk, clock } = this
     this.space = new DiskSpaceMonitor(disk, events)

@@ -11,7 +11,7 @@ import {
   producerSnapshotChecksum,
 } from '../../../src/core/partition/producers/producer-snapshot.ts'
 import { ProducerState } from '../../../src/core/partition/producers/producer-state.ts'
-import { ProducerStateStream } from '../../../src/core/partition/producers/state-parts.ts'
+import { ProducerSnapshotStream } from '../../../src/core/partition/producers/state-parts.ts'
 import { hostCodec } from '../../../src/edge/host/codec.ts'
 import { createIdempotencyEntry } from './partition-bench.ts'
 
@@ -37,7 +37,7 @@ function applySteps(state: ProducerState, steps: readonly Step[], from: number):
   }
 }
 
-function transferParts(parts: ProducerStateStream): Uint8Array {
+function transferParts(parts: ProducerSnapshotStream): Uint8Array {
   const chunks: Uint8Array[] = []
   for (let part = parts.at(0); part !== null; part = parts.at(part.position + part.bytes.length)) {
     // If a response is lost, requesting the same position returns the same part.
@@ -61,7 +61,7 @@ test('a replica that receives a producer state snapshot in chunks and replays th
       const whole = new ProducerState(0, new IdempotencyKeyBudget())
       applySteps(whole, steps, 0)
       whole.nextOffset = steps.length
-      const bytes = transferParts(new ProducerStateStream(captureProducerStateBelow(whole, start, 1), hostCodec))
+      const bytes = transferParts(new ProducerSnapshotStream(captureProducerStateBelow(whole, start, 1), hostCodec))
       const restoring = restoreSnapshot(bytes, new IdempotencyKeyBudget())
       let restored = restoring.next()
       while (restored.done !== true) restored = restoring.next()

@@ -6,7 +6,7 @@ import { fc } from '../../fast-check.ts'
 import {
   BatchAttribute,
   batchBytesOf,
-  type BatchFields,
+  type BatchHeaderOptions,
   isControlBatch,
   isTransactional,
   NO_SEQUENCE,
@@ -46,7 +46,7 @@ class CompactedLogRig {
     this.written.push({ key, value, producerId, producerEpoch, isNumbered })
   }
 
-  #fieldsOf(producerId: number | null, producerEpoch: number, isNumbered: boolean): BatchFields {
+  #fieldsOf(producerId: number | null, producerEpoch: number, isNumbered: boolean): BatchHeaderOptions {
     if (producerId === null) return {}
     const isBefore = (one: WrittenRecord): boolean =>
       one.isNumbered && one.producerId === producerId && one.producerEpoch === producerEpoch

@@ -11,7 +11,7 @@ import { PartitionTransactions } from '../../../src/core/partition/transactions/
 import {
   assignLeaderHeader,
   BatchAttribute,
-  type BatchFields,
+  type BatchHeaderOptions,
   NO_SEQUENCE,
   createTransactionMarker,
 } from '../../../src/core/record/index.ts'
@@ -38,7 +38,7 @@ const STORED_TRANSACTION_ROWS = [
   '0800000000000000000000000300000008000000000000000000000000000000',
 ]
 
-const transactionalFields = (producerId: number, producerEpoch = 0, baseSequence = NO_SEQUENCE): BatchFields => {
+const transactionalFields = (producerId: number, producerEpoch = 0, baseSequence = NO_SEQUENCE): BatchHeaderOptions => {
   return { attributes: BatchAttribute.transactional, producerId, producerEpoch, baseSequence }
 }
 

@@ -4,7 +4,7 @@
 import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import type { BatchBuilder } from '../../../src/core/record/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { buildBatchFromRecords } from '../record/batch-draft.ts'
@@ -412,6 +412,6 @@ describe('the batch builder pool', () => {
 /** Returns the number of requests that wait for a commit on the first partition of `t`. */
 function countCommitWaiters(rig: BrokerRig): number {
   const route = rig.broker.routeOf('t')
-  if (!(route instanceof TopicRoute)) throw new Error(route.kind)
+  if (!(route instanceof TopicRoutingTable)) throw new Error(route.kind)
   return route.replicas[0].waiterCount
 }

@@ -3,15 +3,15 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { DeadLetterWriter, type DeadLetterWriterContext } from '../../../src/core/queues/dead-letters.ts'
-import type { QueueFeedCoordinator } from '../../../src/core/queues/queue-feed.ts'
+import type { QueueDispatcherCoordinator } from '../../../src/core/queues/queue-feed.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import type { QueueName } from '../../../src/core/queues/index.ts'
+import type { QueueId } from '../../../src/core/queues/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test('retries dead-letter copying if the local coordinator replies with not-coordinator', () => {
   const clock = new SimClock()
-  const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueName
+  const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueId
   let asked = 0
   const death = { partition: 0, name: 'd', lease: 'l', records: new Map([[1, { attempts: 1, reason: null }]]) }
   const queue = { name, record: { settings: { deadLetter: 'dead' } }, deaths: () => (asked < 3 ? [death] : []) }
@@ -23,14 +23,14 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
     },
   }
   const context = { timers: new Timers(clock), clock } as unknown as DeadLetterWriterContext
-  new DeadLetterWriter(coordinator as unknown as QueueFeedCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueDispatcherCoordinator, context).copy('q', name)
   clock.pass(5_000)
   expect(asked).toBe(3)
 })
 
 test('a queue backs off between dead-letter copy attempts if a full disk prevents it from marking the records as copied', () => {
   const clock = new SimClock()
-  const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueName
+  const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueId
   let notes = 0
   const death = { partition: 0, name: 'd', lease: 'l', records: new Map([[1, { attempts: 1, reason: null }]]) }
   const queue = { name, record: { settings: { deadLetter: 'dead' } }, deaths: () => (notes < 100 ? [death] : []) }
@@ -44,7 +44,7 @@ test('a queue backs off between dead-letter copy attempts if a full disk prevent
   const fetchPath = { route: () => ({ topic: { name: 't' } }) }
   const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLetterWriterContext
   const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: 0, refused: [] } as never)
-  new DeadLetterWriter(coordinator as unknown as QueueFeedCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueDispatcherCoordinator, context).copy('q', name)
   clock.pass(1_000)
   copy.mockRestore()
   expect(notes).toBeWithin(2, 10)

@@ -2,7 +2,7 @@
 
 import type {
   QueueDelivery,
-  QueuesRefusal,
+  QueueServiceRefusal,
   QueueReceiveRequest,
   QueueSettings,
   DeliveryReceipt,
@@ -30,7 +30,7 @@ export class QueueRig extends BrokerRig {
   receiving(
     recordsMax = 100,
     more: Partial<QueueReceiveRequest> & { waitMs?: number } = {},
-  ): Promise<QueueDelivery | QueuesRefusal> {
+  ): Promise<QueueDelivery | QueueServiceRefusal> {
     const { waitMs = 0, ...fields } = more
     const deadlineMs = this.broker.monotonicMs() + waitMs
     const ask = { recordsMax, bytesMax: 1 << 20, isDone: false, deadlineMs, onPark: IGNORE_PARK, ...fields }
@@ -58,7 +58,7 @@ export class QueueRig extends BrokerRig {
   }
 }
 
-export function decodeDelivery(delivery: QueueDelivery | QueuesRefusal): ReceivedQueueRecord[] {
+export function decodeDelivery(delivery: QueueDelivery | QueueServiceRefusal): ReceivedQueueRecord[] {
   if (delivery.kind !== 'delivery') throw new Error(JSON.stringify(delivery))
   return delivery.parts.flatMap(({ partition, lease, attempts, batches }) => {
     return batches.flatMap((batch) =>

@@ -1,6 +1,6 @@
 import { describe, expect, spyOn, test } from 'bun:test'
 import type { QueueReceiveRequest } from '../../../src/core/queues/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord, decodeDelivery } from './queue-rig.ts'
 
@@ -349,7 +349,10 @@ describe('dead-lettering of queue records', () => {
     const rig = startRigWithJobs().put()
     rig.create('jobs.q.dead')
     rig.produce('jobs', ['a'])
-    const opening = spyOn(TopicRoute.prototype, 'replica').mockImplementation(function (this: TopicRoute, partition) {
+    const opening = spyOn(TopicRoutingTable.prototype, 'replica').mockImplementation(function (
+      this: TopicRoutingTable,
+      partition,
+    ) {
       const isOpen = this.topic.name !== 'jobs.q.dead'
       return this.replicas.find((one) => isOpen && one.partition === partition) ?? null
     })

@@ -1,11 +1,11 @@
-// Tests `RaftFolder` on a disk that can lose unsynced writes. Entries reported as stored must survive a restart, an
+// Tests `DiskRaftStore` on a disk that can lose unsynced writes. Entries reported as stored must survive a restart, an
 // interrupted snapshot installation must be completed, and an inconsistent folder must be rejected.
 
 import { describe, expect, test } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
 import type { StoredRecord } from '../../../src/core/machine/index.ts'
 import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
-import { RaftFolder } from '../../../src/core/quorum/raft-folder.ts'
+import { DiskRaftStore } from '../../../src/core/quorum/raft-folder.ts'
 import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import {
   encodeControlBatch,
@@ -29,7 +29,7 @@ const textRecord = (text: string): StoredRecord => ({ key: null, value: new Text
 
 class RaftFolderRig {
   disk = new SimDisk(new SimClock())
-  folder!: RaftFolder
+  folder!: DiskRaftStore
   stored = 0
   refusals = 0
 
@@ -43,7 +43,7 @@ class RaftFolderRig {
     const { clock } = disk
     const commits = new GroupCommit(disk, clock, meter, () => disk.die())
     const world: LogContext = { disk, codec: hostCodec, clock, events: noopEvents, commits }
-    this.folder = await RaftFolder.open(
+    this.folder = await DiskRaftStore.open(
       { folder: 'metadata', replica, forms: forms ? [replica] : [], isUsed: false },
       world,
     )
@@ -119,7 +119,7 @@ async function readSnapshotValues(bench: RaftFolderRig): Promise<string[]> {
   return [...seen, `next ${next}`]
 }
 
-describe('RaftFolder', () => {
+describe('DiskRaftStore', () => {
   test('a newly bootstrapped Raft log starts at index 1 with one voter, and its entries and vote survive a restart', () => {
     const bench = new RaftFolderRig().open()
     expect([bench.log, bench.folder.vote()]).toEqual(['1/T1', { term: 1, votedFor: null }])
@@ -174,7 +174,7 @@ describe('RaftFolder', () => {
   })
 })
 
-describe('RaftFolder snapshots', () => {
+describe('DiskRaftStore snapshots', () => {
   const head: RaftSnapshotMetadata = { index: 40, term: 6, voters: [self, other] }
 
   async function install(bench: RaftFolderRig): Promise<void> {
@@ -324,7 +324,7 @@ test('corrupt Raft entries are dropped if the newest snapshot covers them, and p
   }
 })
 
-describe('RaftFolder startup errors', () => {
+describe('DiskRaftStore startup errors', () => {
   test('rejects a folder that belongs to another replica and suggests rejoin --as-new', () => {
     const bench = new RaftFolderRig().open()
     expect(bench.refusal(true, other)).toMatch(

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { RollbackFiles } from '../../../src/core/quorum/rollback-files.ts'
+import { DiskRollbackEvidenceStore } from '../../../src/core/quorum/rollback-files.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
@@ -7,8 +7,8 @@ import { SimRandom } from '../../sim/random.ts'
 
 const FOLDER = 'metadata'
 
-function open(disk: SimDisk): RollbackFiles {
-  return new RollbackFiles(FOLDER, { disk, codec: hostCodec }, false)
+function open(disk: SimDisk): DiskRollbackEvidenceStore {
+  return new DiskRollbackEvidenceStore(FOLDER, { disk, codec: hostCodec }, false)
 }
 
 /** Returns a durable file-by-file copy of a folder that a broker has used. */

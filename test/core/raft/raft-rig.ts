@@ -12,7 +12,7 @@ import {
   type RaftLogPosition,
   Raft,
   type RaftOptions,
-  type Ready,
+  type RaftReady,
   type ReplicaId,
   replicaIdOf,
   type RaftSnapshotMetadata,
@@ -78,8 +78,8 @@ export class RaftTestReplica {
     return this.raft
   }
 
-  /** Processes and returns one `Ready`, or returns null if there is none. The caller must deliver its messages. */
-  process(): Ready | null {
+  /** Processes and returns one `RaftReady`, or returns null if there is none. The caller must deliver its messages. */
+  process(): RaftReady | null {
     const ready = this.raft.ready()
     if (ready === null) return null
     if (ready.vote !== null) this.pendingVote = ready.vote
@@ -120,7 +120,7 @@ export class RaftTestReplica {
     const term = this.log.term(index)
     assert(term !== null && index <= this.raft.appliedIndex, 'nothing to make a snapshot of')
     this.log.compact({ head: { index, term, voters: this.raft.votersAt(index) }, chain: 0 }, index + 1)
-    this.raft.snapshotMade(index)
+    this.raft.onSnapshotCreated(index)
   }
 }
 
@@ -151,8 +151,8 @@ export class RaftClusterRig {
     return this.at(node).raft
   }
 
-  /** Processes one `Ready` of `node` and puts its messages in the recipients' inboxes. */
-  process(node: number): Ready | null {
+  /** Processes one `RaftReady` of `node` and puts its messages in the recipients' inboxes. */
+  process(node: number): RaftReady | null {
     const ready = this.at(node).process()
     for (const message of ready?.messages ?? []) this.post(message)
     return ready
@@ -170,7 +170,7 @@ export class RaftClusterRig {
   }
 
   /**
-   * Processes every pending `Ready` of `nodes` and returns the messages sent. The messages stay undelivered in the
+   * Processes every pending `RaftReady` of `nodes` and returns the messages sent. The messages stay undelivered in the
    * inboxes.
    */
   work(...nodes: number[]): RaftMessage[] {

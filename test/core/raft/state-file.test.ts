@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'bun:test'
 import {
-  STATE_COPY_BYTES,
-  STATE_COPY_POSITIONS,
-  decodeStateFile,
+  VOTE_STATE_COPY_BYTES,
+  VOTE_STATE_COPY_POSITIONS,
+  decodeVoteStateFile,
   encodeVoteState,
   replicaIdOf,
   type PersistedVoteState,
-  STATE_FILE_BYTES,
+  VOTE_STATE_FILE_BYTES,
 } from '../../../src/core/raft/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 
@@ -15,13 +15,13 @@ const olderState: PersistedVoteState = { replica, sequence: 8, vote: { term: 4, 
 const newerState: PersistedVoteState = { replica, sequence: 9, vote: { term: 5, votedFor: replicaIdOf(1, 'zz') } }
 
 function buildStateFile(first: PersistedVoteState | null, second: PersistedVoteState | null): Uint8Array {
-  const bytes = new Uint8Array(STATE_FILE_BYTES)
-  if (first !== null) bytes.set(encodeVoteState(first, hostCodec), STATE_COPY_POSITIONS[0])
-  if (second !== null) bytes.set(encodeVoteState(second, hostCodec), STATE_COPY_POSITIONS[1])
+  const bytes = new Uint8Array(VOTE_STATE_FILE_BYTES)
+  if (first !== null) bytes.set(encodeVoteState(first, hostCodec), VOTE_STATE_COPY_POSITIONS[0])
+  if (second !== null) bytes.set(encodeVoteState(second, hostCodec), VOTE_STATE_COPY_POSITIONS[1])
   return bytes
 }
 
-const decode = (bytes: Uint8Array) => decodeStateFile(bytes, hostCodec)
+const decode = (bytes: Uint8Array) => decodeVoteStateFile(bytes, hostCodec)
 
 describe('Raft state file', () => {
   test('reading the Raft state file returns the term and vote, and requests no repair, if both stored copies are valid', () =>
@@ -51,12 +51,12 @@ describe('Raft state file', () => {
 
   test('an empty or zero-filled Raft state file is treated as absent', () => {
     expect(decode(new Uint8Array(0))).toEqual({ kind: 'absent' })
-    expect(decode(new Uint8Array(STATE_FILE_BYTES))).toEqual({ kind: 'absent' })
+    expect(decode(new Uint8Array(VOTE_STATE_FILE_BYTES))).toEqual({ kind: 'absent' })
   })
 
   test('reading the Raft state file detects a flipped bit in one of its two copies and returns the intact copy', () => {
     const good = buildStateFile(newerState, newerState)
-    for (let bit = 0; bit < STATE_COPY_BYTES * 8; bit += 7) {
+    for (let bit = 0; bit < VOTE_STATE_COPY_BYTES * 8; bit += 7) {
       const bytes = good.slice()
       bytes[bit >> 3] ^= 1 << (bit & 7)
       expect(decode(bytes)).toEqual({ kind: 'found', state: newerState, staleCopies: [0] })
@@ -65,9 +65,9 @@ describe('Raft state file', () => {
 
   test('the Raft state file yields either the old or the new term and vote if a write is torn at any byte', () => {
     const next = encodeVoteState(newerState, hostCodec)
-    for (let kept = 0; kept <= STATE_COPY_BYTES; kept++) {
+    for (let kept = 0; kept <= VOTE_STATE_COPY_BYTES; kept++) {
       const bytes = buildStateFile(olderState, olderState)
-      bytes.set(next.subarray(0, kept), STATE_COPY_POSITIONS[0])
+      bytes.set(next.subarray(0, kept), VOTE_STATE_COPY_POSITIONS[0])
       const found = decode(bytes)
       expect(found.kind).toBe('found')
       if (found.kind === 'found') expect([olderState, newerState]).toContainEqual(found.state)
@@ -83,7 +83,7 @@ describe('Raft state file', () => {
     expect(decode(buildStateFile(newerState, newerState).subarray(0, 100))).toEqual({ kind: 'damaged' })
     const bytes = buildStateFile(newerState, newerState)
     bytes[20] ^= 1
-    bytes[STATE_COPY_POSITIONS[1] + 20] ^= 1
+    bytes[VOTE_STATE_COPY_POSITIONS[1] + 20] ^= 1
     expect(decode(bytes)).toEqual({ kind: 'damaged' })
   })
 

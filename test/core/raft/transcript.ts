@@ -4,7 +4,7 @@
 //   replicas 3 voters=1,2 quorum-ticks=20   creates the cluster; replicas that are not voters start empty
 //   elect 1 · pass 10 1 2        without output: elects 1; runs ten ticks on 1 and 2 (default: all replicas)
 //   campaign 1 · tick 1 10 · propose 1 text count=2 · read 1 · transfer 1 to=2 · add 1 3 · remove 1 2
-//   process-ready 1              prints, stores (unless held) and applies one `Ready`, and queues its messages
+//   process-ready 1              prints, stores (unless held) and applies one `RaftReady`, and queues its messages
 //   deliver-msgs 2 drop=1,3      delivers the inbox of 2, but drops messages from 1 and 3
 //   stabilize [1 2]              processes and delivers until the listed replicas (default: all) are idle
 //   isolate 1 · heal · hold 2 · release 2 · finish-write 2 · finish-vote 2
@@ -12,7 +12,7 @@
 //   keep-inbox 1 · return-inbox 1   delays the messages in an inbox and later puts them back
 
 import { assert } from '../../../src/core/base/index.ts'
-import { lastIndexOf, type RaftMessage, type RaftOptions, type Ready } from '../../../src/core/raft/index.ts'
+import { lastIndexOf, type RaftMessage, type RaftOptions, type RaftReady } from '../../../src/core/raft/index.ts'
 import { formatRaftEntry, formatRaftMessage } from '../../sim/raft/format-message.ts'
 import { RaftClusterRig, testReplicaIdOf } from './raft-rig.ts'
 
@@ -185,7 +185,7 @@ class TranscriptRunner {
     this.#bench.deliver(node)
   }
 
-  #tell(node: number, ready: Ready): void {
+  #tell(node: number, ready: RaftReady): void {
     const { softState, vote, writes, messages, restore, committed, reads, droppedReads } = ready
     const say = (line: string) => this.#say(`${node}: ${line}`)
     if (softState !== null) say(`is ${softState.role} T${softState.term} leader ${softState.leader ?? '-'}`)

@@ -11,7 +11,7 @@ import {
   codecOf,
   findMetaEntry,
   hasTtl,
-  MetaType,
+  MetaEntryType,
   readIdempotencyEntry,
   recordCountOf,
   recordsBytesOf,
@@ -172,7 +172,7 @@ test('an idempotency entry round-trips through the batch metadata', () => {
   addRecordsToBuilder(builder, [createPlainRecord({ tags: ['a'] })])
   const batch = builder.finish({ idempotency: entry })
   const section = [80, 80 + 8 + 4 + 8 + 32] as const
-  expect(readIdempotencyEntry(batch, findMetaEntry(batch, ...section, MetaType.idempotency))).toEqual(entry)
+  expect(readIdempotencyEntry(batch, findMetaEntry(batch, ...section, MetaEntryType.idempotency))).toEqual(entry)
 })
 
 test('a batch accepts only records with the same TTL and keeps that TTL when records are filtered out', () => {

@@ -6,20 +6,20 @@ import {
   BATCH_HEADER_BYTES,
   BatchBuilder,
   batchBytesOf,
-  type BatchFields,
+  type BatchHeaderOptions,
   assignLeaderHeader,
 } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { addRecordsToBuilder, type PlainRecord, createPlainRecord } from './plain-record.ts'
 
-export function buildBatchFromRecords(records: readonly PlainRecord[], fields: BatchFields = {}): Uint8Array {
+export function buildBatchFromRecords(records: readonly PlainRecord[], fields: BatchHeaderOptions = {}): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
   addRecordsToBuilder(builder, records)
   return builder.finish(fields)
 }
 
 /** Builds a batch of two records. The second has a key, a JSON value, a header and tags. */
-export function buildSampleBatch(fields: BatchFields = {}): Uint8Array {
+export function buildSampleBatch(fields: BatchHeaderOptions = {}): Uint8Array {
   return buildBatchFromRecords(
     [
       createPlainRecord({ timestamp: 1_700_000_000_000, value: 'plain' }),

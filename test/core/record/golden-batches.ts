@@ -3,7 +3,7 @@
 
 import {
   BatchAttribute,
-  type BatchFields,
+  type BatchHeaderOptions,
   type HeaderNameValuePair,
   NO_SEQUENCE,
   RecordAttribute,
@@ -13,7 +13,7 @@ import { type PlainRecord, createPlainRecord } from './plain-record.ts'
 export interface GoldenBatch {
   name: string
   records: PlainRecord[]
-  fields: BatchFields
+  fields: BatchHeaderOptions
   baseOffset: number
   appendedAt: number
   leaderEpoch: number
@@ -114,7 +114,7 @@ export const goldenBatches: GoldenBatch[] = [
   golden('zstd', many, { compression: 'zstd' }),
 ]
 
-function golden(name: string, records: PlainRecord[], fields: BatchFields): GoldenBatch {
+function golden(name: string, records: PlainRecord[], fields: BatchHeaderOptions): GoldenBatch {
   return { name, records, fields, baseOffset: 42, appendedAt: NOON + 7, leaderEpoch: 3 }
 }
 

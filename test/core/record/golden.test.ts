@@ -6,7 +6,7 @@ import {
   BatchBuilder,
   findMetaEntry,
   metaBytesOf,
-  MetaType,
+  MetaEntryType,
   readIdempotencyEntry,
   encodeSharedHeaders,
   assignLeaderHeader,
@@ -46,7 +46,7 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
     expect(ttlMsOf(bytes, 0)).toBe(golden.ttlMs ?? 0)
     const { idempotency, attributes, compression } = golden.fields
     if (idempotency !== undefined) {
-      const entry = findMetaEntry(bytes, 80, 80 + metaBytesOf(bytes, 0), MetaType.idempotency)
+      const entry = findMetaEntry(bytes, 80, 80 + metaBytesOf(bytes, 0), MetaEntryType.idempotency)
       expect(readIdempotencyEntry(bytes, entry)).toEqual(idempotency)
     } else if (attributes === undefined) {
       expect(validateClientBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()

@@ -17,7 +17,7 @@ function skipBothWays(bytes: Uint8Array, start = 0, end: number = bytes.length):
   return position
 }
 
-/** Like `createJsonWordView`, but also returns a word view for the short texts that these tests use. */
+/** Like `createInt32ViewForJsonScan`, but also returns a word view for the short texts that these tests use. */
 function wordsOf({ buffer, byteOffset, length }: Uint8Array): Int32Array {
   return (byteOffset & 3) === 0 ? new Int32Array(buffer, byteOffset, length >> 2) : new Int32Array(0)
 }

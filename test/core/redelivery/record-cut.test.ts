@@ -1,14 +1,14 @@
 // Tests splitting a stored batch into slices for delivery.
 
 import { expect, test } from 'bun:test'
-import { type RecordSlice, RecordSlicer, type RecordSelection } from '../../../src/core/redelivery/record-slicer.ts'
+import { type RecordSlice, RecordSlicer, type RecordSliceOptions } from '../../../src/core/redelivery/record-slicer.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'
 
 const RECORD_COUNT = 500
 const encoder = new TextEncoder()
-const ALL_RECORDS_FILTER: RecordSelection = {
+const ALL_RECORDS_FILTER: RecordSliceOptions = {
   recordsMax: 1_000,
   bytesMax: 1 << 20,
   tags: null,

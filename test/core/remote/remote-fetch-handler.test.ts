@@ -2,7 +2,7 @@
 // wait.
 
 import { expect, test } from 'bun:test'
-import { FetchWaitManager, WaitList } from '../../../src/core/contracts/waiting.ts'
+import { FetchWaitManager, FetchWaitList } from '../../../src/core/contracts/waiting.ts'
 import { RemoteFetchHandler } from '../../../src/core/broker/peer-handlers/remote-fetch-handler.ts'
 import type { Replica } from '../../../src/core/replicas/replica.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
@@ -19,7 +19,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     quietSinceMs: -Infinity,
     afterRound: () => () => {},
   })
-  const waitList = new WaitList()
+  const waitList = new FetchWaitList()
   let looks = 0
   const replica = {
     partition: 0,
@@ -41,7 +41,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
         })
       return null
     },
-    lend(offset: number, _: number, use: (bytes: Uint8Array, nextOffset: number) => undefined) {
+    readBorrowed(offset: number, _: number, use: (bytes: Uint8Array, nextOffset: number) => undefined) {
       use(new Uint8Array(100), offset + 1)
       return { kind: 'lent' }
     },

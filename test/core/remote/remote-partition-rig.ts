@@ -13,8 +13,8 @@ import { RemoteFetchManager } from '../../../src/core/remote/remote-fetches.ts'
 import { RemotePartitionAdmin } from '../../../src/core/remote/remote-partition-admin.ts'
 import { FetchWaitManager } from '../../../src/core/contracts/waiting.ts'
 import { FetchService } from '../../../src/core/fetch/fetch-path.ts'
-import { TopicRoute } from '../../../src/core/replicas/routing.ts'
-import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/routing.ts'
+import type { TopicRouter } from '../../../src/core/replicas/topic-routes.ts'
 import { type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { ClusterImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
@@ -22,10 +22,15 @@ import {
   type PeerChannelName,
   type PeerListener,
   InvalidPeerMessageError,
-  type Peers,
-  type PeerSubject,
+  type PeerNetwork,
+  type PeerMessageSubject,
 } from '../../../src/core/ports/index.ts'
-import { BatchBuilder, type BatchFields, RecordAttribute, RecordFieldSpans } from '../../../src/core/record/index.ts'
+import {
+  BatchBuilder,
+  type BatchHeaderOptions,
+  RecordAttribute,
+  RecordFieldSpans,
+} from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
@@ -58,17 +63,22 @@ export class SimulatedPeerLink {
     this.#clock = clock
   }
 
-  end(nodeId: number): Peers {
+  end(nodeId: number): PeerNetwork {
     return {
       refusesConnections: () => Promise.resolve(false),
-      send: (to: number, _lane: PeerChannelName, _subject: PeerSubject, parts: readonly Uint8Array[]): boolean => {
+      send: (
+        to: number,
+        _lane: PeerChannelName,
+        _subject: PeerMessageSubject,
+        parts: readonly Uint8Array[],
+      ): boolean => {
         if (!this.isUp) return false
         const bytes = concatBytes(parts)
         this.sent.push({ from: nodeId, bytes })
         for (let copy = this.copies(); copy > 0; copy--) this.#carry(nodeId, to, bytes.slice())
         return true
       },
-      listen: (_subject: PeerSubject, listener: PeerListener): void => {
+      listen: (_subject: PeerMessageSubject, listener: PeerListener): void => {
         this.#listeners.set(nodeId, listener)
         for (const other of [LEADER_ID, REQUESTER_ID])
           if (other !== nodeId) listener.onUp?.({ nodeId: other, directoryId: 'd' })
@@ -190,7 +200,7 @@ export class RemotePartitionRig {
     const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
     this.#pipes = { ...there, windows: new AppendSendWindows() }
     this.reads = new RemoteFetchManager(there)
-    const spanning = (topic: TopicImage): TopicRoute => new TopicRoute(topic, {}, [])
+    const spanning = (topic: TopicImage): TopicRoutingTable => new TopicRoutingTable(topic, {}, [])
     const routesThere = {
       forwardsPerPartition: true,
       followerReplica: () => null,
@@ -205,7 +215,7 @@ export class RemotePartitionRig {
       trims: new RemotePartitionAdmin(there),
       codec: hostCodec,
       clock,
-      routes: routesThere as unknown as TopicRoutes,
+      routes: routesThere as unknown as TopicRouter,
       isReady: () => true,
       hasLease: () => true,
     })
@@ -289,7 +299,7 @@ async function valuesOf(session: { next(bytesMax: number): unknown }): Promise<s
   }
 }
 
-export function buildValueBatch(values: readonly string[], fields: BatchFields = {}): Uint8Array {
+export function buildValueBatch(values: readonly string[], fields: BatchHeaderOptions = {}): Uint8Array {
   const builder = new BatchBuilder(hostCodec)
   for (const value of values) {
     const record = new RecordFieldSpans()

@@ -6,7 +6,7 @@ import { fc } from '../../fast-check.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { keepAllUnsynced, loseAllUnsynced } from '../../sim/disk.ts'
 import {
   addRecordsToSession,
@@ -84,7 +84,7 @@ async function runOperation(rig: BrokerRig, what: TopicOperation, number: number
     }
     case 'maintain': {
       const route = broker.routeOf('t')
-      if (!(route instanceof TopicRoute)) return route.kind
+      if (!(route instanceof TopicRoutingTable)) return route.kind
       for (const replica of route.replicas) await replica.maintain()
       return 'maintained'
     }

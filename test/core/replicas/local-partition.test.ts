@@ -101,7 +101,7 @@ test('a read that reaches corrupt records waits as long as another in-sync or el
     const held = new LocalPartition(topic, 0, other.partition, { ...context, onAdvance }, listener)
     const read = (): unknown => {
       const place = held.replica ?? held.followed!
-      const lending = place.lend(1, 1 << 20, () => undefined, true)
+      const lending = place.readBorrowed(1, 1 << 20, () => undefined, true)
       const { kind } = lending instanceof Promise ? other.run(lending) : lending
       return [kind, place.isPending(1), place.isPending(0), place.isAvailable(2)]
     }
@@ -147,7 +147,7 @@ test('a read of a partition that was moved away returns nothing and reports no c
   held.stopServing('lead-ended')
   bench.run(held.close())
   bench.disk.remove(PARTITION_DIRECTORY)
-  const lending = place.lend(1, 1 << 20, () => undefined, true)
+  const lending = place.readBorrowed(1, 1 << 20, () => undefined, true)
   const { kind } = lending instanceof Promise ? bench.run(lending) : lending
   expect([kind, bench.partition.damage]).toEqual(['nothing', null])
 })

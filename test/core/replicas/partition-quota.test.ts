@@ -2,17 +2,17 @@
 // is closed.
 
 import { beforeEach, expect, test } from 'bun:test'
-import { PartitionQuota } from '../../../src/core/replicas/partition-quota.ts'
+import { PartitionLimitEnforcer } from '../../../src/core/replicas/partition-quota.ts'
 import type { ClusterImage, TopicDefaults } from '../../../src/core/cluster/index.ts'
 
 const noTopics = { topicNamed: () => null } as unknown as ClusterImage
 const defaults = { partitions: 1 } as TopicDefaults
 const done = Promise.resolve()
-let quota: PartitionQuota
+let quota: PartitionLimitEnforcer
 let open: Record<string, number>
 
 beforeEach(() => {
-  quota = new PartitionQuota(10, defaults)
+  quota = new PartitionLimitEnforcer(10, defaults)
   open = {}
 })
 

@@ -4,7 +4,7 @@
 import { describe, expect, test } from 'bun:test'
 import type { ProduceRefusal } from '../../../src/core/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
-import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import type { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import {
   addRecordsToSession,
@@ -27,7 +27,7 @@ function retire(rig: BrokerRig, partition: number, afterMs: number): string {
 }
 
 function partitionNumbers(rig: BrokerRig): number[] {
-  return (rig.broker.routeOf('t') as TopicRoute).replicas.map(({ partition }) => partition)
+  return (rig.broker.routeOf('t') as TopicRoutingTable).replicas.map(({ partition }) => partition)
 }
 
 function folders(rig: BrokerRig): string[] {

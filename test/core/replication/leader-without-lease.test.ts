@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
 import { ReplicationManager, type ReplicationContext } from '../../../src/core/replication/replication.ts'
-import { EMPTY_CLUSTER } from '../../../src/core/cluster/index.ts'
+import { EMPTY_CLUSTER_IMAGE } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -33,7 +33,7 @@ test('callers waiting for a commit fail with lead-ended if the leader has had no
     peers: { listen: () => {}, send: () => false } as unknown as ReplicationContext['peers'],
     events: { info: () => {}, warn: () => {}, error: () => {} },
     forwarding: { submit: () => new Promise<never>(() => {}) },
-    image: () => EMPTY_CLUSTER,
+    image: () => EMPTY_CLUSTER_IMAGE,
     localPartitions: () => [held],
     localPartition: () => null,
     onLogConfirmed: () => {},

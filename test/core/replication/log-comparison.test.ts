@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../src/core/replication/log-comparison.ts'
 import { type ClusterImage, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { InSyncSet } from '../../../src/core/partition/in-sync-set.ts'
+import { InSyncReplicaTracker } from '../../../src/core/partition/in-sync-set.ts'
 
 interface ComparisonScenario {
   /** For each follower, its log end offset and, if its log is not a prefix of the leader's, its last epoch. */
@@ -22,11 +22,11 @@ function compare({
   featureLevel = RECOVERY_FEATURE_LEVEL,
 }: ComparisonScenario): LogComparisonResult {
   const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
-  const inSync = new InSyncSet(1, assignment, 50, 0)
+  const inSync = new InSyncReplicaTracker(1, assignment, 50, 0)
   for (const [nodeId, [syncedEnd, divergentEpoch]] of Object.entries(reported)) {
     inSync.recordFetch(Number(nodeId), 1, { syncedEnd, startOffset: 0, divergentEpoch }, 50, 0)
   }
-  const live = { inSync, isCutShort: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
+  const live = { inSync, wasTruncatedByRecovery: false, startOffset: 0, endOffset: 50, epochAt: () => 3 }
   const held = { live, isUnverified: true, isRolledBack: false, mayLackTail: false } as unknown as LocalPartition
   const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
   const partition = { ...assignment, leader: 1, adding: [], elr } as unknown as PartitionImage

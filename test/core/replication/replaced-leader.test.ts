@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { FetchService } from '../../../src/core/fetch/fetch-path.ts'
 import { resolveReplicaPosition } from '../../../src/core/fetch/positions.ts'
 import type { FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
-import type { TopicRoute } from '../../../src/core/replicas/index.ts'
+import type { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { Replica, type ReplicaContext } from '../../../src/core/replicas/replica.ts'
 import { BrokerThroughputMetrics } from '../../../src/core/replicas/traffic.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
@@ -78,7 +78,7 @@ test('a trim request fails with trim-unconfirmed if the leader is replaced befor
         return Promise.resolve('trimmed')
       },
     }
-    const route = { topic, replica: () => replica } as unknown as TopicRoute
+    const route = { topic, replica: () => replica } as unknown as TopicRoutingTable
     const path = new FetchService({} as ConstructorParameters<typeof FetchService>[0])
     const kind = isReplaced ? { kind: 'trim-unconfirmed' } : {}
     expect(await path.trimLocal(route, 0, 5)).toMatchObject({ ...kind, logStartOffset: 5 })

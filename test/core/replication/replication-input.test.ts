@@ -41,7 +41,16 @@ const follows: ReplicaFetchEntry = {
   stateBytes: 0,
 }
 const fetchOf = (entries: readonly ReplicaFetchEntry[], isStreamed = false): ReplicaMessage => {
-  return { kind: 'fetch', isStreamed, session: 1, number: 2, answered: 1, brokerEpoch: 7, isWhole: true, entries }
+  return {
+    kind: 'fetch',
+    isStreamed,
+    session: 1,
+    number: 2,
+    lastResponseId: 1,
+    brokerEpoch: 7,
+    isFullFetch: true,
+    entries,
+  }
 }
 const ends = { highWatermark: 5, startOffset: 1, stableEnd: 4 }
 const answer = {

@@ -169,9 +169,9 @@ test('a fetch response lists a partition once even if its follower reports progr
       isStreamed: true,
       session: 1,
       number,
-      answered: 0,
+      lastResponseId: 0,
       brokerEpoch: 2,
-      isWhole: number === 1,
+      isFullFetch: number === 1,
       entries: partitions.map((partition) => ({
         topicId: leads[0].held.topicId,
         partition,

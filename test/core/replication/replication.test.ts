@@ -355,9 +355,9 @@ test.each([
     isStreamed: true,
     session: 1,
     number: 1,
-    answered: 0,
+    lastResponseId: 0,
     brokerEpoch: 1,
-    isWhole: true,
+    isFullFetch: true,
     entries: [0, 1].map((partition) => ({ topicId, partition, ...place })),
   })
   bench.clock.pass(10)
@@ -387,9 +387,9 @@ test('a fetch response lists a partition only once if the follower re-adds the p
       isStreamed: true,
       session: 1,
       number: ++number,
-      answered: 0,
+      lastResponseId: 0,
       brokerEpoch: 1,
-      isWhole: number === 1,
+      isFullFetch: number === 1,
       entries: [{ topicId: held.topicId, partition: held.partition, what, ...place }],
     })
     bench.clock.pass(1)

@@ -32,7 +32,7 @@ const context = {
  * Creates broker 1 with two records of epoch 1, as the leader of epoch 2 and the only ISR member. `hear` delivers a
  * fetch from broker 2.
  */
-function createUncleanLeader(isCutShort = false): {
+function createUncleanLeader(wasTruncatedByRecovery = false): {
   held: LocalPartition
   other: { isFenced: boolean }
   events: string[]
@@ -43,7 +43,7 @@ function createUncleanLeader(isCutShort = false): {
   sync: (isr: readonly number[], elr?: readonly number[], replicas?: readonly number[], leader?: number) => void
 } {
   const bench = new PartitionRig({}, { nodeId: 1, isAlone: false })
-  if (isCutShort) {
+  if (wasTruncatedByRecovery) {
     bench.disk.createFolder(PARTITION_DIRECTORY)
     bench.disk.open(`${PARTITION_DIRECTORY}/cut`, 'create').close()
   }
@@ -108,9 +108,9 @@ function createUncleanLeader(isCutShort = false): {
       isStreamed: true,
       session: 5,
       number,
-      answered: number - 1,
+      lastResponseId: number - 1,
       brokerEpoch: 9,
-      isWhole,
+      isFullFetch: isWhole,
       entries,
     }
     void listener.onMessage({ nodeId: 2, directoryId: 'two' }, concatBytes(encodeReplicaMessage(fetch)))
@@ -190,7 +190,11 @@ test('a leader whose log was truncated by recovery stops waiting for the lost re
     expect(held.isComparingLogs).toBe(true)
     if (isForgotten) sync([1], [], [1])
     else hear(2, 1)
-    expect([held.isComparingLogs, held.replica === null, held.live.isCutShort]).toEqual([false, false, false])
+    expect([held.isComparingLogs, held.replica === null, held.live.wasTruncatedByRecovery]).toEqual([
+      false,
+      false,
+      false,
+    ])
   }
 })
 
@@ -212,10 +216,10 @@ test('a follower whose log was truncated by recovery stays flagged as possibly m
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)
   follow([1, 2])
   follow([2, 1])
-  expect(live.isCutShort).toBe(true)
+  expect(live.wasTruncatedByRecovery).toBe(true)
   live.appendFromLeader(new Uint8Array(0), { highWatermark: 2, startOffset: 0, stableEnd: 0 })
   follow([1, 2])
-  expect(live.isCutShort).toBe(false)
+  expect(live.wasTruncatedByRecovery).toBe(false)
 })
 
 test('a follower whose log was truncated by recovery stays flagged as possibly missing records until it reaches the log end of its new leader', () => {
@@ -236,8 +240,8 @@ test('a follower whose log was truncated by recovery stays flagged as possibly m
   expect(live.appendFromLeader(bytes.slice(), ends)).toBe(null)
   pass(100)
   follow([2, 1])
-  expect([live.syncedEnd, live.isCutShort]).toEqual([3, true])
+  expect([live.syncedEnd, live.wasTruncatedByRecovery]).toEqual([3, true])
   live.appendFromLeader(new Uint8Array(0), ends)
   follow([1, 2])
-  expect(live.isCutShort).toBe(false)
+  expect(live.wasTruncatedByRecovery).toBe(false)
 })

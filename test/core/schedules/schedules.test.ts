@@ -191,7 +191,7 @@ test('postpones due records while the disk is full, and drops scheduled records 
   expect(rig.values('t')).toEqual(['soon'])
   expect(rig.submit({ kind: 'delete-topic', name: 't' })).toBe('deleted')
   rig.pass(2_000)
-  expect([rig.broker.schedules.count, rig.broker.schedules.traffic.dropped]).toEqual([0, 1])
+  expect([rig.broker.schedules.count, rig.broker.schedules.metrics.dropped]).toEqual([0, 1])
   rig.restart().pass(2 * HOUR_MS)
   expect(rig.broker.schedules.count).toBe(0)
 })

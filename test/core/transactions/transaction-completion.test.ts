@@ -41,7 +41,7 @@ function createCoordinator(clock: SimClock, replica: FakeReplica, tell: () => Pr
       producerIds: { next: () => Promise.resolve({ producerId: nextId++, producerEpoch: 0 }) },
       notCoordinator: () => ({ kind: 'not-coordinator', leader: null }),
       countsRows: () => true,
-      teller: { notifyParticipants: tell },
+      markerWriter: { notifyParticipants: tell },
     } as unknown as TransactionCoordinatorContext,
   )
 }

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { RemoteAppendStreamContext } from '../../../src/core/remote/append-pipe.ts'
 import { TransactionMarkerWriter } from '../../../src/core/transactions/marker-writer.ts'
-import type { TopicRoutes } from '../../../src/core/replicas/topic-routes.ts'
+import type { TopicRouter } from '../../../src/core/replicas/topic-routes.ts'
 import { createTransactionMarker } from '../../../src/core/record/index.ts'
 import type { TransactionStateRecord } from '../../../src/core/transactions/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -24,7 +24,7 @@ test.each([
     clock: rig.clock,
     codec: hostCodec,
     timers: rig.leader.timers,
-    routes: routes as TopicRoutes,
+    routes: routes as TopicRouter,
     pipes: {} as RemoteAppendStreamContext,
     isUpToDate: () => Promise.resolve(true),
     settleGroup: () => Promise.resolve(true),

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import type { DiskFile } from '../../../src/core/ports/index.ts'
-import { type GroupCommitMember, GroupCommit, type SyncRound } from '../../../src/core/volume/index.ts'
+import { type GroupCommitMember, GroupCommit, type GroupCommitRound } from '../../../src/core/volume/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { noopMeter } from '../log/log-rig.ts'
@@ -21,7 +21,7 @@ class RecordingCommitMember implements GroupCommitMember {
     this.story.push(`${this.name} writes`)
   }
 
-  beginSync(round: SyncRound): boolean {
+  beginSync(round: GroupCommitRound): boolean {
     round.files.push(this.file)
     if (this.hasFolder) round.folders.add('')
     return true

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Finding } from '../../../src/core/health/index.ts'
+import type { HealthFinding } from '../../../src/core/health/index.ts'
 import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
@@ -132,7 +132,7 @@ test('the advised commands remove a broker that has the last copy of a partition
 test('the commands that health advises for a stuck group, hot partition, full queue, low disk and mixed versions succeed', async () => {
   const data = createScratchFolder('advice')
   const broker = await BrokerProcess.start({ data: data.folder })
-  const follow = (code: Finding['code'], subject: Finding['subject']): Promise<void> =>
+  const follow = (code: HealthFinding['code'], subject: HealthFinding['subject']): Promise<void> =>
     expectSuccess(broker, commandsIn(findingView({ code, subject, what: '' })))
   try {
     await broker.call('POST', '/v1/topics/orders/records', { key: 'a', value: 1 })

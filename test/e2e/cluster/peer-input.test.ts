@@ -10,7 +10,7 @@ import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
 import { dialPeer, performPeerIntroduction } from '../../../src/edge/peer/dial.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
-import type { PeerSubject } from '../../../src/core/ports/index.ts'
+import type { PeerMessageSubject } from '../../../src/core/ports/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const SECRET = 'a secret of this cluster only'
@@ -71,7 +71,7 @@ class ScriptedPeer {
     return peer
   }
 
-  send(subject: PeerSubject, message: Uint8Array | object): void {
+  send(subject: PeerMessageSubject, message: Uint8Array | object): void {
     const bytes = message instanceof Uint8Array ? message : encoder.encode(JSON.stringify(message))
     this.#lanes[0]?.send(subject, [bytes], hostClock.monotonic())
   }
@@ -184,7 +184,7 @@ test('a replica fetch with an unregistered broker epoch gets no data, and a trun
   const { topicId } = await broker.call<{ topicId: TopicId }>('GET', '/v1/topics/one')
   const place = { topicId, partition: 0, what: 'follows', leaderEpoch: 1, offset: 0, lastEpoch: -1 } as const
   const entries = [{ ...place, startOffset: 0, stateBytes: 0 }]
-  const session = { isStreamed: true, session: 5, number: 1, answered: 0, isWhole: true }
+  const session = { isStreamed: true, session: 5, number: 1, lastResponseId: 0, isFullFetch: true }
   const fetchUnder = (brokerEpoch: number): Uint8Array =>
     concatBytes(encodeReplicaMessage({ kind: 'fetch', ...session, brokerEpoch, entries }))
   const peer = await ScriptedPeer.connect()
@@ -200,7 +200,7 @@ test('a replica fetch with an unregistered broker epoch gets no data, and a trun
 
 test('random peer messages of every type do not crash the broker', async () => {
   let peer = await ScriptedPeer.connect()
-  const subjects = fc.constantFrom<PeerSubject>('raft', 'snapshot', 'forward', 'heartbeat', 'replication')
+  const subjects = fc.constantFrom<PeerMessageSubject>('raft', 'snapshot', 'forward', 'heartbeat', 'replication')
   const kinds = [
     'create-topic',
     'alter-topic',

@@ -4,7 +4,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { RaftFolder } from '../../../src/core/quorum/raft-folder.ts'
+import { DiskRaftStore } from '../../../src/core/quorum/raft-folder.ts'
 import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
@@ -43,7 +43,7 @@ async function appendMetadataRecord(record: object): Promise<number> {
   const { identity } = await DataFolder.open({ disk, codec: hostCodec, random: hostRandom, events: none }, {}, foreign)
   const context = { disk, codec: hostCodec, clock: hostClock, events: none, commits }
   const replica = replicaIdOf(identity.nodeId, identity.directoryId)
-  const folder = await RaftFolder.open({ folder: 'metadata', replica, forms: [replica], isUsed: true }, context)
+  const folder = await DiskRaftStore.open({ folder: 'metadata', replica, forms: [replica], isUsed: true }, context)
   const index = folder.lastIndex() + 1
   const term = folder.term(index - 1)!
   const stored = [{ key: null, value: new TextEncoder().encode(JSON.stringify(record)) }]

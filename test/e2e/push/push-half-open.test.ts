@@ -3,7 +3,7 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { Broker } from '../../../src/core/broker/index.ts'
-import { type Caller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import { type AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { PushServer } from '../../../src/edge/push/index.ts'
@@ -31,7 +31,7 @@ const broker = await Broker.start({
 })
 // The `idleS` value below is the shortest idle timeout that Bun supports.
 const gate = new RequestAuthenticator(broker, hostClock, null)
-const anonymousCaller = gate.authenticate(undefined) as Caller
+const anonymousCaller = gate.authenticate(undefined) as AuthenticatedCaller
 const push = new PushServer({
   broker,
   gate,

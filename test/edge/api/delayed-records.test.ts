@@ -59,13 +59,13 @@ test.each([
       })
       return rig.run(kept)
     }
-    const keep = schedules.keep.bind(schedules)
-    schedules.keep = async (topicId, { parts }) => {
+    const keep = schedules.schedule.bind(schedules)
+    schedules.schedule = async (topicId, { parts }) => {
       await keep(topicId, Object.assign(new ScheduledRecordBuffer(), { parts: parts.slice(0, partsKept) }))
       return { kind: 'unknown-outcome' }
     }
     expect(send()).toMatchObject({ outcome: 'unknown' })
-    schedules.keep = keep
+    schedules.schedule = keep
     rig.pass(5_000)
     expect(send()).toMatchObject({ count: values.length, replayed: false })
     rig.pass(120_000)

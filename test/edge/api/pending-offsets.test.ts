@@ -38,7 +38,7 @@ function rigWithApp() {
   const hold = (member: string, partition: number) => {
     const ask = { group: 'g', member, generation: null, offsets: [rig.at('orders', partition, 1)] }
     const transaction = { producerId: 7, producerEpoch: 2, coordinator: 3 }
-    expect(rig.run(rig.broker.groups.hold({ ...ask, transaction })).kind).toBe('held')
+    expect(rig.run(rig.broker.groups.commitPendingOffsets({ ...ask, transaction })).kind).toBe('held')
   }
   return { rig, hold, send, call: (method: string, path: string) => rig.run(send(method, `/groups/g${path}`)) }
 }
@@ -86,8 +86,8 @@ test('adding offsets to a transaction that has just committed fails with transac
   rig.commit('g', null, [rig.at('orders', 1, 1)])
   const { transaction } = rig.run(send('POST', '/transactions')) as { transaction: string }
   const { groups } = rig.broker
-  const hold = groups.hold.bind(groups)
-  groups.hold = async (ask) => {
+  const hold = groups.commitPendingOffsets.bind(groups)
+  groups.commitPendingOffsets = async (ask) => {
     await send('POST', `/transactions/${transaction}/commit`)
     return hold(ask)
   }

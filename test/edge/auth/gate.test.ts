@@ -1,6 +1,11 @@
 import { expect, test } from 'bun:test'
-import { type AccessImage, type ApiKeyImage, OPEN_ACCESS } from '../../../src/core/cluster/index.ts'
-import { type Caller, RequestAuthenticator, parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
+import { type AccessImage, type ApiKeyImage, OPEN_ACCESS_IMAGE } from '../../../src/core/cluster/index.ts'
+import {
+  type AuthenticatedCaller,
+  RequestAuthenticator,
+  parseApiKey,
+  generateApiKey,
+} from '../../../src/edge/auth/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { fc } from '../../fast-check.ts'
@@ -11,7 +16,7 @@ const generateKeyText = (id?: string): string =>
 
 class GateFixture {
   now = 1_000
-  access: AccessImage = { ...OPEN_ACCESS, mode: 'required' }
+  access: AccessImage = { ...OPEN_ACCESS_IMAGE, mode: 'required' }
   readonly member = { hasLease: true, catchUp: async () => {} }
   onAccess = (): void => {}
   readonly clock = new SimClock()
@@ -33,7 +38,7 @@ class GateFixture {
 
   /** Returns the principal for an Authorization header, or the error code if the header is rejected. */
   who(shown: string | undefined): string {
-    const admitted: Caller | Problem = this.gate.authenticate(shown)
+    const admitted: AuthenticatedCaller | Problem = this.gate.authenticate(shown)
     return admitted instanceof Problem ? admitted.code : admitted.principal
   }
 }
@@ -70,7 +75,7 @@ test('notifies watchers when the broker loses its cluster lease and could miss a
   const shown = generateKeyText()
   const { id, hash } = parseApiKey(shown)!
   world.put({ id, secrets: [{ hash, until: null }] })
-  const caller = world.gate.authenticate(`Bearer ${shown}`) as Caller
+  const caller = world.gate.authenticate(`Bearer ${shown}`) as AuthenticatedCaller
   const told: (string | undefined)[] = []
   const unwatch = world.gate.watch(caller, () => told.push(caller.permissions.ended?.code))
   world.clock.pass(5_000)
@@ -88,7 +93,7 @@ test('notifies watchers when the broker loses its cluster lease and could miss a
 
 test('replacing the admin key invalidates the old key, including for callers that are already authenticated', () => {
   const world = new GateFixture()
-  const before = world.gate.authenticate(`Bearer ${world.adminText}`) as Caller
+  const before = world.gate.authenticate(`Bearer ${world.adminText}`) as AuthenticatedCaller
   const next = generateKeyText()
   let judged = 0
   const unwatch = world.gate.watch(before, () => judged++)

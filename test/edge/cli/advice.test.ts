@@ -3,10 +3,17 @@
 
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
-import { FINDING_CATALOGUE, type FindingKind, TREND_CATALOGUE } from '../../../src/core/health/index.ts'
+import {
+  HEALTH_FINDING_CATALOGUE,
+  type HealthFindingDefinition,
+  METRIC_ALERT_CATALOGUE,
+} from '../../../src/core/health/index.ts'
 import { buildProgram } from '../../../src/edge/cli/program.ts'
 
-const kinds: readonly FindingKind[] = [...Object.values(FINDING_CATALOGUE), ...Object.values(TREND_CATALOGUE)]
+const kinds: readonly HealthFindingDefinition[] = [
+  ...Object.values(HEALTH_FINDING_CATALOGUE),
+  ...Object.values(METRIC_ALERT_CATALOGUE),
+]
 
 /** Validates a command line against the CLI definition. Returns a description of the error, or `good`. */
 function validateCommandLine(line: string): string {

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { alertName, ALERT_RULES, ALERT_RULES_PATH, renderAlertRules } from '../../../scripts/rules.ts'
-import { FINDING_CATALOGUE, TREND_CATALOGUE } from '../../../src/core/health/index.ts'
+import { HEALTH_FINDING_CATALOGUE, METRIC_ALERT_CATALOGUE } from '../../../src/core/health/index.ts'
 import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
@@ -162,7 +162,7 @@ async function promtool(...args: string[]): Promise<string> {
 
 test('every health check has an alert rule that uses existing metrics, and the Prometheus rules file is current', async () => {
   expect(Object.keys(ALERT_RULES).sort()).toEqual(
-    [...Object.keys(FINDING_CATALOGUE), ...Object.keys(TREND_CATALOGUE)].sort(),
+    [...Object.keys(HEALTH_FINDING_CATALOGUE), ...Object.keys(METRIC_ALERT_CATALOGUE)].sort(),
   )
   for (const { expr } of Object.values(ALERT_RULES)) {
     for (const [name] of expr.matchAll(/(?:naru|process)_[a-z_]+/g)) {

@@ -3,8 +3,12 @@
 
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { PEER_MESSAGE_BYTES_MAX, type PeerSubject, peerSubjects } from '../../../src/core/ports/index.ts'
-import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
+import {
+  PEER_MESSAGE_BYTES_MAX,
+  type PeerMessageSubject,
+  PEER_MESSAGE_SUBJECTS,
+} from '../../../src/core/ports/index.ts'
+import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/control/index.ts'
 import { PeerRetryScheduler, RETRY_INTERVAL_MS_MAX } from '../../../src/edge/peer/retry-scheduler.ts'
 import {
   KEEPALIVE_FRAME,
@@ -148,9 +152,9 @@ describe('peer message framing', () => {
   test('the peer message assembler restores the original messages from their frames', () => {
     const size = fc.oneof(fc.nat(64), fc.integer({ min: PEER_FRAME_BYTES_MAX - 4, max: PEER_FRAME_BYTES_MAX + 4 }))
     fc.assert(
-      fc.property(fc.array(fc.tuple(fc.constantFrom(...peerSubjects), size), { maxLength: 6 }), (messages) => {
+      fc.property(fc.array(fc.tuple(fc.constantFrom(...PEER_MESSAGE_SUBJECTS), size), { maxLength: 6 }), (messages) => {
         const assembly = new PeerMessageAssembler()
-        const got: [PeerSubject, number][] = []
+        const got: [PeerMessageSubject, number][] = []
         for (const [subject, bytes] of messages) {
           for (const frame of encodePeerFrames(subject, splitIntoParts(new Uint8Array(bytes).fill(bytes & 255)))) {
             expect(frame.length).toBeLessThanOrEqual(PEER_FRAME_BYTES_MAX)
@@ -326,7 +330,7 @@ test('reconnect attempts back off exponentially with jitter, and the delay reset
     expect(gap).toBeLessThanOrEqual(whole)
   }
   expect(new Set(gaps.slice(-5)).size).toBeGreaterThan(1)
-  expect(Math.max(...gaps)).toBeLessThan(FORMATION_LISTEN_MS / 2)
+  expect(Math.max(...gaps)).toBeLessThan(CLUSTER_DISCOVERY_WAIT_MS / 2)
   attempts.reset('x')
   expect(next()).toBeLessThanOrEqual(100)
 })

@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Events, PeerChannelName, Meter, Peer, PeerSubject } from '../../../src/core/ports/index.ts'
+import type { EventLogger, PeerChannelName, Meter, Peer, PeerMessageSubject } from '../../../src/core/ports/index.ts'
 import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
 import {
   PeerAddressBook,
@@ -41,7 +41,7 @@ export class PeerNode {
     gauge: () => {},
     histogram: () => ({ observe: () => {} }),
   }
-  readonly received: { from: Peer; subject: PeerSubject; bytes: Uint8Array }[] = []
+  readonly received: { from: Peer; subject: PeerMessageSubject; bytes: Uint8Array }[] = []
   onMessage: ((from: Peer, bytes: Uint8Array) => void) | null = null
   /** The incoming WebSockets, in the order in which they opened. */
   readonly raws: Bun.ServerWebSocket<PeerSocketData>[] = []
@@ -68,7 +68,7 @@ export class PeerNode {
     this.address = `http://127.0.0.1:${this.#server.port}`
     const say = (event: string, fields: object = {}): void =>
       void this.complaints.push(`${event} ${JSON.stringify(fields)}`)
-    const events: Events = { info: () => {}, warn: say, error: say }
+    const events: EventLogger = { info: () => {}, warn: say, error: say }
     this.transport = new PeerTransport({
       clusterId: TEST_CLUSTER_ID,
       nodeId,

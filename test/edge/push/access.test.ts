@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import type { Grant } from '../../../src/core/access/index.ts'
-import { Caller, parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
+import { AuthenticatedCaller, parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import { PushRig } from './push-rig.ts'
 
 const notAllowedError = (action: string, resource: object): object => ({
@@ -17,7 +17,7 @@ test('a socket allows only the operations that its caller is granted, and each e
   rig.createTopic('secret')
   const secret = rig.broker.image.topicNamed('secret')!.id
   const grants = [{ actions: ['read', 'write', 'consume'], topics: ['orders'], groups: ['billing'] }] as const
-  const socket = rig.connect(Caller.fixed('key:abcdefghijkl', grants, false))
+  const socket = rig.connect(AuthenticatedCaller.fixed('key:abcdefghijkl', grants, false))
   const asks: readonly [ask: object, answer: object][] = [
     [{ op: 'subscribe', topics: ['secret'] }, notAllowedError('read', { topic: 'secret' })],
     [{ op: 'subscribe', topics: ['orders', 'secret'] }, notAllowedError('read', { topic: 'secret' })],
@@ -64,7 +64,10 @@ const READ_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['a', 'b'] }
  * Creates an API key and enables authentication on the rig's broker. Returns the key id and a caller authenticated with
  * it.
  */
-function createKeyAndCaller(rig: PushRig, expiresAt: number | null = null): { id: string; caller: Caller } {
+function createKeyAndCaller(
+  rig: PushRig,
+  expiresAt: number | null = null,
+): { id: string; caller: AuthenticatedCaller } {
   const made = [READ_GRANTS, [{ actions: ['access'], cluster: true }] as const].map((grants, i) => {
     const text = generateApiKey((bytes) => bytes.fill(i + 1))
     const end = i === 0 ? expiresAt : null
@@ -81,7 +84,7 @@ function createKeyAndCaller(rig: PushRig, expiresAt: number | null = null): { id
   })
   const close = { kind: 'set-access', by: `key:${made[1].id}`, mode: 'required' } as const
   expect(rig.clock.run(rig.broker.member.changeAccess(close)).kind).toBe('access')
-  return { id: made[0].id, caller: rig.gate.authenticate(`Bearer ${made[0].text}`) as Caller }
+  return { id: made[0].id, caller: rig.gate.authenticate(`Bearer ${made[0].text}`) as AuthenticatedCaller }
 }
 
 test('narrowing a key ends the affected subscriptions immediately, and revoking it closes the socket', () => {

@@ -86,7 +86,7 @@ test.each([
     const offsets = [{ topicId: image.topicNamed('t')!.id, partition: 1, nextOffset: 2 }]
     const transaction = { producerId: 7, producerEpoch: 0, coordinator: 0 }
     const ask = { group: 'g', member: 'ann', generation: 1, offsets, transaction }
-    expect(rig.clock.run(groups.hold(ask)).kind).toBe('held')
+    expect(rig.clock.run(groups.commitPendingOffsets(ask)).kind).toBe('held')
     const bob = joinGroup(rig, 'bob')
     ann.ask({ op: 'release', id: 'r', sub: 's' })
     rig.produce('t', ['z'], 1)

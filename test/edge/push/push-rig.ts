@@ -6,7 +6,7 @@ import type { ServerWebSocket } from 'bun'
 import { Broker } from '../../../src/core/broker/index.ts'
 import { Log } from '../../../src/core/log/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
-import { Caller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import { AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { PushServer } from '../../../src/edge/push/index.ts'
 import { ServerMessageSchema } from '../../../src/edge/push/schemas/push-messages.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -111,7 +111,7 @@ export class PushRig {
 
   /** Returns the number of log reads, from memory or disk, that occur while `run` executes. */
   readsDuring(run: () => void): number {
-    const reads = spyOn(Log.prototype, 'lend')
+    const reads = spyOn(Log.prototype, 'readBorrowed')
     try {
       run()
       return reads.mock.calls.length
@@ -121,10 +121,10 @@ export class PushRig {
   }
 }
 
-type RawServerSocket = ServerWebSocket<{ caller: Caller; socket: never }>
+type RawServerSocket = ServerWebSocket<{ caller: AuthenticatedCaller; socket: never }>
 
 /** An anonymous caller with open access, which is the rig's default. */
-export const ANONYMOUS_CALLER = Caller.fixed('anonymous', [], true)
+export const ANONYMOUS_CALLER = AuthenticatedCaller.fixed('anonymous', [], true)
 
 export class FakeSocket {
   readonly messages: ReceivedPushMessage[] = []
@@ -144,7 +144,7 @@ export class FakeSocket {
   readonly #rig: PushRig
   #isCorked = false
 
-  constructor(rig: PushRig, caller: Caller) {
+  constructor(rig: PushRig, caller: AuthenticatedCaller) {
     this.#rig = rig
     const raw = {
       data: { caller, socket: null },

@@ -2,12 +2,12 @@
 // disconnected first.
 
 import { expect, test } from 'bun:test'
-import { type SlowReader, SlowReaderTracker } from '../../../src/edge/push/slow-readers.ts'
+import { type SlowConsumerConnection, SlowConsumerTracker } from '../../../src/edge/push/slow-readers.ts'
 
-class FakeSlowReader implements SlowReader {
+class FakeSlowReader implements SlowConsumerConnection {
   isGone = false
   looks = 0
-  constructor(readonly all: SlowReaderTracker) {}
+  constructor(readonly all: SlowConsumerTracker) {}
 
   checkTimeout(): void {
     this.looks++
@@ -20,7 +20,7 @@ class FakeSlowReader implements SlowReader {
 }
 
 test('the clients that have been slow the longest are disconnected if all send buffers together exceed the memory limit', () => {
-  const all = new SlowReaderTracker(100)
+  const all = new SlowConsumerTracker(100)
   const readers = Array.from({ length: 4 }, () => new FakeSlowReader(all))
   for (const reader of readers) all.add(reader, 40)
   expect(readers.map(({ isGone }) => isGone)).toEqual([true, true, false, false])
@@ -33,7 +33,7 @@ test('the clients that have been slow the longest are disconnected if all send b
 })
 
 test('a slow client is disconnected if its send buffer alone exceeds the memory limit for all clients', () => {
-  const all = new SlowReaderTracker(100)
+  const all = new SlowConsumerTracker(100)
   const reader = new FakeSlowReader(all)
   all.add(reader, 101)
   expect([reader.isGone, all.count, all.bytes]).toEqual([true, 0, 0])

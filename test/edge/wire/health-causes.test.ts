@@ -1,22 +1,22 @@
 // Tests the grouping of health findings by root cause.
 
 import { expect, test } from 'bun:test'
-import type { Finding } from '../../../src/core/health/index.ts'
+import type { HealthFinding } from '../../../src/core/health/index.ts'
 import { findingView, healthReport, type HealthReportView } from '../../../src/edge/wire/index.ts'
 
 const SOURCE = { broker: 1, version: '1', now: '2026-01-01T00:00:00Z' }
 
-const brokerFinding = (code: Finding['code'], broker: number): Finding => ({
+const brokerFinding = (code: HealthFinding['code'], broker: number): HealthFinding => ({
   code,
   subject: { broker },
   what: `${code} ${broker}`,
 })
 
-function topicFinding(code: Finding['code'], topic: string, ...waitingForBrokers: number[]): Finding {
+function topicFinding(code: HealthFinding['code'], topic: string, ...waitingForBrokers: number[]): HealthFinding {
   return { code, subject: { topic }, what: topic, waitingForBrokers }
 }
 
-const report = (...findings: Finding[]): HealthReportView => healthReport(findings.map(findingView), SOURCE)
+const report = (...findings: HealthFinding[]): HealthReportView => healthReport(findings.map(findingView), SOURCE)
 
 function outline({ causes }: HealthReportView): string[] {
   return causes!.map(
@@ -54,7 +54,7 @@ test('the health report does not attribute a topic to a stopped broker if a runn
 })
 
 test("the health report attributes out-of-sync replicas to their broker's full disk, or to corruption in the same topic", () => {
-  const damaged: Finding = { code: 'damaged', subject: { broker: 3, topic: 'b' }, what: 'corrupt' }
+  const damaged: HealthFinding = { code: 'damaged', subject: { broker: 3, topic: 'b' }, what: 'corrupt' }
   const lagging = [
     topicFinding('under-replicated', 'a', 2),
     topicFinding('under-replicated', 'b', 3),
@@ -73,7 +73,7 @@ test('the health report combines topics into one cause if their replicas on the 
 })
 
 test('the health report lists stopped brokers, unreachable brokers and affected topics as effects of a lost quorum', () => {
-  const lost: Finding = { code: 'no-controller', subject: {}, what: 'no controller' }
+  const lost: HealthFinding = { code: 'no-controller', subject: {}, what: 'no controller' }
   const found = report(
     lost,
     brokerFinding('broker-down', 2),

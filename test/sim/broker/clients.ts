@@ -7,7 +7,7 @@ import type { TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../src/core/produce/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import type { TopicImage } from '../../../src/core/cluster/index.ts'
 import {
   addRecordsToSession,
@@ -413,7 +413,7 @@ class Operator implements SimBrokerClient {
   async #trim(site: SimClientContext, name: string): Promise<void> {
     const { broker, ledger } = site
     const route = broker.routeOf(name)
-    if (!(route instanceof TopicRoute)) return
+    if (!(route instanceof TopicRoutingTable)) return
     const facts = ledger.know(route.topic)
     if (route.replicas.length === 0) return
     const replica = this.#random.pick(route.replicas)

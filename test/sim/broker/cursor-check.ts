@@ -2,7 +2,7 @@
 // conclude that the log has diverged and reject the cursor.
 
 import { lastReadEpoch, type FetchPosition } from '../../../src/core/contracts/index.ts'
-import type { FetchSession, FetchSlice } from '../../../src/core/fetch/index.ts'
+import type { FetchSession, FetchedBatches } from '../../../src/core/fetch/index.ts'
 import { batchBytesOf, leaderEpochOf } from '../../../src/core/record/index.ts'
 import { assertGuarantee } from './ledger.ts'
 
@@ -10,7 +10,7 @@ export class CursorEpochChecker {
   readonly #read = new Map<FetchPosition, { readonly offset: number; readonly epoch: number }>()
 
   /** Advances the position past the slice and records the leader epoch of its last batch. */
-  advance({ position, bytes, nextOffset }: FetchSlice): void {
+  advance({ position, bytes, nextOffset }: FetchedBatches): void {
     let epoch = -1
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) epoch = leaderEpochOf(bytes, at)
     position.offset = nextOffset

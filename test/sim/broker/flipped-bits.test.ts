@@ -13,7 +13,7 @@
 import { describe, expect, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
-import { TopicRoute } from '../../../src/core/replicas/index.ts'
+import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
 import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
 import { DiskError } from '../../../src/core/ports/index.ts'
 import { StorageRefusal } from '../../../src/core/volume/index.ts'
@@ -141,9 +141,9 @@ class BrokerHistory {
   }
 }
 
-function replicasOf(rig: GroupRig, topic: string): TopicRoute['replicas'] {
+function replicasOf(rig: GroupRig, topic: string): TopicRoutingTable['replicas'] {
   const route = rig.broker.routeOf(topic)
-  if (!(route instanceof TopicRoute)) throw new Error(`${topic}: ${route.kind}`)
+  if (!(route instanceof TopicRoutingTable)) throw new Error(`${topic}: ${route.kind}`)
   return route.replicas
 }
 
@@ -192,7 +192,7 @@ function checkRecoveredState(rig: GroupRig, sure: AcknowledgedState, all: Acknow
     const [topic, number] = name.split('/')
     const partition = Number(number)
     // If the tail of the metadata log was lost, the broker reports a stale epoch instead of reusing a leader epoch.
-    const isLed = rig.broker.routeOf(topic) instanceof TopicRoute
+    const isLed = rig.broker.routeOf(topic) instanceof TopicRoutingTable
     if (!isLed && rig.complaints.includes('partition-stale-epoch')) continue
     const known = all.partitions.get(name)!.values
     const found = readPartition(rig, topic, partition)
@@ -233,7 +233,7 @@ function checkGroup(rig: GroupRig, sure: AcknowledgedState, all: AcknowledgedSta
   const described = rig.run(rig.broker.groups.describe('g'))
   if (!('places' in described)) {
     const route = rig.broker.routeOf('__groups')
-    const isDamaged = route instanceof TopicRoute && route.replicas.some(({ status }) => status.isDamaged)
+    const isDamaged = route instanceof TopicRoutingTable && route.replicas.some(({ status }) => status.isDamaged)
     if (!isDamaged && !rig.complaints.includes('partition-stale-epoch'))
       throw new Error(`describing the group returned ${described.kind}`)
     return

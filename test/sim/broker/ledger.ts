@@ -13,7 +13,7 @@
 import { isInternalName, type TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
-import type { PartitionResult } from '../../../src/core/contracts/index.ts'
+import type { PartitionProduceResult } from '../../../src/core/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/produce/index.ts'
 import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/index.ts'
 import {
@@ -42,7 +42,7 @@ export interface LedgerRecord {
   ackedAt: number
   topicId: TopicId | null
   /** The acknowledged offset ranges of the request. The record is in one of them. */
-  places: readonly PartitionResult[]
+  places: readonly PartitionProduceResult[]
 }
 
 export interface OrderedRequestChain {
@@ -122,7 +122,7 @@ export class GuaranteeLedger {
     return acks !== '0'
   }
 
-  kept(entries: readonly LedgerRecord[], topic: TopicImage, places: readonly PartitionResult[]): void {
+  kept(entries: readonly LedgerRecord[], topic: TopicImage, places: readonly PartitionProduceResult[]): void {
     this.know(topic)
     const ackedAt = this.#moment++
     let count = 0

@@ -25,7 +25,7 @@ export class ConvergenceChecker {
     if (!brokers.every(({ life }) => life!.broker!.member.hasLease)) return false
     const metadata = brokers.map(({ life }) => life!.parts!.metadata)
     const end = 1 + Math.max(...metadata.map(({ quorum }) => quorum.raft?.commitIndex ?? Infinity))
-    if (!metadata.every((one) => one.holds(end))) return false
+    if (!metadata.every((one) => one.includesRecordsBelow(end))) return false
     if ([...image.brokers()].some(({ isFenced }) => isFenced)) return false
     for (const topic of image.topics()) for (const one of topic.partitions) if (!this.#isWell(topic, one)) return false
     return this.#openTransactions().length === 0 && this.#misplacedVoters().length === 0

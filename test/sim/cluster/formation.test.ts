@@ -2,7 +2,7 @@
 // one cluster.
 
 import { expect, test } from 'bun:test'
-import { FORMATION_LISTEN_MS } from '../../../src/core/control/index.ts'
+import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/control/index.ts'
 import { randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { ClusterSimulation } from './cluster.ts'
@@ -52,6 +52,6 @@ test('a founding broker with a wiped disk does not form a new cluster if it cann
   founder.wipe()
   for (const { nodeId } of others) cluster.links.cut(founder.nodeId, nodeId)
   founder.start()
-  cluster.pass(40 * FORMATION_LISTEN_MS)
+  cluster.pass(40 * CLUSTER_DISCOVERY_WAIT_MS)
   expect(founder.disk.exists('identity')).toBe(false)
 })

@@ -55,7 +55,7 @@ class Committer implements SimBrokerClient {
       this.#held = { number, isKnown: false }
       // The coordinator id does not exist, so that only this client can end the transaction for the group.
       const transaction = { producerId: 1, producerEpoch: number, coordinator: 99 }
-      const { kind } = await groups.hold({ ...ask, transaction })
+      const { kind } = await groups.commitPendingOffsets({ ...ask, transaction })
       site.note(`${this.#group} hold ${number} ${kind}`)
       if (!site.isDead) this.#held = { number, isKnown: kind === 'held' }
       return

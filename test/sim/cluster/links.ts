@@ -11,9 +11,9 @@ import {
   type PeerChannelName,
   type Peer,
   type PeerListener,
-  type Peers,
-  type PeerSubject,
-  peerSubjects,
+  type PeerNetwork,
+  type PeerMessageSubject,
+  PEER_MESSAGE_SUBJECTS,
 } from '../../../src/core/ports/index.ts'
 import type { SimClock } from '../clock.ts'
 import type { SimRandom } from '../random.ts'
@@ -35,7 +35,7 @@ export interface LinkLatencies {
 }
 
 interface Message {
-  readonly subject: PeerSubject
+  readonly subject: PeerMessageSubject
   readonly bytes: Uint8Array
 }
 
@@ -223,21 +223,21 @@ export class SimPeerNetwork {
   }
 }
 
-export class SimPeers implements Peers {
+export class SimPeers implements PeerNetwork {
   readonly #links: SimPeerNetwork
   readonly #process: () => NetworkedProcess
-  readonly #listeners = new Map<PeerSubject, PeerListener>()
+  readonly #listeners = new Map<PeerMessageSubject, PeerListener>()
 
   constructor(links: SimPeerNetwork, process: () => NetworkedProcess) {
     this.#links = links
     this.#process = process
   }
 
-  send(to: number, lane: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
+  send(to: number, lane: PeerChannelName, subject: PeerMessageSubject, parts: readonly Uint8Array[]): boolean {
     return this.#links.send(this.#process(), to, lane, { subject, bytes: concatBytes(parts) })
   }
 
-  listen(subject: PeerSubject, listener: PeerListener): void {
+  listen(subject: PeerMessageSubject, listener: PeerListener): void {
     this.#listeners.set(subject, listener)
     for (const peer of this.#links.upOf(this.#process())) listener.onUp?.(peer)
   }
@@ -250,7 +250,7 @@ export class SimPeers implements Peers {
    * Delivers a message to its listener. A rejected message fails the process, because all simulated senders are
    * correct.
    */
-  receive(from: Peer, subject: PeerSubject, bytes: Uint8Array): void {
+  receive(from: Peer, subject: PeerMessageSubject, bytes: Uint8Array): void {
     const process = this.#process()
     try {
       const received = this.#listeners.get(subject)?.onMessage(from, bytes)
@@ -261,6 +261,6 @@ export class SimPeers implements Peers {
   }
 
   told(what: 'onUp' | 'onDown', peer: Peer): void {
-    for (const subject of peerSubjects) this.#listeners.get(subject)?.[what]?.(peer)
+    for (const subject of PEER_MESSAGE_SUBJECTS) this.#listeners.get(subject)?.[what]?.(peer)
   }
 }

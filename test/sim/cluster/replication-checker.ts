@@ -221,7 +221,7 @@ export class ReplicationInvariantChecker {
     const { live, image } = held
     const committed = this.#committed.get(place) ?? 0
     if (live.syncedEnd >= committed || image === null || !isEligibleReplica(image, nodeId)) return
-    if (live.damage !== null || held.isRebuilding || live.isCutShort || held.isUnverified) return
+    if (live.damage !== null || held.isRebuilding || live.wasTruncatedByRecovery || held.isUnverified) return
     const newest = partitionIn(this.#newest, held)
     if (newest !== undefined && isEligibleReplica(newest, nodeId))
       this.#cluster.fail(

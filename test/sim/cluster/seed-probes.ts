@@ -1,8 +1,12 @@
 // Simulates the probes that a broker with an empty disk sends to its seeds. They replace the introduction messages of
-// `edge/peer`. The real `findCluster` decides whether to join or form a cluster.
+// `edge/peer`. The real `discoverOrFormCluster` decides whether to join or form a cluster.
 
-import { isBrokerVacant } from '../../../src/core/cluster/index.ts'
-import { findCluster, type ClusterFormationDecision, type SeedStatus } from '../../../src/core/control/index.ts'
+import { isBrokerAwaitingReplacement } from '../../../src/core/cluster/index.ts'
+import {
+  discoverOrFormCluster,
+  type ClusterFormationDecision,
+  type SeedStatus,
+} from '../../../src/core/control/index.ts'
 import type { SimRandom } from '../random.ts'
 import type { SimBrokerEnvironment, SimBrokerProcess, SimBroker } from './sim-broker.ts'
 
@@ -32,7 +36,7 @@ export async function discoverClusterFromSeeds(
     })
   const processId = `${broker.nodeId}.${random.u32()}`
   life.seedStatus = { kind: 'empty', processId, hasSameSeeds: true }
-  const formation = await findCluster({
+  const formation = await discoverOrFormCluster({
     clock: life.clock,
     processId,
     seeds: broker.seeds.map((nodeId) => String(nodeId).padStart(3, '0')),
@@ -51,5 +55,5 @@ export async function discoverClusterFromSeeds(
  */
 function statusOf(target: SimBrokerProcess, nodeId: number): SeedStatus {
   const registered = target.broker?.image.broker(nodeId) ?? null
-  return registered === null || isBrokerVacant(registered) ? target.seedStatus : UNAVAILABLE
+  return registered === null || isBrokerAwaitingReplacement(registered) ? target.seedStatus : UNAVAILABLE
 }

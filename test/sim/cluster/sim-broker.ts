@@ -6,7 +6,7 @@ import { Broker } from '../../../src/core/broker/index.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { SeedStatus } from '../../../src/core/control/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
-import type { Archive, Disk, Events, Meter, Peer } from '../../../src/core/ports/index.ts'
+import type { ArchiveStorage, Disk, EventLogger, Meter, Peer } from '../../../src/core/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
@@ -35,7 +35,7 @@ export interface SimBrokerEnvironment {
   readonly shape: SimBrokerSettings
   readonly links: SimPeerNetwork
   /** Creates the archive client of one process. If omitted, the cluster has no archive. */
-  readonly archive?: ((nodeId: number, clock: SimClock) => Archive) | undefined
+  readonly archive?: ((nodeId: number, clock: SimClock) => ArchiveStorage) | undefined
   brokerOf(nodeId: number): SimBroker | null
   /** Called when the broker has a durable identity and starts to report its cluster id. */
   onIdentity(broker: SimBroker, clusterId: string): void
@@ -167,7 +167,7 @@ export class SimBroker {
     const { shape, links, archive } = this.#around
     const random = new SimRandom(shape.seed, `broker ${this.nodeId} ${this.#lives}`)
     const note = (event: string, fields?: unknown): void => this.#around.note(this, event, fields)
-    const events: Events = { info: note, warn: note, error: note }
+    const events: EventLogger = { info: note, warn: note, error: note }
     const disk = await this.#diskFor(life, random, events)
     const folder = { disk, codec: hostCodec, random, events }
     const origin = await this.#origin(life, disk, random)
@@ -211,7 +211,7 @@ export class SimBroker {
     note('ready')
   }
 
-  /** Determines the cluster of the data folder, as `linkToCluster` does. */
+  /** Determines the cluster of the data folder, as `connectToCluster` does. */
   async #origin(
     life: SimBrokerProcess,
     disk: Disk,
@@ -223,7 +223,7 @@ export class SimBroker {
     return formation.kind === 'join' ? { clusterId: formation.clusterId } : { isFounder: true }
   }
 
-  async #diskFor(life: SimBrokerProcess, random: SimRandom, events: Events): Promise<Disk> {
+  async #diskFor(life: SimBrokerProcess, random: SimRandom, events: EventLogger): Promise<Disk> {
     const { disk } = this
     if (!this.#around.shape.isJournaled) return disk
     const around = { codec: hostCodec, random, events }

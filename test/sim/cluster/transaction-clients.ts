@@ -199,7 +199,7 @@ class Worker extends TransactionClient {
     const topicId = site.broker.image.topicNamed('tx')!.id
     const offsets = [{ topicId, partition: 0, nextOffset: 0, metadata: String(this.#job) }]
     const ask = { group: this.#name, member: null, generation: null, offsets }
-    const held = await site.broker.transactions.hold(handle, ask)
+    const held = await site.broker.transactions.commitPendingOffsets(handle, ask)
     site.note(`${attempt.name} adds pending offsets: ${held.kind}`)
     if (held.kind === 'transaction-fenced') this.#isFenced = true
     if (held.kind !== 'held' && this.random.chance(0.5)) this.#work = null

@@ -11,7 +11,7 @@
 //       both hold, and a record counts as processed when its transaction commits.
 
 import type { GroupCommand, GroupRecord, GroupReply, GroupsView, GroupView } from '../../../src/core/groups/index.ts'
-import type { Decision } from '../../../src/core/machine/index.ts'
+import type { StateMachineDecision } from '../../../src/core/machine/index.ts'
 
 export class GroupInvariantError extends Error {}
 
@@ -99,7 +99,10 @@ export class GroupInvariantChecker {
     }
   }
 
-  decided(command: GroupCommand, { reply, records }: Decision<GroupRecord, GroupReply, GroupCommand>): void {
+  decided(
+    command: GroupCommand,
+    { reply, records }: StateMachineDecision<GroupRecord, GroupReply, GroupCommand>,
+  ): void {
     this.#latest = []
     this.#sign(command, reply)
     for (const record of records) {

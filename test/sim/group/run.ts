@@ -2,7 +2,7 @@
 // event. After the faults are healed, the groups must stabilize and process every record within a time limit.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { BrokenInvariant } from '../../../src/core/base/index.ts'
+import { InvariantViolationError } from '../../../src/core/base/index.ts'
 import { type BugDetectedBy, withInjectedBug } from '../injected-bugs.ts'
 import { SimClock } from '../clock.ts'
 import { SimRandom } from '../random.ts'
@@ -334,7 +334,7 @@ export function runGroupSim(seed: number, options: GroupSimOptions = {}): GroupS
     withInjectedBug(options.bug, () => world.run())
   } catch (error) {
     const expected =
-      error instanceof GroupInvariantError || error instanceof BrokenInvariant || error instanceof LivenessError
+      error instanceof GroupInvariantError || error instanceof InvariantViolationError || error instanceof LivenessError
     failure = expected ? error.message : `crash: ${error instanceof Error ? error.stack : String(error)}`
     world.note(`FAILED: ${failure}`)
   }

@@ -347,7 +347,7 @@ export class SimGroupCoordinator {
       topics: this.topics,
       groupCount: () => machine.count,
       offsetsRetentionMs: 7 * 86_400_000,
-      knowsBegun: () => true,
+      canStoreStartTime: () => true,
       ...this.options.machineLimits,
     })
     const checker = this.#checker

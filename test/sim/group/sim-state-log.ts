@@ -3,7 +3,7 @@
 
 import type {
   StateLog,
-  StateLogAppended,
+  StateLogAppendResult,
   StateLogListener,
   StateLogRefusal,
   StoredRecord,
@@ -80,7 +80,7 @@ export class SimStateLog implements StateLog {
     return null
   }
 
-  append(records: readonly StoredRecord[]): StateLogAppended | StateLogRefusal {
+  append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     if (this.isFull) return { kind: 'disk-full' }
     const baseOffset = this.#log.endOffset
     const batchEnd = baseOffset + records.length

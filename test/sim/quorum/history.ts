@@ -6,7 +6,7 @@
 // - Heartbeat (writes nothing): it must be rejected if a newer epoch was granted before the request began.
 
 import type { BrokerCommand, TopicCommand } from '../../../src/core/cluster/index.ts'
-import type { ControllerDecision } from '../../../src/core/control/metadata.ts'
+import type { ControllerCommandResult } from '../../../src/core/control/metadata.ts'
 import { SimRandom } from '../random.ts'
 import type { SimWorld } from '../world.ts'
 import type { SimQuorumNode } from './sim-node.ts'
@@ -86,11 +86,11 @@ export class QuorumClientHistory {
   #ask(
     node: SimQuorumNode,
     command: TopicCommand | BrokerCommand,
-    done: (decided: ControllerDecision | null) => void,
+    done: (decided: ControllerCommandResult | null) => void,
     next: () => void,
   ): void {
     let isDone = false
-    const finish = (decided: ControllerDecision | null): void => {
+    const finish = (decided: ControllerCommandResult | null): void => {
       if (isDone) return
       isDone = true
       if (decided?.kind === 'decided') this.acknowledged++
@@ -106,7 +106,7 @@ export class QuorumClientHistory {
   }
 
   #allocate(node: SimQuorumNode, next: () => void): void {
-    const done = (decided: ControllerDecision | null): void => {
+    const done = (decided: ControllerCommandResult | null): void => {
       if (decided?.kind !== 'decided' || decided.reply.kind !== 'producer-ids') return
       const { firstId, count } = decided.reply
       for (let id = firstId; id < firstId + count; id++) {

@@ -3,7 +3,7 @@
 // acknowledged change.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { BrokenInvariant } from '../../../src/core/base/index.ts'
+import { InvariantViolationError } from '../../../src/core/base/index.ts'
 import type { ReplicaId } from '../../../src/core/raft/index.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimWorld } from '../world.ts'
@@ -187,7 +187,7 @@ function simulate(seed: number, quorum: QuorumSimulation): QuorumSimResult {
     nemesis.stop()
     assertLiveness(quorum)
   } catch (error) {
-    if (!(error instanceof QuorumInvariantError || error instanceof BrokenInvariant)) throw error
+    if (!(error instanceof QuorumInvariantError || error instanceof InvariantViolationError)) throw error
     failure = error.message
   }
   const { acknowledged, unwritten, unknown } = history

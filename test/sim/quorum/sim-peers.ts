@@ -2,7 +2,7 @@
 // stops. Channels deliver in order, but drop messages at the configured loss rate and during partitions.
 
 import { concatBytes } from '../../../src/core/base/index.ts'
-import type { PeerChannelName, PeerListener, Peers, PeerSubject } from '../../../src/core/ports/index.ts'
+import type { PeerChannelName, PeerListener, PeerNetwork, PeerMessageSubject } from '../../../src/core/ports/index.ts'
 import { decodeRaftMessage, type RaftMessage } from '../../../src/core/raft/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimPacketNetwork } from '../network.ts'
@@ -13,7 +13,7 @@ import type { QuorumSwarmConfig } from './swarm.ts'
 
 interface Packet {
   readonly link: number
-  readonly subject: PeerSubject
+  readonly subject: PeerMessageSubject
   readonly bytes: Uint8Array
 }
 
@@ -68,7 +68,7 @@ export class QuorumPeerNetwork {
     return [...this.#running.values()].filter((other) => this.isUp(nodeId, other.nodeId))
   }
 
-  send(from: number, to: number, lane: PeerChannelName, subject: PeerSubject, bytes: Uint8Array): boolean {
+  send(from: number, to: number, lane: PeerChannelName, subject: PeerMessageSubject, bytes: Uint8Array): boolean {
     const link = this.#links.get(nodePairKey(from, to))
     if (link === undefined) return false
     if (subject === 'raft') this.#onRaft(decodeRaftMessage(bytes, hostCodec)!)
@@ -127,21 +127,21 @@ export class QuorumPeerNetwork {
   }
 }
 
-export class QuorumSimPeers implements Peers {
+export class QuorumSimPeers implements PeerNetwork {
   readonly #nodeId: number
   readonly #wires: QuorumPeerNetwork
-  readonly #listeners = new Map<PeerSubject, PeerListener>()
+  readonly #listeners = new Map<PeerMessageSubject, PeerListener>()
 
   constructor(nodeId: number, wires: QuorumPeerNetwork) {
     this.#nodeId = nodeId
     this.#wires = wires
   }
 
-  send(to: number, lane: PeerChannelName, subject: PeerSubject, parts: readonly Uint8Array[]): boolean {
+  send(to: number, lane: PeerChannelName, subject: PeerMessageSubject, parts: readonly Uint8Array[]): boolean {
     return this.#wires.send(this.#nodeId, to, lane, subject, concatBytes(parts))
   }
 
-  listen(subject: PeerSubject, listener: PeerListener): void {
+  listen(subject: PeerMessageSubject, listener: PeerListener): void {
     this.#listeners.set(subject, listener)
     for (const other of this.#wires.upOf(this.#nodeId)) listener.onUp?.(other.peer)
   }
@@ -150,7 +150,7 @@ export class QuorumSimPeers implements Peers {
     return false
   }
 
-  receive(from: SimQuorumNode, subject: PeerSubject, bytes: Uint8Array): void {
+  receive(from: SimQuorumNode, subject: PeerMessageSubject, bytes: Uint8Array): void {
     void this.#listeners.get(subject)?.onMessage(from.peer, bytes)
   }
 

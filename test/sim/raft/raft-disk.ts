@@ -4,14 +4,14 @@
 
 import { assert } from '../../../src/core/base/index.ts'
 import {
-  STATE_COPY_BYTES,
-  STATE_COPY_POSITIONS,
-  decodeStateFile,
+  VOTE_STATE_COPY_BYTES,
+  VOTE_STATE_COPY_POSITIONS,
+  decodeVoteStateFile,
   encodeVoteState,
   type RaftLogPosition,
   type RaftStorage,
   type ReplicaId,
-  STATE_FILE_BYTES,
+  VOTE_STATE_FILE_BYTES,
   type VoteState,
 } from '../../../src/core/raft/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
@@ -31,7 +31,7 @@ export class SimRaftDisk {
   isRolledBack = false
   vote: VoteState = { term: 0, votedFor: null }
   #unsynced: LogOperation[] = []
-  #stateFile = new Uint8Array(STATE_FILE_BYTES)
+  #stateFile = new Uint8Array(VOTE_STATE_FILE_BYTES)
   #sequence = 0
   /** A copy of the state file that has been written but not yet synced. */
   #copyUnderWay: { which: 0 | 1; bytes: Uint8Array } | null = null
@@ -81,15 +81,15 @@ export class SimRaftDisk {
     this.#copyUnderWay = null
     if (copy === null) return
     // The copy ends up old, new, or torn at a random byte.
-    const kept = random.pick([0, STATE_COPY_BYTES, random.int(1, STATE_COPY_BYTES - 1)])
-    this.#stateFile.set(copy.bytes.subarray(0, kept), STATE_COPY_POSITIONS[copy.which])
+    const kept = random.pick([0, VOTE_STATE_COPY_BYTES, random.int(1, VOTE_STATE_COPY_BYTES - 1)])
+    this.#stateFile.set(copy.bytes.subarray(0, kept), VOTE_STATE_COPY_POSITIONS[copy.which])
   }
 
   /** Performs startup recovery: syncs the page cache and repairs the state file. */
   recover(): void {
     this.synced(this.#unsynced.length)
     if (this.#copyUnderWay !== null) this.copySynced()
-    const found = decodeStateFile(this.#stateFile, hostCodec)
+    const found = decodeVoteStateFile(this.#stateFile, hostCodec)
     assert(found.kind === 'found', 'the state file cannot be read')
     this.#sequence = found.state.sequence
     this.vote = found.state.vote
@@ -98,9 +98,9 @@ export class SimRaftDisk {
 
   /** Flips a bit in one copy of the state file. Does nothing and returns false unless both copies are intact. */
   rotStateFile(random: SimRandom): boolean {
-    const found = decodeStateFile(this.#stateFile, hostCodec)
+    const found = decodeVoteStateFile(this.#stateFile, hostCodec)
     if (this.#copyUnderWay !== null || found.kind !== 'found' || found.staleCopies.length > 0) return false
-    this.#stateFile[STATE_COPY_POSITIONS[random.int(0, 1)] + random.int(0, STATE_COPY_BYTES - 1)] ^=
+    this.#stateFile[VOTE_STATE_COPY_POSITIONS[random.int(0, 1)] + random.int(0, VOTE_STATE_COPY_BYTES - 1)] ^=
       1 << random.int(0, 7)
     return true
   }
@@ -147,6 +147,6 @@ export class SimRaftDisk {
   }
 
   #writeCopy(which: 0 | 1, bytes: Uint8Array): void {
-    this.#stateFile.set(bytes, STATE_COPY_POSITIONS[which])
+    this.#stateFile.set(bytes, VOTE_STATE_COPY_POSITIONS[which])
   }
 }

@@ -1,4 +1,4 @@
-// One simulated Raft process: the state machine, its disk, and a driver that executes each `Ready` in the required
+// One simulated Raft process: the state machine, its disk, and a driver that executes each `RaftReady` in the required
 // order, with syncs that take time. It can be killed, lose power, be paused, and restart from its disk. In production,
 // the broker's driver over `core/log` implements the same contract.
 
@@ -9,7 +9,7 @@ import {
   type RaftMessage,
   nodeIdOf,
   Raft,
-  type Ready,
+  type RaftReady,
   type ReplicaId,
   replicaIdOf,
   type RaftSnapshotMetadata,
@@ -186,7 +186,7 @@ export class SimRaftReplica {
     return reading.kind
   }
 
-  /** Processes all pending `Ready` outputs of the state machine and then runs the checker. */
+  /** Processes all pending `RaftReady` outputs of the state machine and then runs the checker. */
   pump(): void {
     for (let ready = this.raft?.ready(); ready; ready = this.raft?.ready()) this.#process(ready)
     if (this.raft !== null) this.votersSeen = this.raft.voters
@@ -195,7 +195,7 @@ export class SimRaftReplica {
     this.#around.checker.after(this)
   }
 
-  #process(ready: Ready): void {
+  #process(ready: RaftReady): void {
     const raft = this.raft!
     if (ready.softState !== null) {
       this.#around.trace(this, `is ${ready.softState.role}`)
@@ -329,7 +329,7 @@ export class SimRaftReplica {
     const { written } = this.disk
     const first = Math.max(written.firstIndex, index + 1 - entriesKept)
     this.disk.compact({ head, chain: this.appliedChain }, first > index ? index + 1 : written.startOf(first))
-    raft.snapshotMade(index)
+    raft.onSnapshotCreated(index)
     this.#around.checker.onSnapshot(this)
     this.#sync()
   }

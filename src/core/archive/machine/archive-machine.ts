@@ -10,10 +10,10 @@
 // none is deleted while readers can still be directed to it. The parts of a partition are contiguous.
 
 import { type TopicId, unreachable } from '../../base/index.ts'
-import { type Decision, type StateMachine, NO_TIMERS } from '../../machine/index.ts'
+import { type StateMachineDecision, type StateMachine, NO_TIMERS } from '../../machine/index.ts'
 import type { ArchiveCommand, ArchiveReply } from './commands.ts'
 import { archivedPartitionKey, type ArchivedPartitionId, formatArchivedObjectName } from './names.ts'
-import type { ArchivedPart, ArchiveRecord, ArchivedLogRecord, ArchiveUpload } from './records.ts'
+import type { ArchivedObjectMetadata, ArchiveRecord, ArchivedLogRecord, ArchiveUpload } from './records.ts'
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
 export interface ArchiveTopicLookup {
@@ -34,7 +34,7 @@ const DEAD_OBJECTS_PER_REPLY_MAX = 100
 /** Upper bound on the duration of an upload. An abandoned upload may still complete within this time. */
 const UPLOAD_MS_MAX = 24 * 60 * 60_000
 
-type ArchiveDecision = Decision<ArchiveRecord, ArchiveReply, ArchiveCommand>
+type ArchiveDecision = StateMachineDecision<ArchiveRecord, ArchiveReply, ArchiveCommand>
 
 export interface ArchivedStartOffset extends ArchivedPartitionId {
   readonly startOffset: number
@@ -46,7 +46,7 @@ interface ArchivedLog {
   /** The partition's `log/` record in `__archive`. Null if that record has not been written yet or has been removed. */
   record: ArchivedLogRecord | null
   /** The archived parts in offset order. */
-  readonly parts: ArchivedPart[]
+  readonly parts: ArchivedObjectMetadata[]
 }
 
 export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecord, ArchiveReply, null> {
@@ -143,10 +143,10 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     const stale = rejectIfStaleLeader(record, leaderEpoch)
     if (stale !== null) return stale
     if (record === null) return replyOnly({ kind: 'archive-raised', isMore: false })
-    const gone = parts.filter(({ nextOffset }) => nextOffset <= startOffset)
-    const records = gone.slice(0, PARTS_PER_DECISION_MAX).flatMap((part) => partRemovalRecords(command, part))
+    const removed = parts.filter(({ nextOffset }) => nextOffset <= startOffset)
+    const records = removed.slice(0, PARTS_PER_DECISION_MAX).flatMap((part) => partRemovalRecords(command, part))
     if (startOffset > record.startOffset) records.push({ ...record, startOffset, leaderEpoch })
-    return { records, reply: { kind: 'archive-raised', isMore: gone.length > PARTS_PER_DECISION_MAX } }
+    return { records, reply: { kind: 'archive-raised', isMore: removed.length > PARTS_PER_DECISION_MAX } }
   }
 
   #decideAdoption(command: Extract<ArchiveCommand, { kind: 'adopt-parts' }>, now: number): ArchiveDecision {
@@ -177,9 +177,9 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     for (const { name, record, parts } of this.#logs.values()) {
       if (records.length >= PARTS_PER_DECISION_MAX) return { records, reply: { kind: 'refreshed', isMore: true } }
       const upload = record?.upload ?? null
-      const isGone =
+      const isDeleted =
         this.#topics.isDeleted(name.topicId) || this.#topics.isRemoved(name.topicId, name.partition) || record === null
-      if (!isGone) {
+      if (!isDeleted) {
         if (upload === null || now - upload.startedAt < UPLOAD_MS_MAX) continue
         records.push({ ...record, upload: null }, ...abandonedUploadRecords(name, upload, now))
         continue
@@ -267,7 +267,7 @@ function decideRead(log: ArchivedLog | undefined, from: number): ArchiveDecision
  * Returns the index of the part that begins at `baseOffset`, or its insertion point. Searches backwards, because the
  * result is nearly always at the end.
  */
-function findPartIndex(parts: readonly ArchivedPart[], baseOffset: number): number {
+function findPartIndex(parts: readonly ArchivedObjectMetadata[], baseOffset: number): number {
   let at = parts.length
   while (at > 0 && parts[at - 1].baseOffset >= baseOffset) at--
   return at
@@ -278,7 +278,10 @@ function rejectIfStaleLeader(record: ArchivedLogRecord | null, leaderEpoch: numb
   return leaderEpoch < known ? replyOnly({ kind: 'stale-leader', leaderEpoch: known }) : null
 }
 
-function partRemovalRecords(name: ArchivedPartitionId, { baseOffset, attempt }: ArchivedPart): ArchiveRecord[] {
+function partRemovalRecords(
+  name: ArchivedPartitionId,
+  { baseOffset, attempt }: ArchivedObjectMetadata,
+): ArchiveRecord[] {
   const { topicId, partition } = name
   return [
     { kind: 'part-removed', topicId, partition, baseOffset },

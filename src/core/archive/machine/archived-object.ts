@@ -23,7 +23,7 @@ import {
   leaderEpochOf,
   recordCountOf,
 } from '../../record/index.ts'
-import type { ArchivedPart } from './records.ts'
+import type { ArchivedObjectMetadata } from './records.ts'
 
 const MAGIC = 0x5241_524e
 const VERSION = 1
@@ -93,7 +93,7 @@ export class ArchivedObjectBuilder {
   }
 
   /** Writes the index and the trailer, and returns the complete object with its metadata. */
-  finish(attempt: string): { bytes: Uint8Array; part: ArchivedPart } {
+  finish(attempt: string): { bytes: Uint8Array; part: ArchivedObjectMetadata } {
     assert(this.#length > 0, 'an object holds something')
     const indexAt = this.#length
     this.#reserve((this.#rows.length / 3) * ROW_BYTES + TRAILER_BYTES)
@@ -166,7 +166,7 @@ export class ArchivedObjectIndex {
    * Parses the index and trailer that follow the batches of `part`. Returns null if they are corrupt or do not match
    * `part`.
    */
-  static read(bytes: Uint8Array, part: ArchivedPart, codec: Codec): ArchivedObjectIndex | null {
+  static read(bytes: Uint8Array, part: ArchivedObjectMetadata, codec: Codec): ArchivedObjectIndex | null {
     const trailer = bytes.length - TRAILER_BYTES
     if (bytes.length !== part.bytes - part.batchesBytes || trailer < ROW_BYTES || trailer % ROW_BYTES !== 0) return null
     const parsed = readTrailer(bytes, codec, part.attempt)
@@ -211,18 +211,18 @@ export class ArchivedObjectIndex {
 }
 
 /** Number of bytes at the end of an object that always include its complete index and trailer. */
-export const OBJECT_TAIL_BYTES = 16 * 1024
+export const ARCHIVED_OBJECT_FOOTER_BYTES = 16 * 1024
 
 /**
- * Parses an object's metadata from its last `OBJECT_TAIL_BYTES` bytes, or from the entire object if it is shorter.
- * Returns null if the object is corrupt or has another format.
+ * Parses an object's metadata from its last `ARCHIVED_OBJECT_FOOTER_BYTES` bytes, or from the entire object if it is
+ * shorter. Returns null if the object is corrupt or has another format.
  */
-export function parseObjectTail(
+export function parseArchivedObjectFooter(
   tail: Uint8Array,
   objectBytes: number,
   attempt: string,
   codec: Codec,
-): ArchivedPart | null {
+): ArchivedObjectMetadata | null {
   const trailer = tail.length - TRAILER_BYTES
   if (trailer < 0) return null
   const indexBytes = objectBytes - readU32(tail, trailer + 48)
@@ -231,7 +231,7 @@ export function parseObjectTail(
 }
 
 /** Parses an object's metadata from its index and trailer. Returns null if they are corrupt. */
-function readTrailer(bytes: Uint8Array, codec: Codec, attempt: string): ArchivedPart | null {
+function readTrailer(bytes: Uint8Array, codec: Codec, attempt: string): ArchivedObjectMetadata | null {
   const at = bytes.length - TRAILER_BYTES
   if (at < 0 || readU32(bytes, at) !== MAGIC || readU32(bytes, at + 4) !== VERSION) return null
   if (codec.crc32(bytes.subarray(0, at + 60)) !== readU32(bytes, at + 60)) return null

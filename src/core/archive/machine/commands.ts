@@ -2,7 +2,7 @@
 // later leader has already written.
 
 import type { ArchivedPartitionId } from './names.ts'
-import type { ArchivedPart, PendingObjectDeletionRecord } from './records.ts'
+import type { ArchivedObjectMetadata, PendingObjectDeletionRecord } from './records.ts'
 
 interface LeaderCommandFields extends ArchivedPartitionId {
   readonly leaderEpoch: number
@@ -18,7 +18,7 @@ export type ArchivedLogCommand =
    */
   | (LeaderCommandFields & { readonly kind: 'begin-upload'; readonly baseOffset: number; readonly attempt: string })
   /** Publishes an object that has been written and verified. */
-  | (LeaderCommandFields & { readonly kind: 'add-part'; readonly part: ArchivedPart })
+  | (LeaderCommandFields & { readonly kind: 'add-part'; readonly part: ArchivedObjectMetadata })
   /**
    * Raises the start offset. Parts that end at or below it are removed, a limited number per command, and their objects
    * are deleted later.
@@ -31,7 +31,7 @@ export type ArchivedLogCommand =
    */
   | (ArchivedPartitionId & {
       readonly kind: 'adopt-parts'
-      readonly parts: readonly ArchivedPart[]
+      readonly parts: readonly ArchivedObjectMetadata[]
       readonly dead: readonly string[]
     })
 
@@ -59,7 +59,7 @@ export type ArchiveRefusal =
 export interface ReadArchiveReply {
   readonly kind: 'archive-read'
   readonly startOffset: number
-  readonly parts: readonly ArchivedPart[]
+  readonly parts: readonly ArchivedObjectMetadata[]
   readonly isMore: boolean
 }
 

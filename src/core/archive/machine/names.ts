@@ -9,7 +9,7 @@
 
 import { isTopicId, type TopicId } from '../../base/index.ts'
 
-export const OWNER_OBJECT_NAME = 'owner'
+export const ARCHIVE_OWNER_OBJECT_NAME = 'owner'
 /** Name prefix of the objects that contain records. */
 export const RECORD_OBJECT_PREFIX = 'topics/'
 

@@ -35,7 +35,7 @@ const PART_SCHEMA = {
 }
 
 /** The metadata that a reader needs to open one archived object. */
-export interface ArchivedPart extends Infer<typeof PART_SCHEMA> {
+export interface ArchivedObjectMetadata extends Infer<typeof PART_SCHEMA> {
   /** The first offset served from this object. Its first batch may begin at a lower offset. */
   readonly baseOffset: number
 }
@@ -71,12 +71,12 @@ export interface PendingObjectDeletionRecord extends Infer<typeof DELETION_SCHEM
 export type ArchiveRecord =
   | ArchivedLogRecord
   | (ArchivedPartitionId & { readonly kind: 'log-removed' })
-  | (ArchivedPartitionId & ArchivedPart & { readonly kind: 'part' })
+  | (ArchivedPartitionId & ArchivedObjectMetadata & { readonly kind: 'part' })
   | (ArchivedPartitionId & { readonly kind: 'part-removed'; readonly baseOffset: number })
   | PendingObjectDeletionRecord
   | { readonly kind: 'dead-removed'; readonly object: string }
 
-export const isArchivedPart = strictObject({ baseOffset: isCount, ...PART_SCHEMA })
+export const isArchivedObjectMetadata = strictObject({ baseOffset: isCount, ...PART_SCHEMA })
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })

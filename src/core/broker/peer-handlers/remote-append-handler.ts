@@ -8,7 +8,7 @@
 // one leader epoch. After one batch is rejected, all later batches of the pipe are rejected too, so a request never
 // leaves a gap.
 
-import { Budget, limits } from '../../base/index.ts'
+import { WeightedSemaphore, limits } from '../../base/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../../partition/index.ts'
 import type { TimerHandle, Timers } from '../../timers/index.ts'
 import { InvalidPeerMessageError } from '../../ports/index.ts'
@@ -23,12 +23,12 @@ import {
 } from '../../record/index.ts'
 import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
 import { appendInSequence, appendResultToRefusal, type ProduceSessionDependencies } from '../../produce/index.ts'
-import type { Replica, TopicRoute, TopicRoutes } from '../../replicas/index.ts'
+import type { Replica, TopicRoutingTable, TopicRouter } from '../../replicas/index.ts'
 import type { PeerResponseItem, AppendItem, PeerDataTransport } from '../../remote/index.ts'
 
 export interface RemoteAppendHandlerContext {
   readonly peers: PeerDataTransport
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   readonly host: ProduceSessionDependencies
   readonly timers: Timers
   /** Returns true between the end of startup and the start of shutdown. */
@@ -49,7 +49,7 @@ const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null
 
 export class RemoteAppendHandler {
   readonly #context: RemoteAppendHandlerContext
-  readonly #budget = new Budget('batches forwarded here', limits.PLACE_SERVED_BYTES_MAX)
+  readonly #budget = new WeightedSemaphore('batches forwarded here', limits.PLACE_SERVED_BYTES_MAX)
   /** The open pipes, keyed by broker id and then by pipe id. */
   readonly #pipes = new Map<number, Map<number, Pipe>>()
 
@@ -129,7 +129,7 @@ interface ForwardedAppendRequest {
   readonly from: number
   readonly item: AppendItem
   readonly bytes: Uint8Array
-  readonly route: TopicRoute
+  readonly route: TopicRoutingTable
   readonly replica: Replica
   readonly pipe: Pipe
 }
@@ -192,9 +192,9 @@ class ForwardedAppend implements CommitWaiter {
     return appendInSequence(host, replica, bytes, item.expectOffset).then((late) => this.#appended(late))
   }
 
-  settle(fate: CommitOutcome): void {
-    if (fate === 'committed') return this.#respondSuccess()
-    this.#refuse(this.#request.replica.refusalOf(fate))
+  settle(outcome: CommitOutcome): void {
+    if (outcome === 'committed') return this.#respondSuccess()
+    this.#refuse(this.#request.replica.refusalOf(outcome))
   }
 
   #appended(appended: PartitionAppendResult): void {

@@ -4,10 +4,10 @@
 
 import type { Borrowed } from '../../base/index.ts'
 import type { TopicImage } from '../../cluster/index.ts'
-import { resolveReplicaPosition, applyTimeBound, toFetchRefusal } from '../../fetch/index.ts'
+import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../fetch/index.ts'
 import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
-import type { PeerRequestItem, ReportedOffsets, OpenFetchItem, PeerDataTransport } from '../../remote/index.ts'
+import type { PeerRequestItem, ReportedPartitionOffsets, OpenFetchItem, PeerDataTransport } from '../../remote/index.ts'
 
 /** Maximum size of one read. A single larger batch is still read in full. */
 const READ_CHUNK_BYTES = 256 * 1024
@@ -35,7 +35,7 @@ export class RemoteFetchHandler {
   #position: FetchPosition | null = null
   #creditBytes: number
   #seekGeneration = 0
-  #reportedOffsets: ReportedOffsets = { startOffset: -1, highWatermark: -1 }
+  #reportedOffsets: ReportedPartitionOffsets = { startOffset: -1, highWatermark: -1 }
   #isPumping = false
   /**
    * Counts the calls of `#pump`. The running send loop compares the count to detect that it was called again and must
@@ -100,12 +100,12 @@ export class RemoteFetchHandler {
     this.#resume()
   }
 
-  seek({ offset, creditBytes, turn }: SeekItem): void {
+  seek({ offset, creditBytes, turn: seekGeneration }: SeekItem): void {
     const position = this.#position
     if (position === null) return
     position.offset = offset
     this.#creditBytes = creditBytes
-    this.#seekGeneration = turn
+    this.#seekGeneration = seekGeneration
     this.#isStopped = false
     this.#resume()
   }
@@ -131,18 +131,19 @@ export class RemoteFetchHandler {
     this.#isPumping = true
     this.#unpark()
     try {
-      let turnBytes = 0
-      const { waitList: room } = this.#replica
+      let bytesSinceYield = 0
+      const { waitList } = this.#replica
       for (let isMore = true; isMore;) {
         const before = this.#creditBytes
         // A wake-up or a `#pump` call that arrives during the read would be missed. Remember both counters, and read
         // again if either has changed.
-        const wakesSeen = room.wakeCount
-        const goesSeen = this.#pumpRequestCount
-        isMore = (await this.#sendSome()) || room.wakeCount !== wakesSeen || this.#pumpRequestCount !== goesSeen
-        turnBytes += Math.max(0, before - this.#creditBytes)
-        if (turnBytes < YIELD_AFTER_BYTES) continue
-        turnBytes = 0
+        const wakesSeen = waitList.wakeCount
+        const pumpRequestsSeen = this.#pumpRequestCount
+        isMore =
+          (await this.#sendSome()) || waitList.wakeCount !== wakesSeen || this.#pumpRequestCount !== pumpRequestsSeen
+        bytesSinceYield += Math.max(0, before - this.#creditBytes)
+        if (bytesSinceYield < YIELD_AFTER_BYTES) continue
+        bytesSinceYield = 0
         await new Promise<void>((resolve) => this.#context.yieldToEventLoop(resolve))
       }
     } finally {
@@ -157,19 +158,19 @@ export class RemoteFetchHandler {
     if (position === null || this.#isEnded || this.#isStopped) return false
     if (this.#endIfRemoved(position)) return false
     if (this.#creditBytes <= 0 || position.offset >= this.#endOffset(position)) return false
-    const turn = this.#seekGeneration
+    const seekGeneration = this.#seekGeneration
     const { offset } = position
     const bytesMax = Math.min(this.#creditBytes, READ_CHUNK_BYTES)
     const use = (bytes: Borrowed<Uint8Array>, nextOffset: number): undefined =>
-      this.#send(position, bytes, turn, nextOffset)
-    const lending = this.#replica.lend(offset, bytesMax, use, this.#isUncommitted)
+      this.#send(position, bytes, seekGeneration, nextOffset)
+    const readResult = this.#replica.readBorrowed(offset, bytesMax, use, this.#isUncommitted)
     try {
-      const lent = lending instanceof Promise ? await lending : lending
-      if (turn !== this.#seekGeneration) return true
-      if (lent.kind === 'lent') return position.offset > offset
-      if (lent.kind === 'nothing') return false
+      const result = readResult instanceof Promise ? await readResult : readResult
+      if (seekGeneration !== this.#seekGeneration) return true
+      if (result.kind === 'lent') return position.offset > offset
+      if (result.kind === 'nothing') return false
       this.#isStopped = true
-      this.#sendStopped(offset, toFetchRefusal(position, lent))
+      this.#sendStopped(offset, toFetchRefusal(position, result))
     } catch (error) {
       // The segment files may be missing if the topic was deleted during the read.
       if (!this.#endIfRemoved(position)) throw error
@@ -185,17 +186,17 @@ export class RemoteFetchHandler {
     return true
   }
 
-  #send(position: FetchPosition, bytes: Borrowed<Uint8Array>, turn: number, nextOffset: number): undefined {
+  #send(position: FetchPosition, bytes: Borrowed<Uint8Array>, seekGeneration: number, nextOffset: number): undefined {
     // Discard the bytes if a seek or the end of the fetch arrived during the disk read.
-    if (this.#isEnded || turn !== this.#seekGeneration || bytes.length === 0) return
+    if (this.#isEnded || seekGeneration !== this.#seekGeneration || bytes.length === 0) return
     const fromOffset = position.offset
     const boundBefore = position.untilOffset
-    if (position.untilMs !== Infinity) applyTimeBound(position, bytes)
+    if (position.untilMs !== Infinity) applyFetchEndTimestamp(position, bytes)
     const untilOffset = position.untilOffset === boundBefore ? null : finiteOrNull(position.untilOffset)
     const item = {
       kind: 'batches',
       id: this.id,
-      turn,
+      turn: seekGeneration,
       fromOffset,
       nextOffset,
       untilOffset,
@@ -251,7 +252,7 @@ export class RemoteFetchHandler {
     this.#context.peers.send(this.from, { kind: 'stopped', id: this.id, turn: this.#seekGeneration, offset, refusal })
   }
 
-  #snapshotOffsets(): ReportedOffsets {
+  #snapshotOffsets(): ReportedPartitionOffsets {
     const { startOffset, highWatermark, visibleEnd, sealedEnd, isEndUnknown } = this.#replica
     const readableEnd = this.#replica.readableEnd(this.#isUncommitted)
     this.#reportedOffsets = {

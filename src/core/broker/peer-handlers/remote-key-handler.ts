@@ -4,7 +4,7 @@
 import { limits } from '../../base/index.ts'
 import { findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
 import type { ProduceRefusal, IdempotencyKeyPartitionRecords } from '../../contracts/index.ts'
-import type { TopicRoutes } from '../../replicas/index.ts'
+import type { TopicRouter } from '../../replicas/index.ts'
 import type {
   KeyLookupRequestItem,
   WireIdempotencyKeyRecords,
@@ -14,7 +14,7 @@ import type {
 
 export interface RemoteKeyHandlerContext {
   readonly peers: PeerDataTransport
-  readonly routes: TopicRoutes
+  readonly routes: TopicRouter
   readonly keysUnderWay: IdempotencyKeyLocks
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
@@ -43,30 +43,30 @@ export class RemoteKeyHandler {
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const isSame = routes.image.topicById(topicId)?.nextPartition === partitionCount
     const isLed = isSame && (route?.replica(partition) ?? null) !== null
-    let turns = this.#locks.get(from)
-    if (turns === undefined) this.#locks.set(from, (turns = new Map()))
-    if (!isLed || turns.has(id)) return peers.send(from, { kind: 'refused', id, refusal: NOT_LEADER })
-    if (turns.size >= limits.PLACE_PIPES_MAX) {
+    let locks = this.#locks.get(from)
+    if (locks === undefined) this.#locks.set(from, (locks = new Map()))
+    if (!isLed || locks.has(id)) return peers.send(from, { kind: 'refused', id, refusal: NOT_LEADER })
+    if (locks.size >= limits.PLACE_PIPES_MAX) {
       return peers.send(from, { kind: 'refused', id, refusal: { kind: 'busy', topic: '' } })
     }
-    const turn: KeyLock = { release: null, isOver: false }
-    turns.set(id, turn)
+    const lock: KeyLock = { release: null, isOver: false }
+    locks.set(id, lock)
     void keysUnderWay.acquire(topicId, Uint8Array.fromHex(keyHash)).then((release) => {
       // The requester cancelled while it was waiting for the lock.
-      if (turn.isOver) return release()
-      turn.release = release
+      if (lock.isOver) return release()
+      lock.release = release
       peers.send(from, { kind: 'key-held', id })
     })
   }
 
   unlock(from: number, id: number): void {
-    const turns = this.#locks.get(from)
-    const turn = turns?.get(id)
-    if (turns === undefined || turn === undefined) return
-    turns.delete(id)
-    if (turns.size === 0) this.#locks.delete(from)
-    turn.isOver = true
-    turn.release?.()
+    const locks = this.#locks.get(from)
+    const lock = locks?.get(id)
+    if (locks === undefined || lock === undefined) return
+    locks.delete(id)
+    if (locks.size === 0) this.#locks.delete(from)
+    lock.isOver = true
+    lock.release?.()
   }
 
   handleLookup(from: number, item: KeyLookupRequestItem): void {
@@ -80,16 +80,16 @@ export class RemoteKeyHandler {
   async #lookUp(from: number, { id, topicId, keyHash }: KeyLookupRequestItem): Promise<void> {
     const { peers, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
-    const held =
+    const stored =
       route === null ? NOT_LEADER : await findRecordsByIdempotencyKey(route.replicas, Uint8Array.fromHex(keyHash))
-    if ('kind' in held || route === null) {
-      return peers.send(from, { kind: 'refused', id, refusal: 'kind' in held ? held : NOT_LEADER })
+    if ('kind' in stored || route === null) {
+      return peers.send(from, { kind: 'refused', id, refusal: 'kind' in stored ? stored : NOT_LEADER })
     }
-    if (held.reduce((sum, { held: { ranges } }) => sum + ranges.length, 0) > limits.PLACE_KEY_RANGES_MAX) {
+    if (stored.reduce((sum, { held: { ranges } }) => sum + ranges.length, 0) > limits.PLACE_KEY_RANGES_MAX) {
       return peers.send(from, { kind: 'refused', id, refusal: { kind: 'busy', topic: route.topic.name } })
     }
     const partitions = route.replicas.filter(({ isRemoved }) => !isRemoved).map(({ partition }) => partition)
-    peers.send(from, { kind: 'key-told', id, partitions, held: held.map(toWireKeyPart) })
+    peers.send(from, { kind: 'key-told', id, partitions, held: stored.map(toWireKeyPart) })
   }
 }
 

@@ -14,7 +14,7 @@ export interface AccessImage {
   readonly keys: PersistentMap<ApiKeyImage>
 }
 
-export const OPEN_ACCESS: AccessImage = { mode: null, anonymous: [], keys: PersistentMap.empty() }
+export const OPEN_ACCESS_IMAGE: AccessImage = { mode: null, anonymous: [], keys: PersistentMap.empty() }
 
 /**
  * The principal of the admin key file that a broker was started with. That key is not stored in the metadata log, so an
@@ -41,7 +41,7 @@ export function applyAccessRecord(access: AccessImage, record: AccessRecord): Ac
   }
 }
 
-/** Yields the records that rebuild the image when applied to `OPEN_ACCESS`. */
+/** Yields the records that rebuild the image when applied to `OPEN_ACCESS_IMAGE`. */
 export function* accessSnapshotRecords({ mode, anonymous, keys }: AccessImage): Iterable<AccessRecord> {
   if (mode !== null) yield { kind: 'access-set', mode, anonymous }
   for (const key of keys.values()) yield { kind: 'key-put', ...key }

@@ -6,7 +6,7 @@
 // a session is an in-memory timer on the controller, which restarts when the state is loaded. The controller never
 // fences itself.
 
-import type { Decision, TimerChange } from '../../machine/index.ts'
+import type { StateMachineDecision, TimerChange } from '../../machine/index.ts'
 import type {
   BrokerHeartbeat,
   BrokerReply,
@@ -16,7 +16,7 @@ import type {
 } from '../commands.ts'
 import type { BrokerImage, ClusterImage } from '../image.ts'
 import { isEligibleReplica, isLastEligibleReplica, REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
-import { type ClusterRecord, type PartitionName, RECOVERY_FEATURE_LEVEL } from '../records.ts'
+import { type ClusterRecord, type TopicPartitionId, RECOVERY_FEATURE_LEVEL } from '../records.ts'
 
 /** Session timeout below feature level 2, where heartbeats are 2 s apart. */
 const LEGACY_SESSION_TIMEOUT_MS = 9_000
@@ -33,23 +33,23 @@ const EPOCH_MAX = 0xffff_ffff
  */
 const EPOCH_JUMP_MAX = 1_000_000
 
-type BrokerDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
+type BrokerDecision = StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand>
 
 /**
  * The placeholder directory id of a broker that is being replaced. It stays until a broker with a new data folder
  * registers under the same node id.
  */
-export const VACANT_DIRECTORY_ID = ''
+export const PENDING_REPLACEMENT_DIRECTORY_ID = ''
 
 /** Whether any data folder may register under this broker's node id. */
-export function isBrokerVacant({ directoryId }: BrokerImage): boolean {
-  return directoryId === VACANT_DIRECTORY_ID
+export function isBrokerAwaitingReplacement({ directoryId }: BrokerImage): boolean {
+  return directoryId === PENDING_REPLACEMENT_DIRECTORY_ID
 }
 
 export function decideRegisterBroker(image: ClusterImage, command: RegisterBrokerCommand): BrokerDecision {
   const { nodeId, incarnationId, directoryId, rack, address, isCaughtUp, featureLevel: knows = 0 } = command
   const known = image.broker(nodeId)
-  if (known !== null && !isBrokerVacant(known) && known.directoryId !== directoryId) {
+  if (known !== null && !isBrokerAwaitingReplacement(known) && known.directoryId !== directoryId) {
     return { records: [], reply: { kind: 'foreign-directory', nodeId, address: known.address } }
   }
   const level = image.featureLevel
@@ -117,7 +117,7 @@ function unsyncedReplicas(
   { nodeId, uncleanFlush }: RegisterBrokerCommand,
 ): readonly ClusterRecord[] {
   if (uncleanFlush === undefined || image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
-  const partitions: PartitionName[] = []
+  const partitions: TopicPartitionId[] = []
   for (const { id: topicId, config, partitions: all } of image.topics()) {
     if ((config.flush ?? uncleanFlush) !== 'os') continue
     for (const one of all) {

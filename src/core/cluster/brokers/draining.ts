@@ -5,13 +5,13 @@
 // reassignments, for as long as the drain is active. A broker without replicas can be removed (forgotten). A broker
 // whose disk was lost is removed together with its replicas.
 
-import type { TimerChange, Decision } from '../../machine/index.ts'
+import type { TimerChange, StateMachineDecision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type {
   DrainBrokerCommand,
   BrokerDrainStepCommand,
-  ForgetBrokerCommand,
+  UnregisterBrokerCommand,
   TopicNameAndPartition,
 } from '../operations.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
@@ -31,7 +31,7 @@ import {
   refuseOperation,
 } from '../placement/reassignment.ts'
 import { type ClusterRecord, RECOVERY_FEATURE_LEVEL } from '../records.ts'
-import { VACANT_DIRECTORY_ID } from './brokers.ts'
+import { PENDING_REPLACEMENT_DIRECTORY_ID } from './brokers.ts'
 
 const DRAIN_STEP_INTERVAL_MS = 1_000
 /** Maximum number of concurrent reassignments per drained broker, because copying competes with regular traffic. */
@@ -69,7 +69,7 @@ export function drainStepTimer(nodeId: number): TimerChange<ClusterCommand> {
 export function decideDrainStep(
   image: ClusterImage,
   { nodeId }: BrokerDrainStepCommand,
-): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   if (image.broker(nodeId)?.drains !== 'replicas') return { records: [], reply }
   const records: ClusterRecord[] = []
@@ -92,8 +92,13 @@ export function decideDrainStep(
  */
 function assignmentWithoutBroker(image: ClusterImage, known: PartitionImage, nodeId: number): readonly number[] | null {
   const wanted = known.replicas.filter((id) => !known.removing.includes(id))
-  const kept = wanted.filter((id) => id !== nodeId)
-  const placed = placeReplicas(interleaveByRack(candidateBrokers(image, nodeId)), wanted.length, known.partition, kept)
+  const retained = wanted.filter((id) => id !== nodeId)
+  const placed = placeReplicas(
+    interleaveByRack(candidateBrokers(image, nodeId)),
+    wanted.length,
+    known.partition,
+    retained,
+  )
   return placed.length === wanted.length ? placed : null
 }
 
@@ -104,21 +109,21 @@ function* candidateBrokers(image: ClusterImage, except: number): Iterable<Broker
   }
 }
 
-export function decideForgetBroker(image: ClusterImage, command: ForgetBrokerCommand): OperatorDecision {
+export function decideUnregisterBroker(image: ClusterImage, command: UnregisterBrokerCommand): OperatorDecision {
   const { nodeId, isLost, acceptDataLoss } = command
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
   const broker = image.broker(nodeId)
   if (broker === null) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
   if (!broker.isFenced) return refuseOperation('broker-is-live', { nodeIds: [nodeId] })
-  const held = [...partitionsOnBroker(image, nodeId)]
-  if (held.length > 0 && !isLost)
-    return refuseOperation('holds-replicas', { nodeIds: [nodeId], partitions: namesOf(held) })
-  const last = held.filter(([, known]) => !hasOtherEligibleReplica(known, nodeId))
+  const hosted = [...partitionsOnBroker(image, nodeId)]
+  if (hosted.length > 0 && !isLost)
+    return refuseOperation('holds-replicas', { nodeIds: [nodeId], partitions: namesOf(hosted) })
+  const last = hosted.filter(([, known]) => !hasOtherEligibleReplica(known, nodeId))
   if (last.length > 0 && !acceptDataLoss)
     return refuseOperation('last-replica', { nodeIds: [nodeId], partitions: namesOf(last) })
   if (command.isReplaced === true && image.featureLevel >= RECOVERY_FEATURE_LEVEL) return decideVacate(image, broker)
-  const step = held.slice(0, PARTITIONS_PER_STEP)
-  const left = held.length - step.length
+  const step = hosted.slice(0, PARTITIONS_PER_STEP)
+  const left = hosted.length - step.length
   const records: ClusterRecord[] = step.map(([topic, known]) =>
     replicasChangedRecord(topic.id, withoutLostReplica(image, topic, known, nodeId)),
   )
@@ -148,7 +153,7 @@ function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImag
       kind: 'broker-registered',
       nodeId,
       incarnationId: '',
-      directoryId: VACANT_DIRECTORY_ID,
+      directoryId: PENDING_REPLACEMENT_DIRECTORY_ID,
       rack,
       address,
       brokerEpoch: image.nextEpoch,
@@ -205,6 +210,6 @@ function* partitionsOnBroker(image: ClusterImage, nodeId: number): Iterable<read
   }
 }
 
-function namesOf(held: readonly (readonly [TopicImage, PartitionImage])[]): readonly TopicNameAndPartition[] {
-  return held.slice(0, LISTED_PARTITIONS_MAX).map(([topic, { partition }]) => ({ topic: topic.name, partition }))
+function namesOf(hosted: readonly (readonly [TopicImage, PartitionImage])[]): readonly TopicNameAndPartition[] {
+  return hosted.slice(0, LISTED_PARTITIONS_MAX).map(([topic, { partition }]) => ({ topic: topic.name, partition }))
 }

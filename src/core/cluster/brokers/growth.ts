@@ -6,7 +6,7 @@
 // code never removes a replica. A replica that a reassignment is removing does not count towards the factor, but it may
 // be kept to reach the factor.
 
-import type { Decision, TimerChange } from '../../machine/index.ts'
+import type { StateMachineDecision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import { restorePreferredLeadersTimer } from '../placement/leader-restore.ts'
@@ -29,7 +29,9 @@ export const addMissingReplicasTimer = {
 } as const
 const continueGrowthTimer = { ...addMissingReplicasTimer, afterMs: 0 }
 
-export function decideAddMissingReplicas(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+export function decideAddMissingReplicas(
+  image: ClusterImage,
+): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const ring = interleaveByRack([...image.liveBrokers()].filter(acceptsReplicas))
   const preferred = new PreferredLeaders(image)
   const promoted = new Set<number>()
@@ -38,26 +40,26 @@ export function decideAddMissingReplicas(image: ClusterImage): Decision<ClusterR
   const records: ClusterRecord[] = []
   const reply = { kind: 'done' } as const
   const epoch = image.nextEpoch
-  let turn = 0
+  let rotation = 0
   for (const topic of image.topics()) {
     for (const partition of topic.partitions) {
       const factor = Math.min(partition.replicasWanted ?? topic.replicationFactor, ring.length)
-      turn++
-      const kept = partition.replicas.filter((nodeId) => !partition.removing.includes(nodeId))
-      if (kept.length >= factor) {
-        preferred.keep(partition.replicas)
+      rotation++
+      const retained = partition.replicas.filter((nodeId) => !partition.removing.includes(nodeId))
+      if (retained.length >= factor) {
+        preferred.recordLeader(partition.replicas)
         continue
       }
       if (records.length === PARTITIONS_PER_STEP)
         return { records, reply, timers: [continueGrowthTimer, ...restoreTimers()] }
-      const replicas = placeReplicas(ring, factor, turn, kept)
+      const replicas = placeReplicas(ring, factor, rotation, retained)
       if (image.featureLevel >= REPLICATION_FEATURE_LEVEL) {
-        const ordered = preferred.order(replicas, replicas.slice(kept.length))
+        const ordered = preferred.order(replicas, replicas.slice(retained.length))
         if (ordered[0] !== replicas[0]) promoted.add(ordered[0])
         records.push(replicasChangedRecord(topic.id, startReassignment(image, topic, partition, ordered)))
         continue
       }
-      const adding = [...partition.adding, ...replicas.slice(kept.length)]
+      const adding = [...partition.adding, ...replicas.slice(retained.length)]
       const { isr, leader, leaderEpoch } = partition
       records.push({
         kind: 'partition-changed',

@@ -8,7 +8,7 @@
 // when a process exits are never used.
 
 import { assert } from '../../base/index.ts'
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type { AllocateProducerIdsCommand, ClusterReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
@@ -51,7 +51,7 @@ export function decideAllocateProducerIds(
   image: ClusterImage,
   command: AllocateProducerIdsCommand,
   prefix: ProducerIdPrefixAllocator,
-): Decision<ClusterRecord, ClusterReply> {
+): StateMachineDecision<ClusterRecord, ClusterReply> {
   const count = Math.min(Math.max(Math.trunc(command.count) || 1, 1), BLOCK_IDS_MAX)
   const firstId = nextIdOf(image, prefix.ensureCapacity(image, count))
   assert(Number.isSafeInteger(firstId + count), 'producer ids stay below 2^53')

@@ -3,13 +3,13 @@
 // larger of the old and the proposed ISR.
 
 import { isBugInjected } from '../../base/index.ts'
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type { AlterPartitionCommand, BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage, PartitionImage } from '../image.ts'
-import type { ClusterRecord, ReplicasChanged } from '../records.ts'
+import type { ClusterRecord, ReplicasChangedRecord } from '../records.ts'
 import { withIsr, minInSyncReplicas, REPLICATION_FEATURE_LEVEL, completeReassignment } from './in-sync.ts'
 
-type AlterDecision = Decision<ClusterRecord, BrokerReply, ClusterCommand>
+type AlterDecision = StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand>
 
 export function decideAlterPartition(image: ClusterImage, command: AlterPartitionCommand): AlterDecision {
   const { nodeId, topicId, isr } = command
@@ -75,7 +75,10 @@ function findIneligibleReplicas(
 }
 
 /** Builds the record that sets the complete replica state of a partition. */
-export function replicasChangedRecord(id: ReplicasChanged['id'], partition: PartitionImage): ReplicasChanged {
+export function replicasChangedRecord(
+  id: ReplicasChangedRecord['id'],
+  partition: PartitionImage,
+): ReplicasChangedRecord {
   const { replicas, adding, removing, isr, elr, leader, lastKnownLeader, leaderEpoch, partitionEpoch } = partition
   const { replicasWanted, lossAcceptedEpoch } = partition
   return {

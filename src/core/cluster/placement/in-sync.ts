@@ -49,10 +49,10 @@ export function partitionHealth(topic: Pick<TopicImage, 'config'>, partition: Pa
 }
 
 /** Removes a fenced or restarted broker from the ISR, and elects a new leader if that broker was the leader. */
-export function removeFromIsr(partition: PartitionImage, nodeId: number, electorate: ElectionContext): PartitionImage {
+export function removeFromIsr(partition: PartitionImage, nodeId: number, election: ElectionContext): PartitionImage {
   if (!partition.isr.includes(nodeId) && partition.leader !== nodeId) return partition
   const isr = partition.isr.filter((member) => member !== nodeId)
-  return electLeader(withIsr(partition, isr, electorate), electorate)
+  return electLeader(withIsr(partition, isr, election), election)
 }
 
 /** Whether the broker leads the partition, is in sync, or may be elected. */
@@ -69,15 +69,11 @@ export function isLastEligibleReplica({ isr, elr }: PartitionImage, nodeId: numb
  * Removes a replica that may lack records from both the ISR and the ELR, and elects another leader if necessary and
  * possible.
  */
-export function markReplicaLost(
-  partition: PartitionImage,
-  nodeId: number,
-  electorate: ElectionContext,
-): PartitionImage {
+export function markReplicaLost(partition: PartitionImage, nodeId: number, election: ElectionContext): PartitionImage {
   if (!isEligibleReplica(partition, nodeId)) return partition
   const isr = partition.isr.filter((member) => member !== nodeId)
-  const changed = withIsr(partition, isr, electorate)
-  return electLeader({ ...changed, elr: changed.elr.filter((member) => member !== nodeId) }, electorate)
+  const changed = withIsr(partition, isr, election)
+  return electLeader({ ...changed, elr: changed.elr.filter((member) => member !== nodeId) }, election)
 }
 
 /**
@@ -104,12 +100,12 @@ export function withIsr(
  * empty, the first live ELR member, which becomes the only ISR member. Without a candidate, the partition goes offline
  * and records its last leader.
  */
-export function electLeader(partition: PartitionImage, electorate: ElectionContext): PartitionImage {
-  const { epoch, minInSync, isLive } = electorate
+export function electLeader(partition: PartitionImage, election: ElectionContext): PartitionImage {
+  const { epoch, minInSync, isLive } = election
   const { leader, replicas, isr, elr } = partition
   if (leader !== null && isr.includes(leader) && isLive(leader)) return partition
   const mayLead = replicas.filter((nodeId) => isr.includes(nodeId) && isLive(nodeId))
-  const fromIsr = mayLead.find((nodeId) => !electorate.isDraining(nodeId)) ?? mayLead[0]
+  const fromIsr = mayLead.find((nodeId) => !election.isDraining(nodeId)) ?? mayLead[0]
   const fromElr = isr.length > 0 ? undefined : replicas.find((nodeId) => elr.includes(nodeId) && isLive(nodeId))
   const anybody = NARU_INJECT_BUGS && isBugInjected('elect-out-of-sync') ? replicas.find(isLive) : undefined
   const next = fromIsr ?? fromElr ?? anybody
@@ -134,14 +130,14 @@ export function electLeader(partition: PartitionImage, electorate: ElectionConte
 export function transferLeadershipFrom(
   partition: PartitionImage,
   nodeId: number,
-  electorate: ElectionContext,
+  election: ElectionContext,
 ): PartitionImage {
   const { leader, replicas, isr } = partition
   if (leader !== nodeId) return partition
-  const mayLead = (id: number): boolean => isr.includes(id) && electorate.isLive(id) && !electorate.isDraining(id)
+  const mayLead = (id: number): boolean => isr.includes(id) && election.isLive(id) && !election.isDraining(id)
   const next = replicas.find((id) => id !== nodeId && mayLead(id))
   if (next === undefined) return partition
-  return { ...partition, leader: next, leaderEpoch: electorate.epoch, partitionEpoch: electorate.epoch }
+  return { ...partition, leader: next, leaderEpoch: election.epoch, partitionEpoch: election.epoch }
 }
 
 /** Clears the ELR if the ISR meets `minInSync`, because the high watermark can then advance without the ELR members. */
@@ -154,13 +150,13 @@ export function clearElrIfMinIsrMet(partition: PartitionImage, minInSync: number
  * Completes a reassignment if all target replicas are in sync. Drops the `removing` replicas, starts a new leader
  * epoch, and elects a new leader if the current one was dropped.
  */
-export function completeReassignment(partition: PartitionImage, electorate: ElectionContext): PartitionImage {
+export function completeReassignment(partition: PartitionImage, election: ElectionContext): PartitionImage {
   const { replicas, removing, isr } = partition
-  const kept = replicas.filter((nodeId) => !removing.includes(nodeId))
+  const retained = replicas.filter((nodeId) => !removing.includes(nodeId))
   const areInSync =
-    kept.every((nodeId) => isr.includes(nodeId)) || (NARU_INJECT_BUGS && isBugInjected('drop-last-copy'))
+    retained.every((nodeId) => isr.includes(nodeId)) || (NARU_INJECT_BUGS && isBugInjected('drop-last-copy'))
   if (removing.length === 0 || !areInSync) return partition
-  const { epoch } = electorate
-  const left = { ...partition, replicas: kept, removing: [], isr: kept, elr: [], leaderEpoch: epoch }
-  return electLeader({ ...left, partitionEpoch: epoch }, electorate)
+  const { epoch } = election
+  const left = { ...partition, replicas: retained, removing: [], isr: retained, elr: [], leaderEpoch: epoch }
+  return electLeader({ ...left, partitionEpoch: epoch }, election)
 }

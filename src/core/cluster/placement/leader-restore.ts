@@ -4,7 +4,7 @@
 // leader. It stops once the broker leads every partition for which it is the preferred leader. No timer runs in a
 // stable cluster, so a leader that an operator has moved is not moved back.
 
-import type { Decision, TimerChange } from '../../machine/index.ts'
+import type { StateMachineDecision, TimerChange } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand, RestorePreferredLeadersCommand } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
@@ -30,7 +30,7 @@ export function restorePreferredLeadersTimer(nodeId: number, afterMs = RESTORE_D
 export function decideRestorePreferredLeaders(
   image: ClusterImage,
   { nodeId }: RestorePreferredLeadersCommand,
-): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   const records: ClusterRecord[] = []
   const broker = image.broker(nodeId)

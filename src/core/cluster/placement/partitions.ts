@@ -5,7 +5,7 @@
 // partition's epochs always increase. Every change is idempotent.
 
 import type { PartitionImage } from '../image.ts'
-import type { PartitionsAssigned } from '../records.ts'
+import type { PartitionsAssignedRecord } from '../records.ts'
 
 /** Topics that predate broker records were on a standalone broker, which always had this node id. */
 const FIRST_NODE_ID = 1
@@ -51,7 +51,7 @@ export function assignReplicasWithLeaderInSync(
 export function assignReplicasToEmptyPartition(
   known: PartitionImage,
   replicas: readonly number[],
-  { fenced, epoch }: Pick<PartitionsAssigned, 'fenced' | 'epoch'>,
+  { fenced, epoch }: Pick<PartitionsAssignedRecord, 'fenced' | 'epoch'>,
 ): PartitionImage {
   const isr = replicas.filter((nodeId) => !fenced.includes(nodeId))
   return {

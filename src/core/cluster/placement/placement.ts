@@ -17,9 +17,9 @@ export function acceptsReplicas({ drains }: BrokerImage): boolean {
 }
 
 /** Orders the brokers so that adjacent ones are in different racks, as far as the rack sizes allow. */
-export function interleaveByRack(sites: Iterable<BrokerLocation>): readonly BrokerLocation[] {
+export function interleaveByRack(brokers: Iterable<BrokerLocation>): readonly BrokerLocation[] {
   const racks = new Map<string | null, BrokerLocation[]>()
-  for (const site of [...sites].sort((a, b) => a.nodeId - b.nodeId)) {
+  for (const site of [...brokers].sort((a, b) => a.nodeId - b.nodeId)) {
     const rack = racks.get(site.rack)
     if (rack === undefined) racks.set(site.rack, [site])
     else rack.push(site)
@@ -33,23 +33,23 @@ export function interleaveByRack(sites: Iterable<BrokerLocation>): readonly Brok
 }
 
 /**
- * Chooses the replicas of one partition, leader first. Starts with the brokers in `kept` and adds brokers from `ring`
- * until there are `factor` replicas or no broker is left.
+ * Chooses the replicas of one partition, leader first. Starts with the brokers in `retained` and adds brokers from
+ * `ring` until there are `factor` replicas or no broker is left.
  *
- * The caller increments `turn` for each partition. This rotates the leader through `ring`. After each full rotation,
- * the followers shift by one more position.
+ * The caller increments `rotation` for each partition. This rotates the leader through `ring`. After each full
+ * rotation, the followers shift by one more position.
  */
 export function placeReplicas(
   ring: readonly BrokerLocation[],
   factor: number,
-  turn: number,
-  kept: readonly number[] = [],
+  rotation: number,
+  retained: readonly number[] = [],
 ): number[] {
-  const replicas = [...kept]
+  const replicas = [...retained]
   const count = ring.length
   if (count === 0) return replicas
-  if (replicas.length === 0) replicas.push(ring[turn % count].nodeId)
-  const first = turn + 1 + (count > 1 ? Math.floor(turn / count) % (count - 1) : 0)
+  if (replicas.length === 0) replicas.push(ring[rotation % count].nodeId)
+  const first = rotation + 1 + (count > 1 ? Math.floor(rotation / count) % (count - 1) : 0)
   while (replicas.length < factor) {
     const next = leastUsedRack(ring, first, replicas)
     if (next === null) break

@@ -31,7 +31,7 @@ export class PreferredLeaders {
    * Counts the preferred leader of a partition that gets no new replicas. The caller must visit every partition in
    * order, and call either this method or `order` for each.
    */
-  keep(replicas: readonly number[]): void {
+  recordLeader(replicas: readonly number[]): void {
     add(this.#visited, replicas[0], 1)
   }
 

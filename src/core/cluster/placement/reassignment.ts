@@ -5,7 +5,7 @@
 // ISR change that adds the last one also drops the `removing` replicas (`completeReassignment`), so no old replica is
 // dropped before all targets are in sync.
 
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type { BrokerReply, ClusterCommand } from '../commands.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from '../image.ts'
 import type {
@@ -37,7 +37,7 @@ const BALANCE_INTERVAL_MS = 5 * 60_000
 /** Automatic balancing runs only if more than this fraction of partitions can return to their preferred leader. */
 const IMBALANCE_MIN = 0.1
 
-export type OperatorDecision = Decision<ClusterRecord, OperatorReply, ClusterCommand>
+export type OperatorDecision = StateMachineDecision<ClusterRecord, OperatorReply, ClusterCommand>
 
 export const autoBalanceTimer = {
   timer: 'balance-leaders',
@@ -68,8 +68,8 @@ export function decideReassign(
 
 /** Returns the replicas to keep if a reassignment is cancelled: those that are not being added. */
 function originalReplicas({ replicas, adding }: PartitionImage): readonly number[] {
-  const kept = replicas.filter((nodeId) => !adding.includes(nodeId))
-  return kept.length > 0 ? kept : replicas
+  const retained = replicas.filter((nodeId) => !adding.includes(nodeId))
+  return retained.length > 0 ? retained : replicas
 }
 
 /**
@@ -81,12 +81,12 @@ export function startReassignment(
   known: PartitionImage,
   target: readonly number[],
 ): PartitionImage {
-  const holds = known.replicas.filter((nodeId) => !known.adding.includes(nodeId))
-  const removing = holds.filter((nodeId) => !target.includes(nodeId))
+  const currentReplicas = known.replicas.filter((nodeId) => !known.adding.includes(nodeId))
+  const removing = currentReplicas.filter((nodeId) => !target.includes(nodeId))
   const moved: PartitionImage = {
     ...known,
     replicas: [...target, ...removing],
-    adding: target.filter((nodeId) => !holds.includes(nodeId)),
+    adding: target.filter((nodeId) => !currentReplicas.includes(nodeId)),
     removing,
     partitionEpoch: image.nextEpoch,
   }
@@ -136,9 +136,9 @@ export function decideRecoverPartition(
   if (known.leader !== null) return refuseOperation('has-leader', { nodeIds: [known.leader] })
   if (!known.replicas.includes(nodeId)) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
   if (image.broker(nodeId)?.isFenced !== false) return refuseOperation('fenced-broker', { nodeIds: [nodeId] })
-  const electorate = buildElectionContext(image, topic, known)
+  const election = buildElectionContext(image, topic, known)
   // Records that only other replicas have are discarded, so those replicas are no longer eligible.
-  const alone = { ...withIsr(known, [nodeId], electorate), elr: [], lastKnownLeader: null, ...accepted }
+  const alone = { ...withIsr(known, [nodeId], election), elr: [], lastKnownLeader: null, ...accepted }
   return partitionChangeDecision(topic, known, withNewLeader(image, alone, nodeId))
 }
 
@@ -189,7 +189,9 @@ function decideLeaderMoves(
  * Runs on the balance timer. Ignores a small imbalance, because every move interrupts the requests waiting at the old
  * leader.
  */
-export function decideAutoBalance(image: ClusterImage): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+export function decideAutoBalance(
+  image: ClusterImage,
+): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   const timers = [autoBalanceTimer]
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return { records: [], reply, timers }

@@ -16,14 +16,14 @@ const MOVES_PER_STEP = 1_000
 
 export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: BalanceReplicasCommand): OperatorDecision {
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return refuseOperation('level-too-low')
-  const sites = [...image.liveBrokers()].filter(({ drains }) => drains === undefined)
-  const loads = countLoads(image, sites)
+  const brokers = [...image.liveBrokers()].filter(({ drains }) => drains === undefined)
+  const loads = countLoads(image, brokers)
   const records: ClusterRecord[] = []
   const moves: LeaderMove[] = []
   let left = 0
   for (const topic of image.topics()) {
     for (const known of topic.partitions) {
-      const move = known.adding.length + known.removing.length > 0 ? null : findBestMove(image, known, sites, loads)
+      const move = known.adding.length + known.removing.length > 0 ? null : findBestMove(image, known, brokers, loads)
       if (move === null) continue
       const { from, to } = move
       const isFirst = known.replicas[0] === from ? 1 : 0
@@ -53,12 +53,12 @@ function change(load: Load, replicas: number, preferredLeaders: number): void {
 }
 
 /** Counts the replicas per broker, excluding those that are being removed. */
-function countLoads(image: ClusterImage, sites: readonly BrokerLocation[]): Map<number, Load> {
-  const loads = new Map(sites.map(({ nodeId }) => [nodeId, { replicas: 0, preferredLeaders: 0 }]))
+function countLoads(image: ClusterImage, brokers: readonly BrokerLocation[]): Map<number, Load> {
+  const loads = new Map(brokers.map(({ nodeId }) => [nodeId, { replicas: 0, preferredLeaders: 0 }]))
   for (const { partitions } of image.topics()) {
     for (const { replicas, removing } of partitions) {
-      const kept = replicas.filter((nodeId) => !removing.includes(nodeId))
-      for (const [i, nodeId] of kept.entries()) {
+      const retained = replicas.filter((nodeId) => !removing.includes(nodeId))
+      for (const [i, nodeId] of retained.entries()) {
         const load = loads.get(nodeId)
         if (load !== undefined) change(load, 1, i === 0 ? 1 : 0)
       }
@@ -76,18 +76,18 @@ function countLoads(image: ClusterImage, sites: readonly BrokerLocation[]): Map<
 function findBestMove(
   image: ClusterImage,
   { replicas }: PartitionImage,
-  sites: readonly BrokerLocation[],
+  brokers: readonly BrokerLocation[],
   loads: ReadonlyMap<number, Load>,
 ): { from: number; to: number } | null {
   let best: { from: number; to: number } | null = null
   let bestGain = 0
-  for (const from of sites) {
+  for (const from of brokers) {
     if (!replicas.includes(from.nodeId)) continue
     // When counting replicas per rack, include those on drained and fenced brokers.
     const others = replicas.filter((nodeId) => nodeId !== from.nodeId).map((nodeId) => image.broker(nodeId))
     const usesOf = (rack: string | null): number => others.filter((other) => other?.rack === rack).length
     const most = loads.get(from.nodeId)!
-    for (const to of sites) {
+    for (const to of brokers) {
       const least = loads.get(to.nodeId)!
       const evened = most.replicas - least.replicas
       if (evened < 2 || replicas.includes(to.nodeId) || usesOf(to.rack) > usesOf(from.rack)) continue

@@ -41,6 +41,6 @@ function replicasToKeep({ replicas, removing, isr }: PartitionImage, factor: num
   const wanted = replicas.filter((nodeId) => !removing.includes(nodeId))
   if (wanted.length <= factor) return null
   const inSyncFirst = [...wanted.filter((id) => isr.includes(id)), ...wanted.filter((id) => !isr.includes(id))]
-  const kept = inSyncFirst.slice(0, factor)
-  return wanted.filter((nodeId) => kept.includes(nodeId))
+  const retained = inSyncFirst.slice(0, factor)
+  return wanted.filter((nodeId) => retained.includes(nodeId))
 }

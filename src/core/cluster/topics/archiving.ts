@@ -11,7 +11,7 @@ export function isArchived({ archive, cleanup }: Pick<TopicConfig, 'archive' | '
 }
 
 /** Whether the topic is archived now or may have been earlier. `patch` contains the topic's own settings. */
-export function mayBeArchived(patch: TopicConfigPatch, config: Pick<TopicConfig, 'archive' | 'cleanup'>): boolean {
+export function mayTopicBeArchived(patch: TopicConfigPatch, config: Pick<TopicConfig, 'archive' | 'cleanup'>): boolean {
   return isArchived(config) || patch.archive !== undefined
 }
 

@@ -3,7 +3,7 @@
 // topics, but cannot write or delete them.
 
 import { assert, type TopicId } from '../../base/index.ts'
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type { CreateInternalTopicCommand, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
@@ -37,7 +37,7 @@ export function decideCreateInternalTopic(
   { name }: CreateInternalTopicCommand,
   now: number,
   newTopicId: () => TopicId,
-): Decision<ClusterRecord, TopicReply> {
+): StateMachineDecision<ClusterRecord, TopicReply> {
   const existing = image.topicNamed(name)
   if (existing !== null) return { records: [], reply: { kind: 'exists', topic: existing } }
   const id = newTopicId()

@@ -2,7 +2,7 @@
 // of metadata records, so it uses the log's codec. It contains no secrets.
 
 import { isInternalName, type TopicId } from '../../base/index.ts'
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type { RestoreTopicCommand, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import { type ClusterRecord, clusterRecordCodec } from '../records.ts'
@@ -59,7 +59,7 @@ export function parseTopicBackup(records: Iterable<Uint8Array>): ClusterMetadata
 export function decideRestoreTopic(
   image: ClusterImage,
   command: RestoreTopicCommand,
-): Decision<ClusterRecord, TopicReply> {
+): StateMachineDecision<ClusterRecord, TopicReply> {
   const { kind: _, removed, retiring, epochAtLeast, ...topic } = command
   const { id, name } = topic
   if (isInternalName(name)) return { records: [], reply: { kind: 'internal-name', name } }

@@ -6,7 +6,7 @@
 // restart neither advances nor delays a removal.
 
 import { isInternalName, limits, type TopicId } from '../../base/index.ts'
-import type { Decision, TimerChange } from '../../machine/index.ts'
+import type { StateMachineDecision, TimerChange } from '../../machine/index.ts'
 import type {
   BrokerReply,
   ClusterCommand,
@@ -15,7 +15,7 @@ import type {
   TopicReply,
 } from '../commands.ts'
 import type { ClusterImage, TopicImage } from '../image.ts'
-import type { ClusterRecord, PartitionRetiring } from '../records.ts'
+import type { ClusterRecord, PartitionRetiringRecord } from '../records.ts'
 
 const DAY_MS = 24 * 60 * 60_000
 
@@ -24,7 +24,7 @@ export function decideRetirePartition(
   image: ClusterImage,
   command: RetirePartitionCommand,
   now: number,
-): Decision<ClusterRecord, TopicReply> {
+): StateMachineDecision<ClusterRecord, TopicReply> {
   const { name, partition, afterMs } = command
   if (isInternalName(name)) return refused({ kind: 'internal-name', name })
   const topic = image.topicNamed(name)
@@ -53,7 +53,7 @@ export function decideRemovePartition(
   image: ClusterImage,
   { id, partition }: RemovePartitionCommand,
   now: number,
-): Decision<ClusterRecord, BrokerReply, ClusterCommand> {
+): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   const known = image.topicById(id)?.partitions.find((one) => one.partition === partition)
   if (known?.retirement === undefined) return { records: [], reply }
@@ -69,7 +69,7 @@ export function partitionRemovalTimer(id: TopicId, partition: number, afterMs: n
 
 export function withRetiringPartition(
   topic: TopicImage,
-  { partition, retiredAt, removeAt }: PartitionRetiring,
+  { partition, retiredAt, removeAt }: PartitionRetiringRecord,
 ): TopicImage {
   const partitions = topic.partitions.map((known) =>
     known.partition === partition
@@ -83,6 +83,6 @@ export function withoutPartition(topic: TopicImage, partition: number): TopicIma
   return { ...topic, partitions: topic.partitions.filter((known) => known.partition !== partition) }
 }
 
-function refused(reply: TopicReply): Decision<ClusterRecord, TopicReply> {
+function refused(reply: TopicReply): StateMachineDecision<ClusterRecord, TopicReply> {
   return { records: [], reply }
 }

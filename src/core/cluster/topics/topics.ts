@@ -1,7 +1,7 @@
 // Controller decisions for topic commands. Each reads the image and returns either the records to append or a refusal.
 
 import { assert, isInternalName, isValidResourceName, limits, type TopicId } from '../../base/index.ts'
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type {
   AddPartitionsCommand,
   AlterTopicCommand,
@@ -23,9 +23,9 @@ import {
   ARCHIVE_FEATURE_LEVEL,
   type ClusterRecord,
   LIFETIME_PARTITIONS_MAX,
-  type PartitionsAssigned,
-  type PartitionsPlaced,
-  type TopicCreated,
+  type PartitionsAssignedRecord,
+  type LegacyPartitionsAssignedRecord,
+  type TopicCreatedRecord,
   unknownRecordFields,
 } from '../records.ts'
 import { validateArchiveSettings, isArchived } from './archiving.ts'
@@ -36,7 +36,7 @@ import { resolveTopicConfig, TOPIC_CONFIG_KEYS, type TopicConfigPatch } from '..
 const RECENTLY_DELETED_MS = 60_000
 const REPLICATION_FACTOR_MAX = 7
 
-type TopicDecision = Decision<ClusterRecord, TopicReply>
+type TopicDecision = StateMachineDecision<ClusterRecord, TopicReply>
 
 export interface TopicDefaults {
   /** The partition count to use if the request omits it. */
@@ -81,7 +81,7 @@ export function decideCreateTopic(
   if (image.topicCount >= limits.TOPICS_MAX) return refused({ kind: 'too-many-topics', topicsMax: limits.TOPICS_MAX })
   const id = newTopicId()
   assert(image.topicById(id) === null && !image.isDeleted(id), 'a topic id is new')
-  const record: TopicCreated = {
+  const record: TopicCreatedRecord = {
     kind: 'topic-created',
     id,
     name,
@@ -109,7 +109,7 @@ function withBrokerMinIsr(
   return { ...patch, minInSyncReplicas: Math.min(config.minInSyncReplicas, replicationFactor) }
 }
 
-export function topicCreationDecision(image: ClusterImage, record: TopicCreated): TopicDecision {
+export function topicCreationDecision(image: ClusterImage, record: TopicCreatedRecord): TopicDecision {
   const placed = placePartitions(image, topicImageFromRecord(record), 0)
   if (placed === null) return refused({ kind: 'no-live-broker' })
   return {
@@ -135,7 +135,7 @@ export function decideAlterTopic(
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (cleared.includes('archive') && topic.config.archive !== undefined) {
-    // If the request resets `archive`, store its effective value instead of removing the setting. `mayBeArchived`
+    // If the request resets `archive`, store its effective value instead of removing the setting. `mayTopicBeArchived`
     // relies on the stored setting to detect that the topic may have archived data.
     config.archive = isArchived(resolveTopicConfig(config, defaults.config).config) ? 'copy' : 'off'
   }
@@ -189,7 +189,7 @@ function activeCount({ partitions }: TopicImage): number {
   return partitions.filter(({ state }) => state === 'active').length
 }
 
-export function topicImageFromRecord(record: TopicCreated): TopicImage {
+export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
   const { id, name, replicationFactor, config, createdAt, begins } = record
   const extra = unknownRecordFields(record)
   const topic = {
@@ -213,7 +213,10 @@ export function withAddedPartitions(topic: TopicImage, end: number): TopicImage 
   return { ...topic, partitions, nextPartition: Math.max(topic.nextPartition, end) }
 }
 
-export function applyReplicaAssignment(topic: TopicImage, record: PartitionsPlaced | PartitionsAssigned): TopicImage {
+export function applyReplicaAssignment(
+  topic: TopicImage,
+  record: LegacyPartitionsAssignedRecord | PartitionsAssignedRecord,
+): TopicImage {
   const { first, replicas } = record
   const partitions = topic.partitions.map((known) => {
     const nodes = replicas[known.partition - first]
@@ -235,15 +238,15 @@ function placePartitions(
   image: ClusterImage,
   topic: TopicImage,
   first: number,
-): PartitionsPlaced | PartitionsAssigned | null {
+): LegacyPartitionsAssignedRecord | PartitionsAssignedRecord | null {
   if (image.featureLevel >= REPLICATION_FEATURE_LEVEL) return assignPartitions(image, topic, first)
   const ring = interleaveByRack(image.liveBrokers())
   if (ring.length === 0) return null
   const leader = topic.partitions[0]?.leader ?? null
-  const kept = leader !== null && image.broker(leader)?.isFenced === false ? [leader] : []
+  const retained = leader !== null && image.broker(leader)?.isFenced === false ? [leader] : []
   const replicas = topic.partitions
     .filter(({ partition }) => partition >= first)
-    .map(() => placeReplicas(ring, topic.replicationFactor, image.topicCount, kept))
+    .map(() => placeReplicas(ring, topic.replicationFactor, image.topicCount, retained))
   return { kind: 'partitions-placed', id: topic.id, first, replicas, epoch: image.nextEpoch }
 }
 
@@ -252,28 +255,28 @@ function placePartitions(
  * return. Preferred leaders are assigned round-robin by partition. If one is fenced, another replica leads in the
  * meantime. Returns null if every broker is fenced.
  */
-function assignPartitions(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssigned | null {
+function assignPartitions(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssignedRecord | null {
   const accepting = [...image.brokers()].filter(acceptsReplicas)
   // If no live broker accepts replicas, use drained brokers instead of failing.
-  const sites = accepting.some(({ isFenced }) => !isFenced) ? accepting : [...image.brokers()]
-  const fenced = sites.filter(({ isFenced }) => isFenced).map(({ nodeId }) => nodeId)
-  if (fenced.length === sites.length) return null
-  const ring = interleaveByRack(sites)
-  const undrained = sites.filter(({ drains }) => drains === undefined)
+  const brokers = accepting.some(({ isFenced }) => !isFenced) ? accepting : [...image.brokers()]
+  const fenced = brokers.filter(({ isFenced }) => isFenced).map(({ nodeId }) => nodeId)
+  if (fenced.length === brokers.length) return null
+  const ring = interleaveByRack(brokers)
+  const undrained = brokers.filter(({ drains }) => drains === undefined)
   const leaders = undrained.length > 0 ? interleaveByRack(undrained) : ring
   const mayLead = new Set(leaders.map(({ nodeId }) => nodeId))
   const replicas = topic.partitions
     .filter(({ partition }) => partition >= first)
     .map(({ partition }) => {
-      const turn = image.topicCount + partition
-      const leader = leaders[turn % leaders.length].nodeId
-      const placed = ensureLiveReplica(placeReplicas(ring, topic.replicationFactor, turn, [leader]), ring, fenced)
+      const rotation = image.topicCount + partition
+      const leader = leaders[rotation % leaders.length].nodeId
+      const placed = ensureLiveReplica(placeReplicas(ring, topic.replicationFactor, rotation, [leader]), ring, fenced)
       // Put drained brokers last in the replica list, because the first live replica becomes the leader.
       return [...placed.filter((nodeId) => mayLead.has(nodeId)), ...placed.filter((nodeId) => !mayLead.has(nodeId))]
     })
-  const held = new Set(replicas.flat())
-  const fencedHere = fenced.filter((nodeId) => held.has(nodeId))
-  return { kind: 'partitions-assigned', id: topic.id, first, replicas, fenced: fencedHere, epoch: image.nextEpoch }
+  const hosted = new Set(replicas.flat())
+  const fencedReplicas = fenced.filter((nodeId) => hosted.has(nodeId))
+  return { kind: 'partitions-assigned', id: topic.id, first, replicas, fenced: fencedReplicas, epoch: image.nextEpoch }
 }
 
 /**

@@ -222,7 +222,7 @@ export interface ResolvePendingOffsetsCommand {
 }
 
 /** The range of offsets that one partition contributes to a poll response. */
-export interface OffsetClaim extends OffsetCommit {
+export interface PolledOffsetRange extends OffsetCommit {
   /** The offset of the first record to be sent. */
   readonly from: number
 }
@@ -237,7 +237,7 @@ export interface ClaimOffsetsCommand {
   member: string
   /** The member's generation, or null to skip the check. */
   generation: number | null
-  claims: readonly OffsetClaim[]
+  claims: readonly PolledOffsetRange[]
 }
 
 /** The partitions that a plan assigns to one member. */
@@ -437,7 +437,7 @@ export type GroupRefusal =
   | { kind: 'too-many-members'; group: string; membersMax: number }
   | { kind: 'too-many-groups'; groupsMax: number }
   | { kind: 'invalid-name'; field: 'group' | 'member' | 'topics' | 'static'; name: string }
-  | { kind: 'out-of-bounds'; field: JoinFieldWithLimit; given: number; min: number; max: number }
+  | { kind: 'out-of-bounds'; field: LimitedJoinFieldName; given: number; min: number; max: number }
   | { kind: 'not-leader-member'; group: string; member: string; leader: string | null }
   | { kind: 'stale-plan'; group: string; epoch: number; currentEpoch: number }
   /**
@@ -450,4 +450,4 @@ export type GroupRefusal =
   | { kind: 'topic-subscribed'; group: string; topicId: TopicId; members: number }
 
 /** The join fields that have limits. For `topics` and `tags`, the limit applies to the number of entries. */
-export type JoinFieldWithLimit = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'
+export type LimitedJoinFieldName = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'

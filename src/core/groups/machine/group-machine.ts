@@ -38,7 +38,7 @@ export interface GroupMachineOptions {
   /** How long offsets are retained after the last member left and the last commit was made. */
   offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
-  knowsBegun: () => boolean
+  canStoreStartTime: () => boolean
   /** Simulator only: a lower size limit for drafts. */
   draftBytesMax?: number
 }

@@ -11,7 +11,7 @@
 
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
-import type { GroupCommitMember, SyncRound } from '../../volume/index.ts'
+import type { GroupCommitMember, GroupCommitRound } from '../../volume/index.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext, LogListener } from '../log-context.ts'
@@ -33,7 +33,7 @@ interface TailOwner {
   checkpointFile(): DiskFile
 }
 
-export class LogTail implements GroupCommitMember {
+export class LogAppender implements GroupCommitMember {
   readonly writer: SegmentWriter
   readonly #owner: TailOwner
   readonly #folder: string
@@ -170,7 +170,7 @@ export class LogTail implements GroupCommitMember {
     if (config.flush === 'os') this.#acknowledge(this.writer.written.end)
   }
 
-  beginSync(round: SyncRound): boolean {
+  beginSync(round: GroupCommitRound): boolean {
     const isTruncated = this.#refusal === 'due'
     const isLazy = this.#owner.config.flush === 'os' && !isTruncated && this.#waiters.isEmpty
     if (isLazy && !this.writer.hasUnsyncedSealed) return false

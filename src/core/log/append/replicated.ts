@@ -46,9 +46,9 @@ export function appendReplicated(
   append: (batch: Uint8Array) => void,
 ): ReplicatedAppendResult {
   for (let at = 0; at < bytes.length;) {
-    const fault = validateStoredBatch(bytes, at, bytes.length, codec)
-    if (fault !== null && !(NARU_INJECT_BUGS && isBugInjected('append-unchecked')))
-      return refused(log, fault.kind === 'version' ? 'newer-format' : 'damaged', fault.detail)
+    const error = validateStoredBatch(bytes, at, bytes.length, codec)
+    if (error !== null && !(NARU_INJECT_BUGS && isBugInjected('append-unchecked')))
+      return refused(log, error.kind === 'version' ? 'newer-format' : 'damaged', error.detail)
     const base = baseOffsetOf(bytes, at)
     const isWithin = base < log.endOffset && log.endOffset <= lastOffsetOf(bytes, at)
     if (isWithin && log.startOffset === log.endOffset) return { kind: 'begins-within', baseOffset: base }

@@ -4,7 +4,7 @@
 import { totalByteLength } from '../../base/index.ts'
 import type { Codec, Disk } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
-import type { DiskSpaceMonitor, SyncRound } from '../../volume/index.ts'
+import type { DiskSpaceMonitor, GroupCommitRound } from '../../volume/index.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext } from '../log-context.ts'
@@ -177,7 +177,7 @@ export class SegmentWriter {
   }
 
   /** Adds all unsynced files and folders to `round`. */
-  addUnsynced(round: SyncRound): void {
+  addUnsynced(round: GroupCommitRound): void {
     for (const segment of this.#unsynced) round.files.push(segment.file())
     if (this.#isEpochsUnsynced) round.files.push(this.#epochs.file())
     if (this.#isFolderUnsynced) round.folders.add(this.#folder)
@@ -187,9 +187,9 @@ export class SegmentWriter {
   }
 
   /** Drops segments from the log. With `flush: 'os'` they may be unsynced, but they no longer need a sync. */
-  forget(gone: readonly Segment[]): void {
-    this.#segments = this.#segments.without(new Set(gone))
-    for (const segment of gone) this.#unsynced.delete(segment)
+  forget(removed: readonly Segment[]): void {
+    this.#segments = this.#segments.without(new Set(removed))
+    for (const segment of removed) this.#unsynced.delete(segment)
   }
 
   /** Replaces the segments in `group` with `fresh`, which must already be synced. */

@@ -16,12 +16,12 @@ import type { Segment } from '../segment.ts'
 /** Size of a window. Validating this many bytes of small batches takes about a millisecond. */
 const WINDOW_BYTES = 256 * 1024
 
-export class BatchWindowReader {
+export class BufferedBatchReader {
   /** Holds consecutive batches up to `end`. Valid until the next call to `next`. */
   bytes = new Uint8Array(WINDOW_BYTES)
   end = 0
   /** The error that stopped reading, or null if there was none. */
-  fault: BatchValidationError | null = null
+  error: BatchValidationError | null = null
   /** The expected base offset of the next batch. */
   offset = 0
   readonly #codec: Codec
@@ -38,21 +38,21 @@ export class BatchWindowReader {
     this.#position = 0
     this.#epoch = 0
     this.offset = segment.base
-    this.fault = null
+    this.error = null
   }
 
   async next(): Promise<boolean> {
     const segment = this.#segment
     let size = WINDOW_BYTES
-    while (segment !== null && this.#position < segment.bytes && this.fault === null) {
+    while (segment !== null && this.#position < segment.bytes && this.error === null) {
       const wanted = Math.min(size, segment.bytes - this.#position)
       const reachesSegmentEnd = this.#position + wanted === segment.bytes
       const count = await segment.readCold(this.bytes.subarray(0, wanted), this.#position)
-      const fault = this.#check(count)
+      const error = this.#check(count)
       this.#position += this.end
-      if (fault !== null && (fault.kind !== 'cut' || reachesSegmentEnd || count < wanted)) this.fault = fault
+      if (error !== null && (error.kind !== 'cut' || reachesSegmentEnd || count < wanted)) this.error = error
       else if (this.end > 0) return true
-      else if (size === limits.BATCH_BYTES_MAX) this.fault = fault
+      else if (size === limits.BATCH_BYTES_MAX) this.error = error
       else size = this.#widen()
     }
     return false
@@ -67,16 +67,16 @@ export class BatchWindowReader {
   #check(count: number): BatchValidationError | null {
     const { bytes } = this
     this.end = 0
-    let fault: BatchValidationError | null = count === 0 ? { kind: 'cut', detail: 'the file was truncated' } : null
+    let error: BatchValidationError | null = count === 0 ? { kind: 'cut', detail: 'the file was truncated' } : null
     while (this.end < count) {
-      fault =
+      error =
         validateStoredBatch(bytes, this.end, count, this.#codec) ??
         validateBatchContinuity(bytes, this.end, this.offset, this.#epoch)
-      if (fault !== null) return fault
+      if (error !== null) return error
       this.offset = lastOffsetOf(bytes, this.end) + 1
       this.#epoch = leaderEpochOf(bytes, this.end)
       this.end += batchBytesOf(bytes, this.end)
     }
-    return fault
+    return error
   }
 }

@@ -35,7 +35,7 @@ import {
   lastOffsetOf,
   clearTransactionalFlag,
   metaBytesOf,
-  MetaType,
+  MetaEntryType,
   RecordAttribute,
   recordCountOf,
   recordsBytesOf,
@@ -46,11 +46,11 @@ import {
 import type { LogContext } from '../log-context.ts'
 import type { SealedSegment } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
-import { BatchWindowReader } from './batch-windows.ts'
+import { BufferedBatchReader } from './batch-windows.ts'
 import { CompactedSegmentWriter } from './compacted-file.ts'
 import { type CleanerCheckpointFields, NO_DELETE_HORIZON } from './cleaner-checkpoint.ts'
 import { KeyOffsetMap } from './latest-offsets.ts'
-import { compactingPath } from './segment-swap.ts'
+import { compactionTempFilePath } from './segment-swap.ts'
 
 /** The log operations that a compaction run needs. */
 export interface CompactionTarget {
@@ -113,7 +113,7 @@ export class Compaction {
   readonly #log: CompactionTarget
   readonly #context: LogContext
   readonly #plan: CompactionPlan
-  readonly #windows: BatchWindowReader
+  readonly #windows: BufferedBatchReader
   readonly #sieve = new BatchRecordFilter()
   readonly #throttle: CompactionThrottle
   #latest: KeyOffsetMap
@@ -129,7 +129,7 @@ export class Compaction {
     this.#log = log
     this.#context = context
     this.#plan = plan
-    this.#windows = new BatchWindowReader(context.codec)
+    this.#windows = new BufferedBatchReader(context.codec)
     this.#throttle = new CompactionThrottle(context.clock)
     this.#to = plan.from
     this.#latest = this.#newTable(0)
@@ -242,7 +242,7 @@ export class Compaction {
     // Require twice the size of the old segments: half for the compacted copy, and half for concurrent appends.
     if (disk.space().freeBytes < oldBytes * 2) throw new CompactionAborted('no-space')
     const fresh = new Segment(disk, codec, folder, first.base, 0)
-    fresh.setPath(compactingPath(folder, first.base))
+    fresh.setPath(compactionTempFilePath(folder, first.base))
     const file = new CompactedSegmentWriter(fresh, this.#context)
     let isInPlace = false
     try {
@@ -251,7 +251,7 @@ export class Compaction {
       isInPlace = await this.#log.replace(group, fresh)
     } finally {
       file.close()
-      if (!isInPlace) disk.remove(compactingPath(folder, first.base))
+      if (!isInPlace) disk.remove(compactionTempFilePath(folder, first.base))
     }
     if (!isInPlace) throw new CompactionAborted('stopped')
   }
@@ -291,12 +291,12 @@ export class Compaction {
     }
     this.#checkAllRecordsRead()
     this.#horizonToSet = null
-    if (sieve.keptCount === 0) return 'empty'
+    if (sieve.retainedCount === 0) return 'empty'
     if (passing > 0 && baseOffsetOf(bytes, at) < this.#to) {
       const { nowMs, deleteRetentionMs } = this.#plan
       const newHorizon = nowMs + deleteRetentionMs
       const horizon = sieve.deleteHorizon
-      const isSet = horizon !== null && !isDeleteHorizonTooFar(horizon, nowMs, deleteRetentionMs)
+      const isSet = horizon !== null && !isDeleteHorizonTooFarInFuture(horizon, nowMs, deleteRetentionMs)
       if (!isSet) this.#horizonToSet = newHorizon
       // A transaction marker can be past its delete horizon and still not be removable until newer batches are
       // appended. Do not schedule a compaction for it, because those appends will trigger one.
@@ -332,7 +332,7 @@ export class Compaction {
     const plain = isSame ? bytes.slice(at, at + batchBytesOf(bytes, at)) : sieve.finish(this.#horizonToSet)
     const codecId = codecOf(bytes, at)
     let batch = plain
-    if (!isSame && codecId !== BatchCodec.none && sieve.keptCount > 0) {
+    if (!isSame && codecId !== BatchCodec.none && sieve.retainedCount > 0) {
       batch = await this.#compressed(plain, codecId === BatchCodec.gzip ? 'gzip' : 'zstd')
     }
     if (batch.length > limits.BATCH_BYTES_MAX) batch = await this.#compressed(plain, 'zstd')
@@ -357,7 +357,7 @@ export class Compaction {
     if (this.#throttle.isOver) await this.#rest()
     const windows = this.#windows
     if (await windows.next()) return true
-    if (windows.fault === null) return false
+    if (windows.error === null) return false
     await this.#log.noteUnreadable(windows.offset)
     throw new CompactionAborted('unreadable')
   }
@@ -398,14 +398,14 @@ export class Compaction {
  * Returns true if a delete horizon is too far in the future, because the clock was ahead or the retention has been
  * reduced.
  */
-export function isDeleteHorizonTooFar(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
+export function isDeleteHorizonTooFarInFuture(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
   return horizon > nowMs + deleteRetentionMs + HORIZON_SLACK_MS
 }
 
 /** Returns true if the batch has an Idempotency-Key or a producer sequence number. */
 function hasDeduplicationId(bytes: Uint8Array, at: number): boolean {
   const metaAt = at + BATCH_HEADER_BYTES
-  const hasKey = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaType.idempotency) >= 0
+  const hasKey = findMetaEntry(bytes, metaAt, metaAt + metaBytesOf(bytes, at), MetaEntryType.idempotency) >= 0
   return hasKey || hasProducerSequence(bytes, at)
 }
 

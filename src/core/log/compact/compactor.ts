@@ -13,7 +13,12 @@ import type { LogReader } from '../read/log-reader.ts'
 import type { SealedSegment, SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
 import { type CleanerCheckpointFields, CleanerCheckpoint, NO_DELETE_HORIZON } from './cleaner-checkpoint.ts'
-import { type CompactionTarget, Compaction, type CompactionOutcome, isDeleteHorizonTooFar } from './compaction.ts'
+import {
+  type CompactionTarget,
+  Compaction,
+  type CompactionOutcome,
+  isDeleteHorizonTooFarInFuture,
+} from './compaction.ts'
 
 const RETRY_MS_MIN = 60_000
 const RETRY_MS_MAX = 60 * 60_000
@@ -221,7 +226,7 @@ export class Compactor implements CompactionTarget {
     const nowMs = this.#context.clock.now()
     return (
       horizon <= nowMs ||
-      (horizon < NO_DELETE_HORIZON && isDeleteHorizonTooFar(horizon, nowMs, this.#log.config.deleteRetentionMs))
+      (horizon < NO_DELETE_HORIZON && isDeleteHorizonTooFarInFuture(horizon, nowMs, this.#log.config.deleteRetentionMs))
     )
   }
 }

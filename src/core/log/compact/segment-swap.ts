@@ -22,7 +22,7 @@ interface SwapContext {
   readonly commits: GroupCommit
 }
 
-export function compactingPath(folder: string, base: number): string {
+export function compactionTempFilePath(folder: string, base: number): string {
   return `${segmentPathPrefix(folder, base)}.compacting`
 }
 

@@ -7,15 +7,15 @@ import type { LogCorruption } from '../corruption.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 export type LogReadResult =
-  { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number } | ReadFailure
+  { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number } | LogReadFailure
 
 /**
  * The result of a borrowed read. `lent` means that the callback received batches, and `nothing` that none are available
  * yet.
  */
-export type BorrowedLogReadResult = { readonly kind: 'lent' } | { readonly kind: 'nothing' } | ReadFailure
+export type BorrowedLogReadResult = { readonly kind: 'lent' } | { readonly kind: 'nothing' } | LogReadFailure
 
-export type ReadFailure =
+export type LogReadFailure =
   | { readonly kind: 'below-start'; readonly startOffset: number }
   | { readonly kind: 'beyond-end'; readonly endOffset: number }
   | { readonly kind: 'damaged'; readonly offset: number; readonly nextReadableOffset: number }

@@ -1,7 +1,8 @@
 // Reads complete batches from a log in their stored form and verifies both checksums of each. Batches in the
 // recent-writes cache need no I/O or verification. Recently used ranges are copied synchronously from the page cache,
-// and other ranges are read off the event loop. `read` returns bytes that the caller may retain but not modify. `lend`
-// passes the bytes to a callback instead, which avoids an allocation by sharing one buffer among all logs.
+// and other ranges are read off the event loop. `read` returns bytes that the caller may retain but not modify.
+// `readBorrowed` passes the bytes to a callback instead, which avoids an allocation by sharing one buffer among all
+// logs.
 //
 // The next position of a sequential reader is cached. Other reads start at the sparse index and scan forward.
 // Corruption is reported together with the next readable offset.
@@ -34,7 +35,7 @@ import { rebuildIndex } from './index-rebuild.ts'
 import { type SegmentBatchPosition, ReadPositionCache } from './read-position-cache.ts'
 
 const NO_BYTES = new Uint8Array(0)
-const LENT: BorrowedLogReadResult = { kind: 'lent' }
+const BORROWED_RESULT: BorrowedLogReadResult = { kind: 'lent' }
 const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
 /** Maximum batches per read. Verifying even a tiny batch takes about 0.4 µs, so more would block the event loop. */
 const READ_BATCHES_MAX = 10_000
@@ -77,7 +78,7 @@ export class LogReader {
    * Reads batches and calls `use` at most once, either synchronously or later. The bytes are valid only during that
    * call.
    */
-  lend(
+  readBorrowed(
     from: number,
     upTo: number,
     bytesMax: number,
@@ -92,8 +93,8 @@ export class LogReader {
   #deliverBorrowed(read: LogReadResult, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
     if (read.kind !== 'batches') return read
     if (read.bytes.length === 0) return NOTHING
-    this.#context.commits.readBuffer.lend(read.bytes, read.nextOffset, use)
-    return LENT
+    this.#context.commits.readBuffer.readBorrowed(read.bytes, read.nextOffset, use)
+    return BORROWED_RESULT
   }
 
   /** Performs a read. A synchronous result may be stored in `buffer`; an asynchronous result never is. */
@@ -176,8 +177,8 @@ export class LogReader {
       next = nextOffset
     }
     while (from < upTo) {
-      const lending = this.lend(from, upTo, SCAN_BYTES, use)
-      const read = lending instanceof Promise ? await lending : lending
+      const readResult = this.readBorrowed(from, upTo, SCAN_BYTES, use)
+      const read = readResult instanceof Promise ? await readResult : readResult
       if (read.kind === 'lent') {
         from = next
       } else if (read.kind === 'damaged') {
@@ -282,10 +283,10 @@ export class LogReader {
     let position = -1
     let base = offset
     let before = Number.NaN
-    const end = await walkBatches(segment, track, segment.bytes, this.#context.codec, (bytes, at, here) => {
+    const end = await walkBatches(segment, track, segment.bytes, this.#context.codec, (bytes, at, batchPosition) => {
       if (lastOffsetOf(bytes, at) < offset) before = appendedAtOf(bytes, at)
       else if (position < 0) {
-        position = here
+        position = batchPosition
         base = baseOffsetOf(bytes, at)
       }
     })
@@ -437,10 +438,10 @@ export class LogReader {
     let batches = 0
     this.#wanted = 0
     while (at < count || start < 0) {
-      const fault = at + BATCH_HEADER_BYTES <= count ? null : BATCH_HEADER_BYTES
-      if (fault !== null || !isLeaderHeaderIntact(bytes, at) || baseOffsetOf(bytes, at) !== offset) {
+      const error = at + BATCH_HEADER_BYTES <= count ? null : BATCH_HEADER_BYTES
+      if (error !== null || !isLeaderHeaderIntact(bytes, at) || baseOffsetOf(bytes, at) !== offset) {
         if (start >= 0) break
-        return this.#stop(position + at, offset, fault ?? 0)
+        return this.#stop(position + at, offset, error ?? 0)
       }
       const batchBytes = batchBytesOf(bytes, at)
       if (validateBatchFrame(bytes, at, count) !== null) {

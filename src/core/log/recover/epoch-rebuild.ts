@@ -7,7 +7,7 @@ import type { RecoveryCheckpointFields } from '../recovery-checkpoint.ts'
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import type { Segment } from '../segment.ts'
-import { findNextValidBatch, type ScanPosition, walkBatches } from '../batch-walk.ts'
+import { findNextValidBatch, type SegmentScanPosition, walkBatches } from '../batch-walk.ts'
 
 export async function rebuildEpochs(
   epochs: LeaderEpochCache,
@@ -34,7 +34,7 @@ async function noteEpochs(
   codec: Codec,
 ): Promise<void> {
   const end = segment.base === fields.segmentBase ? Math.min(fields.segmentBytes, segment.bytes) : segment.bytes
-  let track: ScanPosition = { position: 0, offset: segment.base, epoch: Math.max(epochs.latest, 0) }
+  let track: SegmentScanPosition = { position: 0, offset: segment.base, epoch: Math.max(epochs.latest, 0) }
   for (;;) {
     const reached = await walkBatches(segment.file(), track, end, codec, (bytes, at) =>
       epochs.note(leaderEpochOf(bytes, at), baseOffsetOf(bytes, at)),

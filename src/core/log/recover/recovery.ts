@@ -34,7 +34,7 @@ import {
   countBatches,
   isBatchHeaderCorrupt,
   findNextValidBatch,
-  type ScanPosition,
+  type SegmentScanPosition,
   walkBatches,
   type BatchWalkResult,
 } from '../batch-walk.ts'
@@ -234,9 +234,9 @@ class Recovery {
    * happened.
    */
   #dropBelow(startOffset: number): void {
-    const gone = new Set(this.#segments.below(startOffset, OFFSET_MAX))
-    for (const segment of gone) segment.remove()
-    this.#segments = this.#segments.without(gone)
+    const removed = new Set(this.#segments.below(startOffset, OFFSET_MAX))
+    for (const segment of removed) segment.remove()
+    this.#segments = this.#segments.without(removed)
   }
 
   async #noteLostEnd(fields: RecoveryCheckpointFields, segment: Segment | undefined): Promise<void> {
@@ -261,32 +261,32 @@ class Recovery {
    * end.
    */
   async #recoverTail(point: LogEndPosition, tail: readonly Segment[], durableEnd: number): Promise<void> {
-    const kept: { segment: Segment; from: number }[] = []
-    const gone: Segment[] = []
-    let cut: { segment: Segment; end: BatchWalkResult } | null = null
-    let track: ScanPosition = { position: 0, offset: point.end, epoch: Math.max(point.epoch, 0) }
+    const retained: { segment: Segment; from: number }[] = []
+    const removed: Segment[] = []
+    let truncation: { segment: Segment; end: BatchWalkResult } | null = null
+    let track: SegmentScanPosition = { position: 0, offset: point.end, epoch: Math.max(point.epoch, 0) }
     for (const segment of tail) {
       const isCheckpointSegment = segment.base === point.segmentBase && segment.base < durableEnd
-      if (cut !== null || (!isCheckpointSegment && segment.base !== track.offset)) {
-        cut ??= { segment, end: { ...track, position: 0, fault: null } }
-        gone.push(segment)
+      if (truncation !== null || (!isCheckpointSegment && segment.base !== track.offset)) {
+        truncation ??= { segment, end: { ...track, position: 0, fault: null } }
+        removed.push(segment)
         continue
       }
       const from = isCheckpointSegment ? point.segmentBytes : 0
       const end = await this.#walk(segment, { ...track, position: from }, point)
-      if (end.position > from) kept.push({ segment, from })
+      if (end.position > from) retained.push({ segment, from })
       track = end
       if (end.fault === null) continue
-      cut = { segment, end }
-      if (end.position === 0) gone.push(segment)
+      truncation = { segment, end }
+      if (end.position === 0) removed.push(segment)
     }
-    if (cut !== null) await this.#truncateTail(cut.segment, cut.end, gone, point)
-    const files = await this.#rewrite(kept)
-    if (cut !== null && !gone.includes(cut.segment) && !files.includes(cut.segment.file()))
-      files.push(cut.segment.file())
+    if (truncation !== null) await this.#truncateTail(truncation.segment, truncation.end, removed, point)
+    const files = await this.#rewrite(retained)
+    if (truncation !== null && !removed.includes(truncation.segment) && !files.includes(truncation.segment.file()))
+      files.push(truncation.segment.file())
     files.push(this.#epochs.writeUnlessDiskFull())
     await this.#context.commits.syncNow(files, [this.#folder])
-    if (kept.length === 0) return
+    if (retained.length === 0) return
     this.#context.events.info('log-tail-kept', {
       folder: this.#folder,
       fromOffset: durableEnd,
@@ -294,7 +294,7 @@ class Recovery {
     })
   }
 
-  async #walk(segment: Segment, track: ScanPosition, point: LogEndPosition): Promise<BatchWalkResult> {
+  async #walk(segment: Segment, track: SegmentScanPosition, point: LogEndPosition): Promise<BatchWalkResult> {
     const { codec, events } = this.#context
     await segment.index.load(segment.bytes)
     segment.index.truncateTo(track.position)
@@ -320,12 +320,12 @@ class Recovery {
   async #truncateTail(
     segment: Segment,
     end: BatchWalkResult,
-    gone: readonly Segment[],
+    removed: readonly Segment[],
     point: LogEndPosition,
   ): Promise<void> {
     const { codec, events, commits } = this.#context
     let droppedBatches = await countBatches(segment, end, segment.bytes, codec)
-    for (const other of gone) {
+    for (const other of removed) {
       if (other !== segment) droppedBatches += await countBatches(other, { ...end, position: 0 }, other.bytes, codec)
     }
     const droppedBytes = segment.bytes - end.position
@@ -345,21 +345,21 @@ class Recovery {
       droppedBytes,
       why: end.fault?.detail ?? 'an earlier segment is incomplete',
     })
-    for (const other of gone) other.remove()
-    this.#segments = this.#segments.without(new Set(gone))
-    if (gone.includes(segment)) return
+    for (const other of removed) other.remove()
+    this.#segments = this.#segments.without(new Set(removed))
+    if (removed.includes(segment)) return
     segment.file().truncate(end.position)
     segment.bytes = end.position
     moveLogEndToNewSegment(point, point.end)
   }
 
   /** Rewrites the bytes in place, which marks their pages dirty so that the next sync writes them to the device. */
-  async #rewrite(kept: readonly { segment: Segment; from: number }[]): Promise<DiskFile[]> {
+  async #rewrite(retained: readonly { segment: Segment; from: number }[]): Promise<DiskFile[]> {
     const files: DiskFile[] = []
     const bytes = new Uint8Array(
-      Math.min(COPY_BYTES, Math.max(0, ...kept.map(({ segment, from }) => segment.bytes - from))),
+      Math.min(COPY_BYTES, Math.max(0, ...retained.map(({ segment, from }) => segment.bytes - from))),
     )
-    for (const { segment, from } of kept) {
+    for (const { segment, from } of retained) {
       const file = segment.file()
       files.push(file)
       for (let position = from; position < segment.bytes; position += bytes.length) {
@@ -449,7 +449,7 @@ class Recovery {
       const segment = list[i]
       if (segment.base !== point.end)
         this.#reportCorruption(point.end, segment.base, segment.path, 'an earlier segment is missing or truncated')
-      let track: ScanPosition = { position: 0, offset: segment.base, epoch: Math.max(point.epoch, 0) }
+      let track: SegmentScanPosition = { position: 0, offset: segment.base, epoch: Math.max(point.epoch, 0) }
       for (;;) {
         const end = await this.#walk(segment, track, point)
         if (end.fault === null) break
@@ -460,14 +460,14 @@ class Recovery {
           list[i + 1]?.base ?? OFFSET_MAX,
           codec,
         )
-        const later = nextInFile === null ? await this.#firstReadable(list, i + 1) : null
-        if (nextInFile === null && later === null) {
+        const nextReadable = nextInFile === null ? await this.#firstReadable(list, i + 1) : null
+        if (nextInFile === null && nextReadable === null) {
           if (mayTruncate) return this.#truncateTail(segment, end, list.slice(end.position === 0 ? i : i + 1), point)
           point.end = end.offset + 1
           this.#reportCorruption(end.offset, point.end, segment.path, end.fault.detail)
           return moveLogEndToNewSegment(point, point.end)
         }
-        const nextOffset = nextInFile?.offset ?? later!
+        const nextOffset = nextInFile?.offset ?? nextReadable!
         this.#reportCorruption(end.offset, nextOffset, segment.path, end.fault.detail)
         point.end = nextOffset
         if (nextInFile === null) break

@@ -22,10 +22,10 @@ export async function finishTruncation(
 ): Promise<SegmentSet> {
   await commits.syncNow([mark.writeBothSlots(fields)], [])
   const isEmpty = fields.durableEnd === fields.startOffset
-  const gone = new Set(isEmpty ? segments.list : segments.from(fields.durableEnd))
+  const removed = new Set(isEmpty ? segments.list : segments.from(fields.durableEnd))
   const files: DiskFile[] = []
-  for (const segment of gone) segment.remove()
-  const rest = segments.without(gone)
+  for (const segment of removed) segment.remove()
+  const rest = segments.without(removed)
   const last = rest.last
   if (last !== null && last.base === fields.segmentBase && last.bytes >= fields.segmentBytes) {
     // Truncate even if the size already matches, because an earlier process may have been killed before the sync.

@@ -11,8 +11,8 @@ import { rebuildIndex } from '../read/index-rebuild.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import {
   fetchReplacementBatches,
-  type RepairSource,
-  type RepairTarget,
+  type RepairSourceReplica,
+  type LocalLogRepairConstraints,
   type ReplacementBatches,
 } from './replacement.ts'
 import { type CorruptRange, SegmentScan } from './segment-scan.ts'
@@ -101,7 +101,11 @@ export class LogRepair {
    * Repairs a corrupt range from `sources`. Resolves to true if all of its batches are now intact on disk. The caller
    * then clears the corruption entry.
    */
-  async repair(damage: LogCorruption, sources: readonly RepairSource[], onRepaired: RepairListener): Promise<boolean> {
+  async repair(
+    damage: LogCorruption,
+    sources: readonly RepairSourceReplica[],
+    onRepaired: RepairListener,
+  ): Promise<boolean> {
     const log = this.#log
     const { generation } = log
     let offset = Math.max(damage.offset, log.startOffset)
@@ -154,13 +158,13 @@ export class LogRepair {
   async #repairRange(
     range: CorruptRange,
     generation: number,
-    sources: readonly RepairSource[],
+    sources: readonly RepairSourceReplica[],
     onRepaired: RepairListener,
   ): Promise<boolean> {
     const log = this.#log
     const { segment, offset, endOffset } = range
     const isSealed = segment !== log.segments.last && endOffset <= log.swappableEnd
-    const target: RepairTarget = {
+    const target: LocalLogRepairConstraints = {
       range,
       isCompacted: log.isCompacted,
       mayExtend: isSealed && range.endPosition === segment.bytes,

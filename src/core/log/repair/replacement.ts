@@ -31,7 +31,7 @@ const SEGMENT_BYTES_MAX = 0xffff_ffff
 const BODY_STAMP = [24, 32] as const
 
 /** Another replica of the same log. Its responses are not trusted. */
-export interface RepairSource {
+export interface RepairSourceReplica {
   readonly nodeId: number
   /** Resolves to batches starting with the one that contains `offset`, or to null if the replica cannot supply it. */
   read(offset: number, anchorOffset: number): Promise<RepairSourceBatches | null>
@@ -44,7 +44,7 @@ export interface RepairSourceBatches {
 }
 
 /** The facts about the local log that a replacement is checked against. */
-export interface RepairTarget {
+export interface LocalLogRepairConstraints {
   readonly range: CorruptRange
   readonly isCompacted: boolean
   /**
@@ -68,8 +68,8 @@ export interface ReplacementBatches {
 
 /** Resolves to null if the source has no intact copy, or if its copy cannot be proved to be the same. */
 export async function fetchReplacementBatches(
-  target: RepairTarget,
-  source: RepairSource,
+  target: LocalLogRepairConstraints,
+  source: RepairSourceReplica,
   codec: Codec,
 ): Promise<ReplacementBatches | null> {
   const { range } = target
@@ -111,7 +111,10 @@ export async function fetchReplacementBatches(
  * Checks the replacement against the local header of the first corrupt batch, including the checksum in that header.
  * Returns true if they match, or if the local header is corrupt too and cannot be compared.
  */
-async function matchesLocalHeader({ range, isCompacted }: RepairTarget, bytes: Uint8Array): Promise<boolean> {
+async function matchesLocalHeader(
+  { range, isCompacted }: LocalLogRepairConstraints,
+  bytes: Uint8Array,
+): Promise<boolean> {
   const header = new Uint8Array(BATCH_HEADER_BYTES)
   const count = await range.segment.readCold(header, range.position)
   if (count < header.length || !isLeaderHeaderIntact(header, 0) || baseOffsetOf(header, 0) !== range.offset) return true

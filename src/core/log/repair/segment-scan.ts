@@ -4,7 +4,7 @@
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { rebuildIndex } from '../read/index-rebuild.ts'
-import { findNextValidBatch, type ScanPosition, walkBatches } from '../batch-walk.ts'
+import { findNextValidBatch, type SegmentScanPosition, walkBatches } from '../batch-walk.ts'
 import type { Segment } from '../segment.ts'
 
 /** Maximum number of bytes that one scan step reads. It exceeds the largest batch, so every step makes progress. */
@@ -27,7 +27,7 @@ export class SegmentScan {
   readonly endOffset: number
   readonly #endPosition: number
   readonly #codec: Codec
-  #track: ScanPosition
+  #track: SegmentScanPosition
 
   constructor(segment: Segment, endOffset: number, codec: Codec) {
     this.segment = segment

@@ -27,21 +27,21 @@ import {
   encodeTransactionState,
   transactionsBelowOffset,
 } from '../transactions/transaction-rows.ts'
-import type { TransactionsCapture } from '../transactions/transactions.ts'
+import type { PartitionTransactionsSnapshot } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
 import type { ProducerEntry, ProducerBatch } from './producers.ts'
 import {
-  locateSnapshotRange,
+  locateIdempotencyRangeInSnapshot,
   countRangesBelowOffset,
   type IdempotencyRangeSnapshot,
-  STORED_WORDS_PER_RANGE,
+  SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE,
 } from '../range-ring.ts'
 
 const MAGIC = 0x5350_524e
 const HEADER_BYTES = 32
 const PRODUCER_BYTES = 16
 const PRODUCER_BATCH_BYTES = 24
-const RANGE_BYTES = STORED_WORDS_PER_RANGE * 4
+const RANGE_BYTES = SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE * 4
 const CRC_BYTES = 4
 const CHUNK_BYTES = 64 * 1024
 /**
@@ -50,17 +50,17 @@ const CHUNK_BYTES = 64 * 1024
  */
 const RANGES_PER_STEP = 100
 
-export interface ProducerStateCapture {
+export interface ProducerStateSnapshot {
   nextOffset: number
   epoch: number
   producers: readonly ProducerEntry[]
   ranges: IdempotencyRangeSnapshot
   /** Null if the partition has never had a transaction. */
-  transactions: TransactionsCapture | null
+  transactions: PartitionTransactionsSnapshot | null
 }
 
 /** Captures the current state. Later changes do not affect the capture. */
-export function captureProducerState(state: ProducerState, epoch: number): ProducerStateCapture {
+export function captureProducerState(state: ProducerState, epoch: number): ProducerStateSnapshot {
   const producers = state.producers.capture()
   const transactions = state.transactions.capture()
   return { nextOffset: state.nextOffset, epoch, producers, ranges: state.keys.capture(), transactions }
@@ -71,7 +71,7 @@ export function captureProducerState(state: ProducerState, epoch: number): Produ
  * have expired in the meantime are missing from the result. This is safe, because the replica would expire them anyway
  * as it replays the log.
  */
-export function captureProducerStateBelow(state: ProducerState, offset: number, epoch: number): ProducerStateCapture {
+export function captureProducerStateBelow(state: ProducerState, offset: number, epoch: number): ProducerStateSnapshot {
   const producers: ProducerEntry[] = []
   for (const producer of state.producers.capture()) {
     const batches = producer.batches.filter(({ baseOffset }) => baseOffset < offset)
@@ -90,14 +90,14 @@ export function captureProducerStateBelow(state: ProducerState, offset: number, 
 }
 
 /** The maximum size of a producer snapshot. */
-export const SNAPSHOT_BYTES_MAX =
+export const PRODUCER_SNAPSHOT_BYTES_MAX =
   HEADER_BYTES +
   limits.PRODUCERS_PER_PARTITION_MAX * (PRODUCER_BYTES + limits.PRODUCER_BATCHES_KEPT * PRODUCER_BATCH_BYTES) +
   limits.IDEMPOTENCY_RANGES_PER_PARTITION_MAX * RANGE_BYTES +
   TRANSACTION_STATE_BYTES_MAX +
   CRC_BYTES
 
-export function snapshotBytes(capture: ProducerStateCapture): number {
+export function snapshotBytes(capture: ProducerStateSnapshot): number {
   let bytes = HEADER_BYTES + capture.ranges.count * RANGE_BYTES + CRC_BYTES
   if (capture.transactions !== null) bytes += encodedTransactionStateBytes(capture.transactions)
   for (const { batches } of capture.producers) bytes += PRODUCER_BYTES + batches.length * PRODUCER_BATCH_BYTES
@@ -105,7 +105,7 @@ export function snapshotBytes(capture: ProducerStateCapture): number {
 }
 
 /** Yields the encoded snapshot in chunks. Each chunk is valid only until the next is requested. */
-export function* encodeSnapshot(capture: ProducerStateCapture, codec: Codec): Iterable<Uint8Array> {
+export function* encodeSnapshot(capture: ProducerStateSnapshot, codec: Codec): Iterable<Uint8Array> {
   const chunk = new Uint8Array(CHUNK_BYTES)
   let at = writeHeader(chunk, capture)
   let crc = 0
@@ -123,8 +123,8 @@ export function* encodeSnapshot(capture: ProducerStateCapture, codec: Codec): It
       yield chunk.subarray(0, at)
       at = 0
     }
-    const range = locateSnapshotRange(capture.ranges, i)
-    for (let word = 0; word < STORED_WORDS_PER_RANGE; word++)
+    const range = locateIdempotencyRangeInSnapshot(capture.ranges, i)
+    for (let word = 0; word < SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE; word++)
       writeU32(chunk, at + word * 4, range.page[range.at + word])
     at += RANGE_BYTES
   }
@@ -148,7 +148,7 @@ export function* encodeSnapshot(capture: ProducerStateCapture, codec: Codec): It
  * trailer, would be constant.) State that depends on local trimming and compaction is excluded, because replicas run
  * those at different times.
  */
-export function producerSnapshotChecksum(state: ProducerStateCapture, codec: Codec): number {
+export function producerSnapshotChecksum(state: ProducerStateSnapshot, codec: Codec): number {
   let sum = 0
   const { open = [], ended = [] } = state.transactions ?? {}
   const isKnown = open.length > 0 || ended.length > 0
@@ -177,9 +177,9 @@ export function* restoreSnapshot(bytes: Uint8Array, budget: IdempotencyKeyBudget
   let at = HEADER_BYTES
   for (let i = readU32(bytes, 24); i > 0; i--) at = restoreProducer(bytes, at, state)
   yield
-  const words: number[] = new Array<number>(STORED_WORDS_PER_RANGE).fill(0)
+  const words: number[] = new Array<number>(SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE).fill(0)
   for (let i = readU32(bytes, 28); i > 0; i--) {
-    for (let word = 0; word < STORED_WORDS_PER_RANGE; word++) words[word] = readU32(bytes, at + word * 4)
+    for (let word = 0; word < SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE; word++) words[word] = readU32(bytes, at + word * 4)
     state.keys.restore(words)
     at += RANGE_BYTES
     if (i % RANGES_PER_STEP === 0) yield
@@ -188,7 +188,7 @@ export function* restoreSnapshot(bytes: Uint8Array, budget: IdempotencyKeyBudget
   return state
 }
 
-function writeHeader(chunk: Uint8Array, capture: ProducerStateCapture): number {
+function writeHeader(chunk: Uint8Array, capture: ProducerStateSnapshot): number {
   writeU32(chunk, 0, MAGIC)
   writeU32(chunk, 4, capture.transactions === null ? 1 : 2)
   writeU64(chunk, 8, capture.nextOffset)

@@ -11,7 +11,7 @@ import {
   hasProducerSequence,
   lastOffsetDeltaOf,
   metaBytesOf,
-  MetaType,
+  MetaEntryType,
   producerEpochOf,
   producerIdOf,
   readIdempotencyEntry,
@@ -71,5 +71,5 @@ export function findIdempotencyEntry(bytes: Uint8Array, at: number): number {
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes === 0) return -1
   const start = at + BATCH_HEADER_BYTES
-  return findMetaEntry(bytes, start, start + metaBytes, MetaType.idempotency)
+  return findMetaEntry(bytes, start, start + metaBytes, MetaEntryType.idempotency)
 }

@@ -3,10 +3,10 @@
 // step.
 
 import type { Codec } from '../../ports/index.ts'
-import { encodeSnapshot, snapshotBytes, type ProducerStateCapture } from './producer-snapshot.ts'
+import { encodeSnapshot, snapshotBytes, type ProducerStateSnapshot } from './producer-snapshot.ts'
 
 /** A part of the state at `startOffset`, which is `stateBytes` long. */
-export interface ProducerStatePart {
+export interface ProducerSnapshotChunk {
   readonly startOffset: number
   readonly stateBytes: number
   readonly position: number
@@ -15,14 +15,14 @@ export interface ProducerStatePart {
 
 const NO_BYTES = new Uint8Array(0)
 
-export class ProducerStateStream {
+export class ProducerSnapshotStream {
   readonly startOffset: number
   readonly #stateBytes: number
   readonly #chunks: Iterator<Uint8Array>
   #position = 0
   #part = NO_BYTES
 
-  constructor(capture: ProducerStateCapture, codec: Codec) {
+  constructor(capture: ProducerStateSnapshot, codec: Codec) {
     this.startOffset = capture.nextOffset
     this.#stateBytes = snapshotBytes(capture)
     this.#chunks = encodeSnapshot(capture, codec)[Symbol.iterator]()
@@ -32,7 +32,7 @@ export class ProducerStateStream {
    * Returns the part at `position`, which must be the current or the next part. Otherwise returns null, and the
    * follower restarts the transfer.
    */
-  at(position: number): ProducerStatePart | null {
+  at(position: number): ProducerSnapshotChunk | null {
     if (position === this.#position + this.#part.length) {
       const next = this.#chunks.next()
       if (next.done === true) return null

@@ -10,7 +10,7 @@ interface Epochs {
 }
 
 /** The epoch and marker offset of each aborted transaction of one producer. */
-export interface AbortedTransactionsCapture {
+export interface AbortedTransactionsSnapshot {
   readonly producerId: number
   readonly epochs: Uint32Array
   readonly markers: Float64Array
@@ -47,22 +47,22 @@ export class AbortedTransactions {
   /** Removes the transactions whose marker is below `offset`, because none of their records remain. */
   forgetBelow(offset: number): void {
     for (const [producerId, known] of this.#byId) {
-      let kept = 0
+      let retained = 0
       for (let at = 0; at < known.count; at++) {
         if (known.markers[at] < offset) continue
-        known.epochs[kept] = known.epochs[at]
-        known.markers[kept++] = known.markers[at]
+        known.epochs[retained] = known.epochs[at]
+        known.markers[retained++] = known.markers[at]
       }
-      if (kept === known.count) continue
-      this.count -= known.count - kept
-      known.count = kept
-      if (kept === 0) this.#byId.delete(producerId)
-      else if (kept < known.epochs.length / 4) resize(known, kept)
+      if (retained === known.count) continue
+      this.count -= known.count - retained
+      known.count = retained
+      if (retained === 0) this.#byId.delete(producerId)
+      else if (retained < known.epochs.length / 4) resize(known, retained)
     }
   }
 
   /** Returns a copy of the current entries. */
-  capture(): AbortedTransactionsCapture[] {
+  capture(): AbortedTransactionsSnapshot[] {
     return Array.from(this.#byId, ([producerId, { epochs, markers, count }]) => {
       return { producerId, epochs: epochs.slice(0, count), markers: markers.slice(0, count) }
     })

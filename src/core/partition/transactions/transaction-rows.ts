@@ -9,7 +9,7 @@
 //   3 aborted, may be in log   marker offset   0
 
 import { limits, readI64, readU32, readU64, writeU32, writeU64 } from '../../base/index.ts'
-import type { PartitionTransactions, TransactionsCapture } from './transactions.ts'
+import type { PartitionTransactions, PartitionTransactionsSnapshot } from './transactions.ts'
 
 const HEAD_BYTES = 20
 const ROW_BYTES = 32
@@ -21,16 +21,16 @@ const Kind = { open: 0, aborted: 1, committed: 2, inLog: 3 } as const
 export const TRANSACTION_STATE_BYTES_MAX =
   HEAD_BYTES + (limits.TRANSACTIONS_PER_PARTITION_MAX + limits.ABORTED_PER_PARTITION_MAX) * ROW_BYTES
 
-function rowCount({ open, ended, aborted }: TransactionsCapture): number {
+function rowCount({ open, ended, aborted }: PartitionTransactionsSnapshot): number {
   return aborted.reduce((count, { epochs }) => count + epochs.length, open.length + ended.length)
 }
 
-export function encodedTransactionStateBytes(capture: TransactionsCapture): number {
+export function encodedTransactionStateBytes(capture: PartitionTransactionsSnapshot): number {
   return HEAD_BYTES + rowCount(capture) * ROW_BYTES
 }
 
 /** Yields the encoded header and then the rows. Each is valid only until the next is requested. */
-export function* encodeTransactionState(capture: TransactionsCapture): Iterable<Uint8Array> {
+export function* encodeTransactionState(capture: PartitionTransactionsSnapshot): Iterable<Uint8Array> {
   const head = new Uint8Array(HEAD_BYTES)
   writeU64(head, 0, capture.end)
   writeU64(head, 8, capture.visibleEnd)
@@ -84,9 +84,9 @@ export function* restoreTransactions(
  * `offset` will rebuild.
  */
 export function transactionsBelowOffset(
-  capture: TransactionsCapture | null,
+  capture: PartitionTransactionsSnapshot | null,
   offset: number,
-): TransactionsCapture | null {
+): PartitionTransactionsSnapshot | null {
   if (capture === null) return null
   const open = capture.open.filter(({ firstOffset }) => firstOffset < offset)
   return {

@@ -22,7 +22,7 @@ import {
   recordCountOf,
 } from '../../record/index.ts'
 import type { AppendSuccess, AppendRefusal } from '../append-outcome.ts'
-import { type AbortedTransactionsCapture, AbortedTransactions } from './aborted.ts'
+import { type AbortedTransactionsSnapshot, AbortedTransactions } from './aborted.ts'
 
 export interface OpenTransaction {
   readonly producerId: number
@@ -216,7 +216,7 @@ export class PartitionTransactions {
   // --- snapshots -----------------------------------------------------------------------------------------------------
 
   /** Captures the current state, or returns null if the partition has never had a transaction. */
-  capture(): TransactionsCapture | null {
+  capture(): PartitionTransactionsSnapshot | null {
     if (this.end === 0) return null
     return {
       end: this.end,
@@ -248,12 +248,12 @@ export class PartitionTransactions {
 }
 
 /** A point-in-time copy of the transaction state. Later appends do not change it. */
-export interface TransactionsCapture {
+export interface PartitionTransactionsSnapshot {
   readonly end: number
   readonly visibleEnd: number
   readonly open: readonly OpenTransaction[]
   readonly ended: readonly EndedTransaction[]
-  readonly aborted: readonly AbortedTransactionsCapture[]
+  readonly aborted: readonly AbortedTransactionsSnapshot[]
 }
 
 const keyOf = (producerId: number, producerEpoch: number): string => `${producerId} ${producerEpoch}`

@@ -45,15 +45,15 @@ export function maskHiddenBatches(
   }
   const putEmpty = (one: HiddenRun): void => put(emptyOf(one, codec), 0, BATCH_HEADER_BYTES)
   let run: HiddenRun | null = null
-  let shownAt = 0
+  let visibleAt = 0
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
     if (!isHidden(bytes, at)) {
       if (run === null) continue
       putEmpty(run)
       run = null
-      shownAt = at
+      visibleAt = at
     } else if (run === null) {
-      put(bytes, shownAt, at)
+      put(bytes, visibleAt, at)
       run = runAt(bytes, at)
     } else if (!tryExtendRun(run, bytes, at)) {
       putEmpty(run)
@@ -62,7 +62,7 @@ export function maskHiddenBatches(
   }
   if (run !== null) putEmpty(run)
   else if (into === null) return bytes
-  else put(bytes, shownAt, bytes.length)
+  else put(bytes, visibleAt, bytes.length)
   return into!.subarray(0, length)
 }
 

@@ -3,7 +3,7 @@
 import type { TopicId } from '../../base/index.ts'
 import type { QueueSettings } from './settings.ts'
 
-export interface QueueName {
+export interface QueueId {
   readonly topicId: TopicId
   readonly queue: string
 }
@@ -16,7 +16,7 @@ export interface DeliveryReceipt {
 }
 
 /** Creates a queue, or updates the given settings of an existing one. */
-export interface PutQueueCommand extends QueueName {
+export interface PutQueueCommand extends QueueId {
   readonly kind: 'put-queue'
   readonly settings: Partial<QueueSettings>
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
@@ -26,7 +26,7 @@ export interface PutQueueCommand extends QueueName {
 }
 
 /** Leases records of one partition to a receiver under a single lease. */
-export interface LeaseRecordsCommand extends QueueName {
+export interface LeaseRecordsCommand extends QueueId {
   readonly kind: 'take'
   readonly partition: number
   /** The lease name. It must be unique and unguessable, because receipts are validated against it. */
@@ -40,10 +40,13 @@ export interface LeaseRecordsCommand extends QueueName {
    */
   readonly recordsMax: number
   /** Offsets of previously read records that are ready for redelivery. */
-  readonly again: readonly number[]
+  readonly redeliveries: readonly number[]
   /** Offsets of ready records that the topic no longer contains. */
   readonly gone: readonly number[]
-  /** The offsets in `again` and `next` whose TTL has expired. These records become dead instead of being delivered. */
+  /**
+   * The offsets in `redeliveries` and `next` whose TTL has expired. These records become dead instead of being
+   * delivered.
+   */
   readonly expired: readonly number[]
   /** The next unread records of the partition, or null if there are none. */
   readonly next: NextDeliverableRecords | null
@@ -75,7 +78,7 @@ export type QueueSettlement =
   /** Restarts the lease with a duration of `leaseMs`. */
   | { readonly kind: 'extend'; readonly leaseMs: number }
 
-export interface SettleReceiptsCommand extends QueueName {
+export interface SettleReceiptsCommand extends QueueId {
   readonly kind: 'settle'
   /** A unique name for the timer that this command may start. */
   readonly timer: string
@@ -84,7 +87,7 @@ export interface SettleReceiptsCommand extends QueueName {
 }
 
 /** Redrives dead records with their attempts reset, or discards them permanently, starting with the lowest offsets. */
-export interface SettleDeadRecordsCommand extends QueueName {
+export interface SettleDeadRecordsCommand extends QueueId {
   readonly kind: 'redrive' | 'discard-dead'
   readonly limit: number
   /** Inclusive lower bound per partition. `until` is the exclusive upper bound, or null for no bound. */
@@ -95,14 +98,14 @@ export interface SettleDeadRecordsCommand extends QueueName {
 }
 
 /** Records that dead-letter copying has finished for these records. */
-export interface DeadLetterCopiedCommand extends QueueName {
+export interface DeadLetterCopiedCommand extends QueueId {
   readonly kind: 'dead-copied'
   readonly receipts: readonly DeliveryReceipt[]
   /**
    * True if the records are in the dead-letter topic. False if it rejected them, so that only the queue still tracks
    * them.
    */
-  readonly areThere: boolean
+  readonly wereCopied: boolean
 }
 
 export type QueueCommand =
@@ -111,9 +114,9 @@ export type QueueCommand =
   | LeaseRecordsCommand
   | SettleReceiptsCommand
   | SettleDeadRecordsCommand
-  | (QueueName & { readonly kind: 'delete-queue' | 'describe' })
+  | (QueueId & { readonly kind: 'delete-queue' | 'describe' })
   /** Expires the leases and backoffs that belong to this timer. */
-  | (QueueName & { readonly kind: 'time-up'; readonly timer: string })
+  | (QueueId & { readonly kind: 'time-up'; readonly timer: string })
   /** Removes the queue state of deleted topics and removed partitions. */
   | { readonly kind: 'refresh' }
   | { readonly kind: 'list'; readonly topicId: TopicId | null }
@@ -133,7 +136,7 @@ export interface QueuePartitionPosition {
   readonly held: Readonly<Record<UnacknowledgedState, number>>
 }
 
-export interface QueueView extends QueueName {
+export interface QueueView extends QueueId {
   readonly settings: QueueSettings
   readonly createdAt: number
   readonly places: readonly QueuePartitionPosition[]

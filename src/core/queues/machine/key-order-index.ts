@@ -2,7 +2,7 @@
 // dead, and how many of them are leased. Records are ordered by offset within a partition. If added partitions spread a
 // key over two partitions, still only one of its records is leased at a time.
 
-import type { UnacknowledgedRun } from './records.ts'
+import type { UnacknowledgedOffsetRange } from './records.ts'
 
 interface KeyBacklog {
   leasedCount: number
@@ -13,7 +13,7 @@ interface KeyBacklog {
 export class KeyOrderIndex {
   readonly #lines = new Map<number, KeyBacklog>()
 
-  add(partition: number, runs: readonly UnacknowledgedRun[]): void {
+  add(partition: number, runs: readonly UnacknowledgedOffsetRange[]): void {
     for (const { keyHash, state, offset, count } of runs) {
       if (keyHash === undefined || state === 'dead') continue
       let line = this.#lines.get(keyHash)
@@ -28,7 +28,7 @@ export class KeyOrderIndex {
     }
   }
 
-  remove(partition: number, runs: readonly UnacknowledgedRun[]): void {
+  remove(partition: number, runs: readonly UnacknowledgedOffsetRange[]): void {
     for (const { keyHash, state, offset, count } of runs) {
       if (keyHash === undefined || state === 'dead') continue
       const line = this.#lines.get(keyHash)!

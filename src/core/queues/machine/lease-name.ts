@@ -9,12 +9,12 @@ import type { QueueState } from './queue.ts'
 const HASH_SUFFIX_CHARS = 6
 const encoder = new TextEncoder()
 
-export function buildLeaseName(queue: QueueState, partition: number, secret: string): string {
+export function buildLeaseId(queue: QueueState, partition: number, secret: string): string {
   return secret + hashSuffix(queue, partition, secret)
 }
 
 export function isLeaseForPartition(queue: QueueState, partition: number, lease: string): boolean {
-  return buildLeaseName(queue, partition, lease.slice(0, -HASH_SUFFIX_CHARS)) === lease
+  return buildLeaseId(queue, partition, lease.slice(0, -HASH_SUFFIX_CHARS)) === lease
 }
 
 function hashSuffix({ name, record }: QueueState, partition: number, secret: string): string {

@@ -7,7 +7,7 @@ import { isBugInjected, limits } from '../../base/index.ts'
 import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
-import { deadLetterGroupLeaseName, type QueueState } from './queue.ts'
+import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { DEAD_RECORDS_RETAINED_MAX } from './settings.ts'
 
@@ -31,8 +31,15 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand)
 const TTL_EXPIRED_REASON = 'the ttl of the record expired'
 
 function readyState(keyHash: number | undefined): UnacknowledgedRecord {
-  const held: UnacknowledgedRecord = { state: 'ready', attempts: 0, lease: null, timer: null, timerMs: 0, reason: null }
-  return keyHash === undefined ? held : { ...held, keyHash }
+  const unacknowledged: UnacknowledgedRecord = {
+    state: 'ready',
+    attempts: 0,
+    lease: null,
+    timer: null,
+    timerMs: 0,
+    reason: null,
+  }
+  return keyHash === undefined ? unacknowledged : { ...unacknowledged, keyHash }
 }
 
 class LeaseBuilder {
@@ -59,30 +66,30 @@ class LeaseBuilder {
     this.draft = new UnacknowledgedRecordChangeSet(queue)
     this.#queue = queue
     this.#take = take
-    const dead = queue.partitions.get(take.partition)?.held.dead ?? 0
+    const dead = queue.partitions.get(take.partition)?.unacknowledgedCounts.dead ?? 0
     if (queue.record!.settings.deadLetter === null) this.#expiredMax = DEAD_RECORDS_RETAINED_MAX - dead
   }
 
   leaseRedeliveries(): void {
-    const { partition, again, gone, recordsMax } = this.#take
+    const { partition, redeliveries, gone, recordsMax } = this.#take
     for (const offset of gone) {
       if (this.draft.isFull) return
       if (this.draft.get(partition, offset)?.state === 'ready') this.draft.set(partition, offset, null)
     }
-    for (const offset of again) {
+    for (const offset of redeliveries) {
       if (this.draft.isFull || this.taken.length >= recordsMax) return
-      const held = this.draft.get(partition, offset)
-      const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && held?.state === 'leased'
-      if (held === null || (held.state !== 'ready' && !isTwice)) continue
-      const { keyHash } = held
+      const unacknowledged = this.draft.get(partition, offset)
+      const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && unacknowledged?.state === 'leased'
+      if (unacknowledged === null || (unacknowledged.state !== 'ready' && !isTwice)) continue
+      const { keyHash } = unacknowledged
       if (this.#expired?.has(offset) === true) {
-        this.#expire(offset, held)
+        this.#expire(offset, unacknowledged)
         continue
       }
       const isNext =
         keyHash === undefined ||
         (!this.#keys.has(keyHash) && this.#queue.keyOrder?.isNext(keyHash, partition, offset) !== false)
-      if (isNext) this.#leaseRecord(offset, held.attempts + 1, keyHash)
+      if (isNext) this.#leaseRecord(offset, unacknowledged.attempts + 1, keyHash)
     }
   }
 
@@ -115,18 +122,22 @@ class LeaseBuilder {
     if (keyHash !== undefined) this.#keys.add(keyHash)
   }
 
-  #expire(offset: number, held: UnacknowledgedRecord): void {
+  #expire(offset: number, unacknowledged: UnacknowledgedRecord): void {
     const { partition } = this.#take
-    const lease = deadLetterGroupLeaseName(this.#take.lease)
-    const isKept = this.#expiredMax-- > 0
-    this.draft.set(partition, offset, isKept ? { ...held, state: 'dead', lease, reason: TTL_EXPIRED_REASON } : null)
+    const lease = deadLetterGroupLeaseId(this.#take.lease)
+    const isRetained = this.#expiredMax-- > 0
+    this.draft.set(
+      partition,
+      offset,
+      isRetained ? { ...unacknowledged, state: 'dead', lease, reason: TTL_EXPIRED_REASON } : null,
+    )
   }
 
   #leaseRecord(offset: number, attempt: number, keyHash: number | undefined): void {
     const { partition, isDone } = this.#take
     this.taken.push({ offset, attempt })
-    const isPassed = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
-    if (isDone || isPassed) return this.draft.set(partition, offset, null)
+    const isSkipped = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
+    if (isDone || isSkipped) return this.draft.set(partition, offset, null)
     const leased = (this.#leased[attempt] ??= this.#leasedFor(attempt))
     this.draft.set(partition, offset, keyHash === undefined ? leased : { ...leased, keyHash })
     if (keyHash !== undefined) this.#keys.add(keyHash)

@@ -36,24 +36,24 @@ export function decidePutQueue(
     return rejectQueueCommand({ kind: 'too-many-queues', queuesMax: limits.QUEUES_MAX })
   // An earlier queue with this name is only partly deleted, so finish that first.
   if (queue.partitions.size > 0) return decideDeleteQueue(queue)
-  const made: QueueSettingsRecord = {
+  const created: QueueSettingsRecord = {
     kind: 'queue',
     topicId,
     queue: name,
     settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, ...settings },
     createdAt: now,
   }
-  const places = starts.map(({ partition, nextOffset }) => {
+  const positions = starts.map(({ partition, nextOffset }) => {
     return { kind: 'place', topicId, queue: name, partition, nextOffset } as const
   })
-  const held = { ready: 0, leased: 0, waiting: 0, dead: 0 }
+  const counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
   const view: QueueView = {
     ...queue.name,
-    settings: made.settings,
+    settings: created.settings,
     createdAt: now,
-    places: starts.map((start) => ({ ...start, firstHeld: null, firstLive: null, held })),
+    places: starts.map((start) => ({ ...start, firstHeld: null, firstLive: null, held: counts })),
   }
-  return { records: [made, ...places], reply: { kind: 'put', isNew: true, view } }
+  return { records: [created, ...positions], reply: { kind: 'put', isNew: true, view } }
 }
 
 /** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */
@@ -69,12 +69,12 @@ export function decideDeleteQueue(queue: QueueState): QueueDecision {
  */
 export function queuePartitionTombstones(
   queue: QueueState,
-  isGone: (partition: number) => boolean,
+  isDeleted: (partition: number) => boolean,
   recordsMax: number,
 ): QueueRecord[] {
   const records: QueueRecord[] = []
   for (const { partition, nextOffset, blocks } of queue.partitions.values()) {
-    if (!isGone(partition)) continue
+    if (!isDeleted(partition)) continue
     if (nextOffset !== null) records.push({ kind: 'place-removed', ...queue.name, partition })
     for (const block of blocks.keys()) {
       if (records.length > recordsMax) return records

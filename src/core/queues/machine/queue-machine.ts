@@ -3,7 +3,7 @@
 
 import { type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
-import type { QueueCommand, QueueName, QueueReply, QueueView } from './commands.ts'
+import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { decidePutQueue, decideDeleteQueue, queuePartitionTombstones } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
@@ -43,10 +43,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   /** Queues in which records became ready since the last call to `takeWoken`. */
   readonly #woken = new Set<string>()
   /** Queues in which records were marked as dead since the last call to `takeDied`. */
-  readonly #died = new Map<string, QueueName>()
+  readonly #died = new Map<string, QueueId>()
 
   /** The `deleteDone` queues that have changed since the last call to `takeProgressed`, by queue key. */
-  readonly #progressed = new Map<string, QueueName>()
+  readonly #progressed = new Map<string, QueueId>()
 
   constructor(options: QueueMachineOptions) {
     this.#options = options
@@ -61,7 +61,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
    * Returns the applied state of a queue, or null if it does not exist. The state may be uncommitted, so only a `take`
    * command decides what is delivered.
    */
-  queue(name: QueueName): QueueState | null {
+  queue(name: QueueId): QueueState | null {
     const queue = this.#queues.get(queueKey(name))
     return queue === undefined || queue.record === null ? null : queue
   }
@@ -75,7 +75,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   /** Returns the queues in which records were marked as dead since the last call, each with its queue key. */
-  takeDied(): readonly (readonly [string, QueueName])[] {
+  takeDied(): readonly (readonly [string, QueueId])[] {
     if (this.#died.size === 0) return []
     const died = [...this.#died]
     this.#died.clear()
@@ -83,7 +83,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   /** Returns the `deleteDone` queues that have changed since the last call. */
-  takeProgressed(): readonly QueueName[] {
+  takeProgressed(): readonly QueueId[] {
     if (this.#progressed.size === 0) return []
     const progressed = [...this.#progressed.values()]
     this.#progressed.clear()
@@ -209,11 +209,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     const records: QueueRecord[] = []
     for (const queue of this.#queues.values()) {
       const { topicId } = queue.name
-      const isGone = queue.record === null || topics.isDeleted(topicId)
-      if (isGone && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
+      const isDeleted = queue.record === null || topics.isDeleted(topicId)
+      if (isDeleted && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
       const left = TOMBSTONES_PER_REFRESH_MAX - records.length
       records.push(
-        ...queuePartitionTombstones(queue, (partition) => isGone || topics.isRemoved(topicId, partition), left),
+        ...queuePartitionTombstones(queue, (partition) => isDeleted || topics.isRemoved(topicId, partition), left),
       )
       if (records.length > TOMBSTONES_PER_REFRESH_MAX) break
     }
@@ -222,6 +222,6 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 }
 
 /** Returns the queue's string key, which is also hashed to select its coordinator. */
-export function queueKey({ topicId, queue }: QueueName): string {
+export function queueKey({ topicId, queue }: QueueId): string {
   return `${topicId}/${queue}`
 }

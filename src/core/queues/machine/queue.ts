@@ -4,13 +4,13 @@
 
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
-import type { UnacknowledgedState, QueueCommand, QueueName, QueuePartitionPosition, QueueView } from './commands.ts'
+import type { UnacknowledgedState, QueueCommand, QueueId, QueuePartitionPosition, QueueView } from './commands.ts'
 import { KeyOrderIndex } from './key-order-index.ts'
 import {
   OFFSETS_PER_QUEUE_BLOCK,
   type QueueBlockRecord,
   type UnacknowledgedRecord,
-  type UnacknowledgedRun,
+  type UnacknowledgedOffsetRange,
   type QueueSettingsRecord,
 } from './records.ts'
 import type { QueueSettings } from './settings.ts'
@@ -18,18 +18,18 @@ import type { QueueSettings } from './settings.ts'
 type Change = TimerChange<QueueCommand>
 type Counts = Record<UnacknowledgedState, number>
 
-const NO_RUNS: readonly UnacknowledgedRun[] = []
+const NO_RUNS: readonly UnacknowledgedOffsetRange[] = []
 
 export class QueueState {
-  readonly name: QueueName
+  readonly name: QueueId
   record: QueueSettingsRecord | null = null
   readonly partitions = new Map<number, QueuePartition>()
   /** Null until the queue has read a keyed record with key order enabled. */
   keyOrder: KeyOrderIndex | null = null
   /** Maps each timer to the offset blocks with a lease or retry backoff that ends when the timer fires. */
-  readonly timers = new Map<string, Set<QueueOffsetBlock>>()
+  readonly timers = new Map<string, Set<UnacknowledgedOffsetBlock>>()
 
-  constructor({ topicId, queue }: QueueName) {
+  constructor({ topicId, queue }: QueueId) {
     this.name = { topicId, queue }
   }
 
@@ -76,14 +76,14 @@ export class QueueState {
   /**
    * Registers a block with a timer. Only the first block starts the timer, so rewriting a block does not restart it.
    */
-  #attachTimer(timer: string, afterMs: number, block: QueueOffsetBlock, changes: Change[]): void {
+  #attachTimer(timer: string, afterMs: number, block: UnacknowledgedOffsetBlock, changes: Change[]): void {
     const blocks = this.timers.get(timer)
     if (blocks !== undefined) return void blocks.add(block)
     this.timers.set(timer, new Set([block]))
     changes.push({ timer: this.timerName(timer), afterMs, command: { kind: 'time-up', ...this.name, timer } })
   }
 
-  #detachTimer(timer: string, block: QueueOffsetBlock, changes: Change[]): void {
+  #detachTimer(timer: string, block: UnacknowledgedOffsetBlock, changes: Change[]): void {
     const blocks = this.timers.get(timer)
     if (blocks?.delete(block) !== true || blocks.size > 0) return
     this.timers.delete(timer)
@@ -111,7 +111,7 @@ export class QueueState {
 
   /** Whether any record that was already read is ready for delivery. */
   get hasReady(): boolean {
-    for (const { held } of this.partitions.values()) if (held.ready > 0) return true
+    for (const { unacknowledgedCounts } of this.partitions.values()) if (unacknowledgedCounts.ready > 0) return true
     return false
   }
 
@@ -124,7 +124,7 @@ export class QueueState {
     for (const at of this.partitions.values()) {
       const { partition } = at
       const shared = new Map<string, DeadLetterGroup>()
-      for (const run of at.held.dead === 0 ? NO_RUNS : at.ascending().flatMap(({ runs }) => runs)) {
+      for (const run of at.unacknowledgedCounts.dead === 0 ? NO_RUNS : at.ascending().flatMap(({ runs }) => runs)) {
         const { state, lease } = run
         if (state !== 'dead' || lease === null) continue
         const isShared = lease.endsWith(SHARED_LEASE_SUFFIX)
@@ -147,8 +147,8 @@ export class QueueState {
   get uncopied(): number {
     const { settings } = this.record!
     let count = 0
-    for (const { held, blocks } of this.partitions.values()) {
-      if (held.dead === 0) continue
+    for (const { unacknowledgedCounts, blocks } of this.partitions.values()) {
+      if (unacknowledgedCounts.dead === 0) continue
       for (const { runs } of blocks.values())
         for (const run of runs) if (isAwaitingDeadLetterCopy(run, settings)) count += run.count
     }
@@ -157,9 +157,9 @@ export class QueueState {
 
   get view(): QueueView {
     const { settings, createdAt } = this.record!
-    const places = [...this.partitions.values()].map((partition) => partition.view)
-    places.sort((a, b) => a.partition - b.partition)
-    return { ...this.name, settings, createdAt, places }
+    const positions = [...this.partitions.values()].map((partition) => partition.view)
+    positions.sort((a, b) => a.partition - b.partition)
+    return { ...this.name, settings, createdAt, places: positions }
   }
 }
 
@@ -182,7 +182,7 @@ const SHARED_LEASE_SUFFIX = '.expired'
  * Returns the lease name stored for records that died in one decision. `name` must be unique to that decision. The
  * records are copied together, so there must be few of them.
  */
-export function deadLetterGroupLeaseName(name: string): string {
+export function deadLetterGroupLeaseId(name: string): string {
   return name + SHARED_LEASE_SUFFIX
 }
 
@@ -194,7 +194,7 @@ export function isAwaitingDeadLetterCopy(
   return state === 'dead' && lease !== null && deadLetter !== null
 }
 
-function firstLiveIn(runs: readonly UnacknowledgedRun[]): number {
+function firstLiveIn(runs: readonly UnacknowledgedOffsetRange[]): number {
   return runs.find(({ state }) => state !== 'dead')?.offset ?? Infinity
 }
 
@@ -202,18 +202,18 @@ function finite(offset: number): number | null {
   return offset === Infinity ? null : offset
 }
 
-export interface QueueOffsetBlock {
+export interface UnacknowledgedOffsetBlock {
   readonly partition: number
   readonly block: number
-  readonly runs: readonly UnacknowledgedRun[]
+  readonly runs: readonly UnacknowledgedOffsetRange[]
 }
 
 export class QueuePartition {
   readonly partition: number
   /** The first unread offset, or null if the queue has read nothing and starts at the first record. */
   nextOffset: number | null = null
-  readonly blocks = new Map<number, QueueOffsetBlock>()
-  readonly held: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
+  readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
+  readonly unacknowledgedCounts: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
 
   constructor(partition: number) {
     this.partition = partition
@@ -224,7 +224,7 @@ export class QueuePartition {
   }
 
   get unacknowledgedCount(): number {
-    const { ready, leased, waiting, dead } = this.held
+    const { ready, leased, waiting, dead } = this.unacknowledgedCounts
     return ready + leased + waiting + dead
   }
 
@@ -233,7 +233,7 @@ export class QueuePartition {
     return this.unacknowledgedCount >= limits.QUEUE_HELD_MAX
   }
 
-  runsOf(block: number): readonly UnacknowledgedRun[] {
+  runsOf(block: number): readonly UnacknowledgedOffsetRange[] {
     return this.blocks.get(block)?.runs ?? NO_RUNS
   }
 
@@ -248,10 +248,10 @@ export class QueuePartition {
   offsetsIn(
     state: UnacknowledgedState,
     limit: number,
-    isWanted?: (offset: number, held: UnacknowledgedRecord) => boolean,
+    isWanted?: (offset: number, unacknowledged: UnacknowledgedRecord) => boolean,
   ): number[] {
     const offsets: number[] = []
-    if (this.held[state] === 0) return offsets
+    if (this.unacknowledgedCounts[state] === 0) return offsets
     for (const { runs } of this.ascending()) {
       for (const run of runs) {
         const isTwice = NARU_INJECT_BUGS && isBugInjected('lease-twice') && state === 'ready' && run.state === 'leased'
@@ -260,29 +260,29 @@ export class QueuePartition {
           if (isWanted?.(run.offset + i, run) !== false) offsets.push(run.offset + i)
         }
       }
-      if (offsets.length >= limit || offsets.length === this.held[state]) break
+      if (offsets.length >= limit || offsets.length === this.unacknowledgedCounts[state]) break
     }
     return offsets
   }
 
-  count(runs: readonly UnacknowledgedRun[], sign: 1 | -1): void {
-    for (const { state, count } of runs) this.held[state] += sign * count
+  count(runs: readonly UnacknowledgedOffsetRange[], sign: 1 | -1): void {
+    for (const { state, count } of runs) this.unacknowledgedCounts[state] += sign * count
   }
 
   get view(): QueuePartitionPosition {
-    const { partition, nextOffset, held } = this
+    const { partition, nextOffset, unacknowledgedCounts } = this
     let firstHeld = Infinity
     let firstLive = Infinity
     for (const { runs } of this.blocks.values()) {
       firstHeld = Math.min(firstHeld, runs[0].offset)
       if (runs[0].offset < firstLive) firstLive = Math.min(firstLive, firstLiveIn(runs))
     }
-    const places = { firstHeld: finite(firstHeld), firstLive: finite(firstLive) }
-    return { partition, nextOffset: nextOffset ?? 0, ...places, held: { ...held } }
+    const positions = { firstHeld: finite(firstHeld), firstLive: finite(firstLive) }
+    return { partition, nextOffset: nextOffset ?? 0, ...positions, held: { ...unacknowledgedCounts } }
   }
 
   /** Returns the blocks in offset order. The order of the map depends on the writes and differs after a load. */
-  ascending(): QueueOffsetBlock[] {
+  ascending(): UnacknowledgedOffsetBlock[] {
     return [...this.blocks.values()].sort((a, b) => a.block - b.block)
   }
 }

@@ -10,7 +10,7 @@
 
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../machine/index.ts'
-import type { QueueName } from './commands.ts'
+import type { QueueId } from './commands.ts'
 import type { QueueSettings } from './settings.ts'
 
 const { isBoolean, isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
@@ -41,7 +41,7 @@ export type UnacknowledgedRecord = Infer<typeof UNACKNOWLEDGED_SCHEMA>
 const RUN_SCHEMA = { offset: isCount, count: isCount, ...UNACKNOWLEDGED_SCHEMA }
 
 /** A range of consecutive offsets with the same state. */
-export type UnacknowledgedRun = Infer<typeof RUN_SCHEMA>
+export type UnacknowledgedOffsetRange = Infer<typeof RUN_SCHEMA>
 
 /** The stored form of a queue. `storedSettings` omits the optional settings that have their default values. */
 const QUEUE_SCHEMA = {
@@ -58,7 +58,7 @@ const QUEUE_SCHEMA = {
   createdAt: isCount,
 }
 
-export interface QueueSettingsRecord extends QueueName {
+export interface QueueSettingsRecord extends QueueId {
   readonly kind: 'queue'
   readonly settings: QueueSettings
   readonly createdAt: number
@@ -66,7 +66,7 @@ export interface QueueSettingsRecord extends QueueName {
 
 const POSITION_SCHEMA = { nextOffset: isCount }
 
-export interface QueuePositionRecord extends QueueName, Infer<typeof POSITION_SCHEMA> {
+export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHEMA> {
   readonly kind: 'place'
   readonly partition: number
 }
@@ -76,7 +76,7 @@ const BLOCK_SCHEMA = {
   runs: listOf(strictObject(RUN_SCHEMA)),
 }
 
-export interface QueueBlockRecord extends QueueName, Infer<typeof BLOCK_SCHEMA> {
+export interface QueueBlockRecord extends QueueId, Infer<typeof BLOCK_SCHEMA> {
   readonly kind: 'block'
   readonly partition: number
   readonly block: number
@@ -86,9 +86,9 @@ export type QueueRecord =
   | QueueSettingsRecord
   | QueuePositionRecord
   | QueueBlockRecord
-  | (QueueName & { readonly kind: 'queue-removed' })
-  | (QueueName & { readonly kind: 'place-removed'; readonly partition: number })
-  | (QueueName & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
+  | (QueueId & { readonly kind: 'queue-removed' })
+  | (QueueId & { readonly kind: 'place-removed'; readonly partition: number })
+  | (QueueId & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -174,7 +174,7 @@ function storedSettings({ order, deleteDone, deadLetterExpired, ...settings }: Q
   }
 }
 
-function areWithin(runs: readonly UnacknowledgedRun[], block: number): boolean {
+function areWithin(runs: readonly UnacknowledgedOffsetRange[], block: number): boolean {
   let end = block * OFFSETS_PER_QUEUE_BLOCK
   const blockEnd = end + OFFSETS_PER_QUEUE_BLOCK
   for (const { offset, count } of runs) {

@@ -12,7 +12,7 @@ import type {
 import type { QueueDecision } from './decision.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
 import { isLeaseForPartition } from './lease-name.ts'
-import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseName, type QueueState } from './queue.ts'
+import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, DEAD_RECORDS_RETAINED_MAX, type QueueSettings } from './settings.ts'
 
@@ -28,11 +28,11 @@ export function decideSettleReceipts(
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
-    const held = draft.get(partition, offset)
+    const unacknowledged = draft.get(partition, offset)
     const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
-    if (held?.state === 'leased' && (held.lease === lease || isTaken)) {
-      draft.set(partition, offset, applySettlement(held, settlement, settings, timer))
-    } else if (held !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
+    if (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken)) {
+      draft.set(partition, offset, applySettlement(unacknowledged, settlement, settings, timer))
+    } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
     }
   }
@@ -49,7 +49,7 @@ function wasDelivered(queue: QueueState, { partition, offset, lease }: DeliveryR
 
 /** Returns the state of a record after a settlement, or null if it is acknowledged. */
 function applySettlement(
-  held: UnacknowledgedRecord,
+  unacknowledged: UnacknowledgedRecord,
   settlement: QueueSettlement,
   settings: QueueSettings,
   timer: string,
@@ -60,13 +60,13 @@ function applySettlement(
     case 'nack': {
       const { delayMs, isDead, reason } = settlement
       return isDead
-        ? markDeadInGroup(held, reason, timer)
-        : failDelivery(held, settings, { delayMs, reason, timer, death: timer })
+        ? markDeadInGroup(unacknowledged, reason, timer)
+        : failDelivery(unacknowledged, settings, { delayMs, reason, timer, death: timer })
     }
     case 'release':
-      return ready(held, held.attempts - 1, held.reason)
+      return ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
     case 'extend':
-      return { ...held, timer, timerMs: settlement.leaseMs }
+      return { ...unacknowledged, timer, timerMs: settlement.leaseMs }
   }
 }
 
@@ -81,30 +81,34 @@ interface Failure {
 }
 
 function failDelivery(
-  held: UnacknowledgedRecord,
+  unacknowledged: UnacknowledgedRecord,
   settings: QueueSettings,
   { delayMs, reason, timer, death }: Failure,
 ): UnacknowledgedRecord {
-  const attempts = held.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
+  const attempts = unacknowledged.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
-  if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(held, reason, death)
+  if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(unacknowledged, reason, death)
   const timerMs = delayMs ?? redeliveryBackoffMs(settings, attempts)
-  if (timerMs === 0) return ready(held, attempts, reason)
-  return { ...held, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
+  if (timerMs === 0) return ready(unacknowledged, attempts, reason)
+  return { ...unacknowledged, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
 }
 
 /** Marks a record as dead. Records that share a lease and die in one decision are copied together. */
-function markDeadInGroup(held: UnacknowledgedRecord, reason: string | null, death: string): UnacknowledgedRecord {
-  return { ...dead(held, reason), lease: deadLetterGroupLeaseName(`${held.lease}.${death}`) }
+function markDeadInGroup(
+  unacknowledged: UnacknowledgedRecord,
+  reason: string | null,
+  death: string,
+): UnacknowledgedRecord {
+  return { ...dead(unacknowledged, reason), lease: deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`) }
 }
 
 /** Sets the dead state. The lease name is retained to identify the record until it is copied. */
-function dead(held: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
-  return { ...held, state: 'dead', timer: null, timerMs: 0, reason }
+function dead(unacknowledged: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
+  return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, reason }
 }
 
-function ready(held: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
-  return { ...held, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
+function ready(unacknowledged: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
+  return { ...unacknowledged, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
 }
 
 /** Handles an expired timer. Its leases count as failed deliveries, and its waiting records become ready. */
@@ -119,8 +123,9 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueD
     const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
-      const held = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
-      for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, held)
+      const unacknowledged =
+        run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
+      for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, unacknowledged)
     }
   }
   return { records: draft.records(), reply }
@@ -128,18 +133,18 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueD
 
 export function decideDeadLetterCopied(
   queue: QueueState,
-  { receipts, areThere }: DeadLetterCopiedCommand,
+  { receipts, wereCopied }: DeadLetterCopiedCommand,
 ): QueueDecision {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   /** Number of dead records that remain in each partition. */
   const dead = new Map<number, number>()
   for (const { partition, offset, lease } of receipts) {
-    const held = draft.get(partition, offset)
-    if (held?.state !== 'dead' || held.lease !== lease || draft.isFull) continue
-    const left = dead.get(partition) ?? queue.partitions.get(partition)?.held.dead ?? 0
-    const isKept = !areThere || left <= DEAD_RECORDS_RETAINED_MAX
-    if (!isKept) dead.set(partition, left - 1)
-    draft.set(partition, offset, isKept ? { ...held, lease: null } : null)
+    const unacknowledged = draft.get(partition, offset)
+    if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
+    const left = dead.get(partition) ?? queue.partitions.get(partition)?.unacknowledgedCounts.dead ?? 0
+    const isRetained = !wereCopied || left <= DEAD_RECORDS_RETAINED_MAX
+    if (!isRetained) dead.set(partition, left - 1)
+    draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
   }
   return { records: draft.records(), reply: { kind: 'copies-kept' } }
 }
@@ -161,26 +166,30 @@ export function decideSettleDeadRecords(
     for (const offset of offsets) {
       isMore = draft.isFull
       if (isMore) break
-      const held = draft.get(partition, offset)
-      if (held !== null && held.state !== 'leased' && !isAwaitingDeadLetterCopy(held, settings))
+      const unacknowledged = draft.get(partition, offset)
+      if (
+        unacknowledged !== null &&
+        unacknowledged.state !== 'leased' &&
+        !isAwaitingDeadLetterCopy(unacknowledged, settings)
+      )
         draft.set(partition, offset, null)
     }
   }
   for (const all of isMore ? [] : queue.partitions.values()) {
     const { partition } = all
     const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
-    const isGone = (offset: number): boolean => gone.get(partition)?.has(offset) === true
-    const isWanted = (offset: number, held: UnacknowledgedRecord): boolean => {
-      if (offset < first || offset >= end || isGone(offset)) return false
-      if (!isAwaitingDeadLetterCopy(held, settings)) return true
+    const isMissing = (offset: number): boolean => gone.get(partition)?.has(offset) === true
+    const isWanted = (offset: number, unacknowledged: UnacknowledgedRecord): boolean => {
+      if (offset < first || offset >= end || isMissing(offset)) return false
+      if (!isAwaitingDeadLetterCopy(unacknowledged, settings)) return true
       uncopied++
       return false
     }
     for (const offset of all.offsetsIn('dead', limit - count + 1, isWanted)) {
       isMore = count === limit || draft.isFull
       if (isMore) break
-      const held = kind === 'redrive' ? draft.get(partition, offset) : null
-      draft.set(partition, offset, held === null ? null : ready(held, 0, null))
+      const unacknowledged = kind === 'redrive' ? draft.get(partition, offset) : null
+      draft.set(partition, offset, unacknowledged === null ? null : ready(unacknowledged, 0, null))
       count++
     }
     if (isMore) break

@@ -9,7 +9,7 @@ import type { QueueState } from './queue.ts'
 import {
   OFFSETS_PER_QUEUE_BLOCK,
   type UnacknowledgedRecord,
-  type UnacknowledgedRun,
+  type UnacknowledgedOffsetRange,
   type QueueRecord,
 } from './records.ts'
 
@@ -53,13 +53,13 @@ export class UnacknowledgedRecordChangeSet {
   }
 
   /** Sets the state of a record. Null marks it as acknowledged. */
-  set(partition: number, offset: number, held: UnacknowledgedRecord | null): void {
+  set(partition: number, offset: number, owned: UnacknowledgedRecord | null): void {
     const block = this.#blockOf(partition, offset)
     if (!block.isChanged) this.#bytes += RUN_BYTES
     block.isChanged = true
-    block.slots[offset % OFFSETS_PER_QUEUE_BLOCK] = held
-    if (held !== null && held !== this.#last) this.#bytes += bytesOf(held)
-    this.#last = held
+    block.slots[offset % OFFSETS_PER_QUEUE_BLOCK] = owned
+    if (owned !== null && owned !== this.#last) this.#bytes += bytesOf(owned)
+    this.#last = owned
   }
 
   records(): QueueRecord[] {
@@ -101,8 +101,8 @@ function bytesOf({ reason }: UnacknowledgedRecord): number {
   return RUN_BYTES + (reason?.length ?? 0) * CHAR_BYTES
 }
 
-function runsOf(slots: readonly (UnacknowledgedRecord | null)[], from: number): UnacknowledgedRun[] {
-  const runs: UnacknowledgedRun[] = []
+function runsOf(slots: readonly (UnacknowledgedRecord | null)[], from: number): UnacknowledgedOffsetRange[] {
+  const runs: UnacknowledgedOffsetRange[] = []
   let last: { offset: number; count: number; held: UnacknowledgedRecord } | null = null
   const end = (): void => {
     if (last !== null) runs.push({ ...last.held, offset: last.offset, count: last.count })

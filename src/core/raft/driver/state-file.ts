@@ -15,9 +15,9 @@ import type { Codec } from '../../ports/index.ts'
 import { isReplicaId, type ReplicaId } from '../replica-id.ts'
 import type { VoteState } from './storage.ts'
 
-export const STATE_COPY_POSITIONS = [0, 4096] as const
-export const STATE_COPY_BYTES = 512
-export const STATE_FILE_BYTES = 4096 + STATE_COPY_BYTES
+export const VOTE_STATE_COPY_POSITIONS = [0, 4096] as const
+export const VOTE_STATE_COPY_BYTES = 512
+export const VOTE_STATE_FILE_BYTES = 4096 + VOTE_STATE_COPY_BYTES
 
 const MAGIC = 0x5456524e
 const NAMES_AT = 28
@@ -29,7 +29,7 @@ export interface PersistedVoteState {
   readonly vote: VoteState
 }
 
-export type StateFileContents =
+export type VoteStateFileContents =
   /** No state was ever saved. This is valid if the log is empty, and indicates corruption otherwise. */
   | { readonly kind: 'absent' }
   /** `staleCopies` lists the copies that must be rewritten before the state is used. */
@@ -39,7 +39,7 @@ export type StateFileContents =
 
 /** Encodes one copy of the state. The same bytes are written to both positions. */
 export function encodeVoteState(state: PersistedVoteState, codec: Codec): Uint8Array {
-  const bytes = new Uint8Array(STATE_COPY_BYTES)
+  const bytes = new Uint8Array(VOTE_STATE_COPY_BYTES)
   const votedFor = new TextEncoder().encode(state.vote.votedFor ?? '')
   const replica = new TextEncoder().encode(state.replica)
   writeU32(bytes, 0, MAGIC)
@@ -53,9 +53,11 @@ export function encodeVoteState(state: PersistedVoteState, codec: Codec): Uint8A
   return bytes
 }
 
-export function decodeStateFile(bytes: Uint8Array, codec: Codec): StateFileContents {
+export function decodeVoteStateFile(bytes: Uint8Array, codec: Codec): VoteStateFileContents {
   if (bytes.every((byte) => byte === 0)) return { kind: 'absent' }
-  const [first, second] = STATE_COPY_POSITIONS.map((at) => decodeCopy(bytes.subarray(at, at + STATE_COPY_BYTES), codec))
+  const [first, second] = VOTE_STATE_COPY_POSITIONS.map((at) =>
+    decodeCopy(bytes.subarray(at, at + VOTE_STATE_COPY_BYTES), codec),
+  )
   if (!first && !second) return { kind: 'damaged' }
   if (!second || (first && first.sequence > second.sequence)) return { kind: 'found', state: first!, staleCopies: [1] }
   if (!first || second.sequence > first.sequence) return { kind: 'found', state: second, staleCopies: [0] }
@@ -63,13 +65,13 @@ export function decodeStateFile(bytes: Uint8Array, codec: Codec): StateFileConte
 }
 
 function decodeCopy(bytes: Uint8Array, codec: Codec): PersistedVoteState | null {
-  if (bytes.length < STATE_COPY_BYTES || readU32(bytes, 0) !== MAGIC) return null
+  if (bytes.length < VOTE_STATE_COPY_BYTES || readU32(bytes, 0) !== MAGIC) return null
   if (readU32(bytes, 4) !== codec.crc32(bytes.subarray(8))) return null
   const sequence = readU64(bytes, 8)
   const term = readU64(bytes, 16)
   const replicaAt = NAMES_AT + readU16(bytes, 24)
   const end = replicaAt + readU16(bytes, 26)
-  if (end > STATE_COPY_BYTES || !Number.isSafeInteger(sequence) || !Number.isSafeInteger(term)) return null
+  if (end > VOTE_STATE_COPY_BYTES || !Number.isSafeInteger(sequence) || !Number.isSafeInteger(term)) return null
   const votedFor = new TextDecoder().decode(bytes.subarray(NAMES_AT, replicaAt))
   const replica = new TextDecoder().decode(bytes.subarray(replicaAt, end))
   if (!isReplicaId(replica) || (votedFor !== '' && !isReplicaId(votedFor))) return null

@@ -32,7 +32,7 @@ export interface RaftStore extends RaftStorage {
 /**
  * Stores evidence that the data folder of this replica, or of another voter, was rolled back. Writes are best effort.
  */
-export interface RollbackStore {
+export interface RollbackEvidenceStore {
   /** True if this replica's folder may have been rolled back and the replica has not caught up since. */
   readonly isRolledBack: boolean
   setRolledBack(isRolledBack: boolean): void

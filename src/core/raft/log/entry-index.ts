@@ -40,17 +40,17 @@ export class RaftEntryIndex {
   /** Removes the entries that start at or after `from`. */
   truncate(from: number): void {
     if (from > this.last) return
-    const kept = from <= this.first ? 0 : this.#findEntry(from)
-    this.#starts.length = kept
-    this.#terms.length = kept
+    const retained = from <= this.first ? 0 : this.#findEntry(from)
+    this.#starts.length = retained
+    this.#terms.length = retained
     this.#end = from
   }
 
   /** Removes the entries below `first`, which must be an entry boundary. */
   forgetBefore(first: number): void {
-    const gone = first > this.last ? this.#starts.length : this.#findEntry(first)
-    this.#starts.splice(0, gone)
-    this.#terms.splice(0, gone)
+    const removed = first > this.last ? this.#starts.length : this.#findEntry(first)
+    this.#starts.splice(0, removed)
+    this.#terms.splice(0, removed)
   }
 
   reset(first: number): void {

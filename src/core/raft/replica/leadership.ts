@@ -58,7 +58,7 @@ interface Transfer {
   isTimeoutNowSent: boolean
 }
 
-export class Leadership {
+export class RaftLeaderState {
   readonly #context: LeaderContext
   readonly #log: RaftLog
   readonly #progress = new Map<ReplicaId, FollowerProgress>()

@@ -27,7 +27,7 @@ export interface RaftOptions {
   readonly inflightBytesMax: number
   /** Maximum size of uncommitted proposals. Further proposals are refused, unless none is pending. */
   readonly uncommittedBytesMax: number
-  /** Maximum size of the committed entries in one `Ready`. */
+  /** Maximum size of the committed entries in one `RaftReady`. */
   readonly applyBytesMax: number
   readonly observersMax: number
 }

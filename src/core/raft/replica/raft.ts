@@ -1,5 +1,5 @@
-// Raft as a pure state machine: it takes messages, ticks and requests, and produces a `Ready`. It uses no I/O, clock or
-// promises.
+// Raft as a pure state machine: it takes messages, ticks and requests, and produces a `RaftReady`. It uses no I/O,
+// clock or promises.
 //
 //             timeout                     pre-vote won               vote won
 //   follower ─────────► pre-candidate ──────────────────► candidate ──────────► leader
@@ -22,7 +22,7 @@ import type { RaftMessage, RaftMessageBody, RaftMessageOf } from '../messages/me
 import {
   type MembershipChangeRefusal,
   type LeaderRefusal,
-  Leadership,
+  RaftLeaderState,
   type ProposedEntry,
   type ProposeRefusal,
   type TransferRefusal,
@@ -31,8 +31,8 @@ import type { MembershipChange } from '../membership.ts'
 import { checkRaftOptions, type RaftOptions } from './options.ts'
 import type { FollowerProgress } from './progress.ts'
 import { VoteTracker, type ElectionResult } from './quorum.ts'
-import type { Ready, RaftRole, RaftSoftState } from '../ready.ts'
-import { type RollbackEvidence, RollbackGuard } from './rollback-guard.ts'
+import type { RaftReady, RaftRole, RaftSoftState } from '../ready.ts'
+import { type RollbackEvidence, DataRollbackDetector } from './rollback-guard.ts'
 
 /** Returned by a replica that is not the leader. `leader` is the current leader, if it is known. */
 export interface NotLeaderRefusal {
@@ -57,7 +57,7 @@ type State =
   | { readonly role: 'follower' }
   | { readonly role: 'pre-candidate'; readonly ballot: VoteTracker<ReplicaId> }
   | { readonly role: 'candidate'; readonly ballot: VoteTracker<ReplicaId>; readonly transfer: boolean }
-  | { readonly role: 'leader'; readonly leadership: Leadership }
+  | { readonly role: 'leader'; readonly leadership: RaftLeaderState }
 
 /**
  * Maximum amount by which a message's term may exceed the local term. Terms have 32 bits, and exhausting them would
@@ -85,7 +85,7 @@ export class Raft {
   #savingVote: VoteState | null = null
   #abstainUntil: RaftLogPosition | null
   /** Set while the data folder may have been rolled back. */
-  #rollback: RollbackGuard | null = null
+  #rollback: DataRollbackDetector | null = null
   #outbox: RaftMessage[] = []
   #softState: RaftSoftState
   #droppedReads: number[] = []
@@ -212,7 +212,7 @@ export class Raft {
   // Requests
 
   /**
-   * Appends one entry that takes `count` indices. The proposal has committed if a `Ready` later contains that index
+   * Appends one entry that takes `count` indices. The proposal has committed if a `RaftReady` later contains that index
    * with the same term.
    */
   propose(bytes: Uint8Array, count = 1): ProposedEntry | ProposeRefusal | NotLeaderRefusal {
@@ -220,7 +220,7 @@ export class Raft {
     return this.#state.leadership.propose(bytes, count)
   }
 
-  /** Starts a linearizable read. Its id appears in `reads` or `droppedReads` of a later `Ready`. */
+  /** Starts a linearizable read. Its id appears in `reads` or `droppedReads` of a later `RaftReady`. */
   readIndex():
     | { readonly kind: 'reading'; readonly id: number }
     | Extract<LeaderRefusal, { kind: 'not-ready' }>
@@ -249,14 +249,14 @@ export class Raft {
     if (this.#state.role !== 'leader' && this.#mayCampaign()) this.#becomePreCandidate()
   }
 
-  /** Applies the restrictions of `RollbackGuard` until this replica has caught up. A leader steps down. */
+  /** Applies the restrictions of `DataRollbackDetector` until this replica has caught up. A leader steps down. */
   suspectRollback(evidence: RollbackEvidence): void {
     if (NARU_INJECT_BUGS && isBugInjected('trust-rolled-back')) return
     if (this.#rollback !== null) {
       if (evidence !== 'copied-folder') this.#rollback.noteUnknownVoter()
       return
     }
-    this.#rollback = new RollbackGuard(this.id, evidence, this.#now + this.#options.copiedSoleVoterTicks)
+    this.#rollback = new DataRollbackDetector(this.id, evidence, this.#now + this.#options.copiedSoleVoterTicks)
     if (this.#state.role !== 'follower') this.#becomeFollower(this.term, null)
   }
 
@@ -291,7 +291,7 @@ export class Raft {
   }
 
   /** Reports that the storage has a new snapshot at `index` and may have trimmed the log below it. */
-  snapshotMade(index: number): void {
+  onSnapshotCreated(index: number): void {
     assert(index <= this.#log.applied, 'a snapshot of what is not applied')
     this.#log.members.forgetBefore(index)
   }
@@ -358,7 +358,7 @@ export class Raft {
   }
 
   /** Returns the pending work, or null if there is none. */
-  ready(): Ready | null {
+  ready(): RaftReady | null {
     if (this.#abstainUntil !== null && this.#hasCommittedThrough(this.#abstainUntil)) this.#abstainUntil = null
     if (this.#rollback !== null) this.#endRollbackIfCaughtUp(this.#rollback)
     if (this.#state.role === 'leader') this.#state.leadership.flush()
@@ -366,7 +366,7 @@ export class Raft {
     // Hold back messages and writes until the term and vote are durable, so that none survives a crash that the vote
     // does not.
     const settled = this.#vote === this.#savedVote
-    const ready: Ready = {
+    const ready: RaftReady = {
       softState: this.#takeSoftStateChange(),
       vote,
       writes: settled ? this.#log.takeWrites() : [],
@@ -592,7 +592,7 @@ export class Raft {
     const send = (to: ReplicaId, body: RaftMessageBody) => this.#send(to, body)
     const context = { id, term, log: this.#log, options: this.#options, send }
     this.#leader = this.id
-    this.#state = { role: 'leader', leadership: new Leadership(context, this.#now) }
+    this.#state = { role: 'leader', leadership: new RaftLeaderState(context, this.#now) }
   }
 
   // Following
@@ -694,7 +694,7 @@ export class Raft {
     this.#forfeitVote()
   }
 
-  #endRollbackIfCaughtUp(guard: RollbackGuard): void {
+  #endRollbackIfCaughtUp(guard: DataRollbackDetector): void {
     const committed = this.committedPosition
     if (!(guard.isPolled ? !isPositionBefore(committed, guard.bestReportedEnd) : guard.isCaughtUp(committed))) return
     this.#rollback = null
@@ -732,7 +732,7 @@ export class Raft {
 
   // Helpers
 
-  #asLeader(act: (leadership: Leadership) => void): void {
+  #asLeader(act: (leadership: RaftLeaderState) => void): void {
     if (this.#state.role === 'leader') this.#runLeaderAction(this.#state.leadership, act)
   }
 
@@ -740,7 +740,7 @@ export class Raft {
    * Runs a leader action. If the leader's own removal is then committed, it sends the commit index, nominates a
    * successor and steps down.
    */
-  #runLeaderAction(leadership: Leadership, act: (leadership: Leadership) => void): void {
+  #runLeaderAction(leadership: RaftLeaderState, act: (leadership: RaftLeaderState) => void): void {
     act(leadership)
     if (!leadership.removed) return
     leadership.flush()
@@ -781,7 +781,7 @@ export class Raft {
   }
 }
 
-function isIdle(ready: Ready): boolean {
+function isIdle(ready: RaftReady): boolean {
   return (
     ready.softState === null &&
     ready.vote === null &&

@@ -22,7 +22,7 @@ export type RollbackEvidence =
   /** Another voter saw this replica store committed entries that the log lacks. */
   | 'witness'
 
-export class RollbackGuard {
+export class DataRollbackDetector {
   readonly evidence: RollbackEvidence
   /** The most up-to-date log end that any voter has reported. */
   bestReportedEnd: RaftLogPosition = { index: 0, term: 0 }

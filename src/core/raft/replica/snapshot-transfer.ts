@@ -8,7 +8,7 @@
 // The state machine receives the `install` only after the snapshot is complete, verified and synced.
 
 import { readU64, writeU64 } from '../../base/index.ts'
-import type { Events, Peer, Peers } from '../../ports/index.ts'
+import type { EventLogger, Peer, PeerNetwork } from '../../ports/index.ts'
 import type { RaftLogPosition } from '../driver/storage.ts'
 import type { RaftStore } from '../driver/store.ts'
 import type { RaftMessageOf } from '../messages/message.ts'
@@ -27,8 +27,8 @@ interface Receiving {
 
 export interface SnapshotTransferDeps {
   readonly store: RaftStore
-  readonly peers: Peers
-  readonly events: Events
+  readonly peers: PeerNetwork
+  readonly events: EventLogger
   /** Called when the snapshot that `message` offered has been received and verified. */
   readonly onReceived: (message: RaftMessageOf<'install'>) => void
   readonly onFailed: (error: unknown) => void

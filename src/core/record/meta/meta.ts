@@ -22,7 +22,7 @@ import { type BatchValidationError, batchStructureError, batchVersionError } fro
 import { validateSharedHeaders } from './shared-headers.ts'
 import type { TagTable } from './tag-table.ts'
 
-export const MetaType = { tags: 1, idempotency: 2, deleteHorizon: 3, ttl: 4, headers: 5 } as const
+export const MetaEntryType = { tags: 1, idempotency: 2, deleteHorizon: 3, ttl: 4, headers: 5 } as const
 const MetaFlag = { critical: 1 } as const
 export const META_ENTRY_HEADER_BYTES = 8
 const IDEMPOTENCY_BYTES = 32
@@ -67,12 +67,12 @@ export function writeMetaSection(
 ): void {
   const tagsBytes = tags.bytesFor(recordCount)
   if (tagsBytes > 0) {
-    at = writeEntryHeader(into, at, MetaType.tags, tagsBytes)
+    at = writeEntryHeader(into, at, MetaEntryType.tags, tagsBytes)
     tags.write(into, at, recordCount)
     at += tagsBytes
   }
   if (idempotency !== undefined) {
-    at = writeEntryHeader(into, at, MetaType.idempotency, IDEMPOTENCY_BYTES)
+    at = writeEntryHeader(into, at, MetaEntryType.idempotency, IDEMPOTENCY_BYTES)
     into.set(idempotency.keyHash, at)
     writeU32(into, at + 16, idempotency.firstOrdinal)
     writeU32(into, at + 20, idempotency.partitionCount)
@@ -81,11 +81,11 @@ export function writeMetaSection(
     at += IDEMPOTENCY_BYTES
   }
   if (ttlMs > 0) {
-    at = writeEntryHeader(into, at, MetaType.ttl, TTL_BYTES)
+    at = writeEntryHeader(into, at, MetaEntryType.ttl, TTL_BYTES)
     writeU64(into, at, ttlMs)
     at += TTL_BYTES
   }
-  if (headers !== null) into.set(headers, writeEntryHeader(into, at, MetaType.headers, headers.length))
+  if (headers !== null) into.set(headers, writeEntryHeader(into, at, MetaEntryType.headers, headers.length))
 }
 
 function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: number): number {
@@ -95,7 +95,7 @@ function writeEntryHeader(into: Uint8Array, at: number, type: number, bytes: num
   return at + META_ENTRY_HEADER_BYTES
 }
 
-const flagsOf = (type: number): number => (type === MetaType.headers ? 0 : MetaFlag.critical)
+const flagsOf = (type: number): number => (type === MetaEntryType.headers ? 0 : MetaFlag.critical)
 
 /** Returns the position of the payload of the entry of `type`, or -1. The section must have been validated. */
 export function findMetaEntry(bytes: Uint8Array, sectionStart: number, sectionEnd: number, type: number): number {
@@ -133,7 +133,7 @@ export function readIdempotencyEntry(bytes: Uint8Array, at: number): Idempotency
  * have been validated.
  */
 export function readDeleteHorizon(bytes: Uint8Array, sectionStart: number, sectionEnd: number): number | null {
-  const at = findMetaEntry(bytes, sectionStart, sectionEnd, MetaType.deleteHorizon)
+  const at = findMetaEntry(bytes, sectionStart, sectionEnd, MetaEntryType.deleteHorizon)
   return at < 0 ? null : readI64(bytes, at)
 }
 
@@ -142,7 +142,7 @@ export function ttlMsOf(bytes: Uint8Array, at: number): number {
   const metaBytes = metaBytesOf(bytes, at)
   if (metaBytes === 0) return 0
   const metaAt = at + BATCH_HEADER_BYTES
-  const ttl = findMetaEntry(bytes, metaAt, metaAt + metaBytes, MetaType.ttl)
+  const ttl = findMetaEntry(bytes, metaAt, metaAt + metaBytes, MetaEntryType.ttl)
   return ttl < 0 ? 0 : readU64(bytes, ttl)
 }
 
@@ -153,32 +153,32 @@ export function hasTtl(batches: Uint8Array): boolean {
 }
 
 /**
- * Builds the meta section for the records that `isKept` selects by ordinal. A non-null `deleteHorizon` replaces the
+ * Builds the meta section for the records that `isRetained` selects by ordinal. A non-null `deleteHorizon` replaces the
  * existing one.
  */
 export function filterMetaSection(
   bytes: Uint8Array,
   sectionStart: number,
   sectionEnd: number,
-  isKept: Uint8Array,
-  keptCount: number,
+  isRetained: Uint8Array,
+  retainedCount: number,
   deleteHorizon: number | null,
 ): Uint8Array {
   const section = new Uint8Array(sectionEnd - sectionStart + META_ENTRY_HEADER_BYTES + DELETE_HORIZON_BYTES)
   let to = 0
   for (let at = sectionStart; at < sectionEnd;) {
     const end = at + META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)
-    const isReplaced = bytes[at] === MetaType.deleteHorizon && deleteHorizon !== null
-    if (bytes[at] === MetaType.tags) {
-      if (keptCount > 0) to = filterTags(bytes, at, end, isKept, section, to)
-    } else if (!isReplaced && (keptCount > 0 || bytes[at] === MetaType.idempotency)) {
+    const isReplaced = bytes[at] === MetaEntryType.deleteHorizon && deleteHorizon !== null
+    if (bytes[at] === MetaEntryType.tags) {
+      if (retainedCount > 0) to = filterTags(bytes, at, end, isRetained, section, to)
+    } else if (!isReplaced && (retainedCount > 0 || bytes[at] === MetaEntryType.idempotency)) {
       section.set(bytes.subarray(at, end), to)
       to += end - at
     }
     at = end
   }
   if (deleteHorizon !== null) {
-    to = writeEntryHeader(section, to, MetaType.deleteHorizon, DELETE_HORIZON_BYTES)
+    to = writeEntryHeader(section, to, MetaEntryType.deleteHorizon, DELETE_HORIZON_BYTES)
     writeU64(section, to, deleteHorizon)
     to += DELETE_HORIZON_BYTES
   }
@@ -190,7 +190,7 @@ function filterTags(
   bytes: Uint8Array,
   entryStart: number,
   entryEnd: number,
-  isKept: Uint8Array,
+  isRetained: Uint8Array,
   into: Uint8Array,
   to: number,
 ): number {
@@ -202,7 +202,7 @@ function filterTags(
   into.set(bytes.subarray(entryStart, at), to)
   let end = to + at - entryStart
   for (let ordinal = 0; at < entryEnd; ordinal++, at += maskBytes) {
-    if (isKept[ordinal] === 0) continue
+    if (isRetained[ordinal] === 0) continue
     into.set(bytes.subarray(at, at + maskBytes), end)
     end += maskBytes
   }
@@ -234,8 +234,8 @@ export function validateMetaSection(
         return batchStructureError(`a metadata entry must ${flags === 0 ? '' : 'not '}be marked critical`)
       if ((seen & (1 << type)) !== 0) return batchStructureError('a metadata entry appears twice')
       seen |= 1 << type
-      const fault = validateEntry(bytes, type, payload, end, recordCount)
-      if (fault !== null) return batchStructureError(fault)
+      const error = validateEntry(bytes, type, payload, end, recordCount)
+      if (error !== null) return batchStructureError(error)
     } else if ((flags & MetaFlag.critical) !== 0) {
       return batchVersionError(`unknown critical metadata entry type ${type}`)
     }
@@ -257,30 +257,31 @@ export function validateClientMetaSection(
   for (let at = sectionStart; at < sectionEnd; at += META_ENTRY_HEADER_BYTES + readU32(bytes, at + 4)) {
     const type = bytes[at]
     if (!isKnownType(type)) return batchVersionError(`unknown metadata entry type ${type}`)
-    if (type === MetaType.idempotency) return batchStructureError('only brokers can write idempotency entries')
-    if (type === MetaType.deleteHorizon) return batchStructureError('only brokers can write delete horizon entries')
-    if (type === MetaType.ttl) continue
+    if (type === MetaEntryType.idempotency) return batchStructureError('only brokers can write idempotency entries')
+    if (type === MetaEntryType.deleteHorizon)
+      return batchStructureError('only brokers can write delete horizon entries')
+    if (type === MetaEntryType.ttl) continue
     const payload = at + META_ENTRY_HEADER_BYTES
-    const fault =
-      type === MetaType.headers
+    const error =
+      type === MetaEntryType.headers
         ? validateSharedHeaders(bytes, payload, payload + readU32(bytes, at + 4), codec)
         : validateTagDictionary(bytes, payload, codec)
-    if (fault !== null) return batchStructureError(fault)
+    if (error !== null) return batchStructureError(error)
   }
   return null
 }
 
-const isKnownType = (type: number): boolean => type >= MetaType.tags && type <= MetaType.headers
+const isKnownType = (type: number): boolean => type >= MetaEntryType.tags && type <= MetaEntryType.headers
 
 function validateEntry(bytes: Uint8Array, type: number, at: number, end: number, recordCount: number): string | null {
-  if (type === MetaType.tags) return validateTagsEntry(bytes, at, end, recordCount)
-  if (type === MetaType.idempotency) {
+  if (type === MetaEntryType.tags) return validateTagsEntry(bytes, at, end, recordCount)
+  if (type === MetaEntryType.idempotency) {
     return end - at === IDEMPOTENCY_BYTES ? null : 'the idempotency entry has the wrong length'
   }
-  if (type === MetaType.deleteHorizon) {
+  if (type === MetaEntryType.deleteHorizon) {
     return end - at === DELETE_HORIZON_BYTES ? null : 'the delete horizon entry has the wrong length'
   }
-  if (type === MetaType.headers) return validateSharedHeaders(bytes, at, end, null)
+  if (type === MetaEntryType.headers) return validateSharedHeaders(bytes, at, end, null)
   if (end - at !== TTL_BYTES) return 'the ttl entry has the wrong length'
   const ttlMs = readU64(bytes, at)
   return ttlMs > 0 && ttlMs <= limits.TTL_MS_MAX ? null : 'the ttl is out of range'

@@ -22,7 +22,7 @@ export class TagReader {
   }
 
   /** Returns the mask of the `wanted` tags, for use with `matches`. It is empty if the batch has none of them. */
-  maskOf(wanted: ReadonlySet<string>): TagMask {
+  maskOf(wanted: ReadonlySet<string>): TagBitmask {
     let low = 0
     let high = 0
     for (let i = 0; i < this.tags.length; i++) {
@@ -34,7 +34,7 @@ export class TagReader {
   }
 
   /** Returns true if the record has any tag in `mask`. `record` is its ordinal in the batch, not its offset delta. */
-  matches(record: number, mask: TagMask): boolean {
+  matches(record: number, mask: TagBitmask): boolean {
     const at = this.#masksStart + record * this.#maskBytes
     for (let i = 0; i < this.#maskBytes; i++) {
       const word = i < 4 ? mask.low >>> (i * 8) : mask.high >>> ((i - 4) * 8)
@@ -72,7 +72,7 @@ export class TagReader {
   }
 }
 
-export interface TagMask {
+export interface TagBitmask {
   readonly low: number
   readonly high: number
 }

@@ -51,14 +51,14 @@ const LEVELS_PER_WORD = 30
  * Returns a 32-bit view of `bytes`, which halves the time to scan strings. Create it once when scanning many values of
  * one buffer.
  */
-export function createJsonWordView(bytes: Uint8Array): Int32Array {
+export function createInt32ViewForJsonScan(bytes: Uint8Array): Int32Array {
   if (bytes.length < WORDS_BYTES_MIN || (bytes.byteOffset & 3) !== 0) return NO_WORDS
   return new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >> 2)
 }
 
 /**
- * Skips one JSON value. `words` is the optional result of `createJsonWordView(bytes)`. Pass a lower `depthMax` if the
- * value is nested in another one.
+ * Skips one JSON value. `words` is the optional result of `createInt32ViewForJsonScan(bytes)`. Pass a lower `depthMax`
+ * if the value is nested in another one.
  */
 export function skipJsonValue(
   bytes: Uint8Array,

@@ -31,8 +31,8 @@ export function validateRecordTtl(ms: number): string | null {
 
 export function validateRecordTag(tag: string): string | null {
   if (tag === '') return 'a tag must not be empty'
-  const fault = validateSurrogatePairs(tag)
-  if (fault !== null) return fault
+  const error = validateSurrogatePairs(tag)
+  if (error !== null) return error
   if (tag.length <= limits.TAG_BYTES_MAX / 3) return null
   return encoder.encode(tag).length > limits.TAG_BYTES_MAX
     ? `the tag exceeds the limit of ${limits.TAG_BYTES_MAX} bytes`

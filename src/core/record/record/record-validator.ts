@@ -3,7 +3,7 @@
 
 import { limits, readVarint, varintEnd } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
-import { isJson, createJsonWordView } from './json.ts'
+import { isJson, createInt32ViewForJsonScan } from './json.ts'
 import { RecordAttribute, type RecordFieldSpans } from './record.ts'
 
 const LINE_BREAK = 1
@@ -20,7 +20,7 @@ export class ClientRecordValidator {
 
   /** Creates a validator for records that are stored in the buffer `records`. */
   constructor(records: Uint8Array, codec: Codec, recordBytesMax: number) {
-    this.#words = createJsonWordView(records)
+    this.#words = createInt32ViewForJsonScan(records)
     this.#codec = codec
     this.#recordBytesMax = recordBytesMax
   }
@@ -34,8 +34,8 @@ export class ClientRecordValidator {
     if (bytes > this.#recordBytesMax) return `is ${bytes} bytes, which exceeds the limit of ${this.#recordBytesMax}`
     if (record.keyEnd - record.keyStart > limits.KEY_BYTES_MAX) return 'has a key that is too long'
     if (record.headersEnd !== record.headersStart || record.headerCount !== 0) {
-      const fault = this.#validateHeaders(record)
-      if (fault !== null) return fault
+      const error = this.#validateHeaders(record)
+      if (error !== null) return error
     }
     if (record.attributes === 0) return null
     if ((record.attributes & RecordAttribute.tombstone) !== 0) return validateTombstone(record)

@@ -3,7 +3,12 @@
 
 import type { TopicId } from '../../base/index.ts'
 import type { ScheduledRecordChunk } from './scheduled-record-buffer.ts'
-import type { CronScheduleRecord, ScheduledOutcomeRecord, DeliveryTargetRecord, DeliveryTargetId } from './records.ts'
+import type {
+  CronScheduleRecord,
+  ScheduledOutcomeRecord,
+  DeliveryPartitionRecord,
+  DeliveryPartitionId,
+} from './records.ts'
 
 /** Stores records atomically. A record replaces any pending record with the same id. */
 export interface ScheduleRecordsCommand {
@@ -28,7 +33,7 @@ export interface CancelScheduledRecordCommand {
 /**
  * Assigns scheduled records to a target partition for delivery. After this they can no longer be cancelled or replaced.
  */
-export interface AssignDeliveryPartitionCommand extends DeliveryTargetId {
+export interface AssignDeliveryPartitionCommand extends DeliveryPartitionId {
   readonly kind: 'hand-over'
   /** The positions of the records in delivery order. Records that were cancelled in the meantime are skipped. */
   readonly places: readonly number[]
@@ -41,7 +46,7 @@ export interface AssignDeliveryPartitionCommand extends DeliveryTargetId {
 
 /** Confirms that the target partition has committed the batch of scheduled records that was last assigned to it. */
 export interface ConfirmDeliveryCommand
-  extends DeliveryTargetId, Pick<DeliveryTargetRecord, 'producerEpoch' | 'sequence'> {
+  extends DeliveryPartitionId, Pick<DeliveryPartitionRecord, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
   /** The ids of the records in delivery order. */
   readonly ids: readonly (string | null)[]
@@ -95,12 +100,12 @@ export type ScheduleCommand =
    * Gives the unconfirmed batch of a target partition a new producer sequence. Used if the partition has expired the
    * producer's state and has not appended the batch.
    */
-  | ({ readonly kind: 'renumber' } & DeliveryTargetId)
+  | ({ readonly kind: 'renumber' } & DeliveryPartitionId)
   /**
    * Releases the records assigned to a target partition, so that they can be delivered to another one. Used if the
    * target no longer accepts records and has not appended them.
    */
-  | ({ readonly kind: 'take-back' } & DeliveryTargetId)
+  | ({ readonly kind: 'take-back' } & DeliveryPartitionId)
   /** Discards the scheduled records of a deleted topic. */
   | { readonly kind: 'drop'; readonly topicId: TopicId; readonly places: readonly number[] }
   | { readonly kind: 'drop-targets'; readonly topicId: TopicId }
@@ -124,7 +129,7 @@ export type ScheduleReply =
    */
   | { readonly kind: 'scheduled'; readonly firstPlace: number; readonly hasReplaced: boolean }
   | { readonly kind: 'cancelled' }
-  | { readonly kind: 'handing-over'; readonly target: DeliveryTargetRecord }
+  | { readonly kind: 'handing-over'; readonly target: DeliveryPartitionRecord }
   /** None of the affected records is pending any more. */
   | { readonly kind: 'nothing' }
   | { readonly kind: 'needs-producer-id' }

@@ -1,11 +1,11 @@
 // The state of recurring schedules. Each has a name, a rule, a template record and its next occurrence. One decision
 // both stores the record and advances the occurrence, so each occurrence produces exactly one record.
 
-import type { Decision } from '../../machine/index.ts'
+import type { StateMachineDecision } from '../../machine/index.ts'
 import type { CronCommand, CronReply, ScheduleCommand } from './commands.ts'
 import type { CronScheduleRecord, ScheduleRecord } from './records.ts'
 
-export type CronDecision = Decision<ScheduleRecord, CronReply, ScheduleCommand>
+export type CronDecision = StateMachineDecision<ScheduleRecord, CronReply, ScheduleCommand>
 
 export class CronScheduleState {
   readonly byName = new Map<string, CronScheduleRecord>()

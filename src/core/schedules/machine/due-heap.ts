@@ -15,40 +15,40 @@ export class DueTimeMinHeap {
 
   push(dueMs: number, position: number): void {
     const times = this.#times
-    const places = this.#positions
+    const positions = this.#positions
     let at = times.length
     while (at > 0) {
       const above = (at - 1) >>> 1
-      if (times[above] < dueMs || (times[above] === dueMs && places[above] < position)) break
+      if (times[above] < dueMs || (times[above] === dueMs && positions[above] < position)) break
       times[at] = times[above]
-      places[at] = places[above]
+      positions[at] = positions[above]
       at = above
     }
     times[at] = dueMs
-    places[at] = position
+    positions[at] = position
   }
 
   /** Removes the earliest entry and returns its position. The heap must not be empty. */
   pop(): number {
     const times = this.#times
-    const places = this.#positions
-    const first = places[0]
+    const positions = this.#positions
+    const first = positions[0]
     const dueMs = times.pop()!
-    const position = places.pop()!
+    const position = positions.pop()!
     const count = times.length
     if (count === 0) return first
     let at = 0
     for (;;) {
       let below = at * 2 + 1
       if (below >= count) break
-      if (below + 1 < count && isBefore(times, places, below + 1, below)) below++
-      if (times[below] > dueMs || (times[below] === dueMs && places[below] > position)) break
+      if (below + 1 < count && isBefore(times, positions, below + 1, below)) below++
+      if (times[below] > dueMs || (times[below] === dueMs && positions[below] > position)) break
       times[at] = times[below]
-      places[at] = places[below]
+      positions[at] = positions[below]
       at = below
     }
     times[at] = dueMs
-    places[at] = position
+    positions[at] = position
     return first
   }
 
@@ -57,6 +57,6 @@ export class DueTimeMinHeap {
   }
 }
 
-function isBefore(times: readonly number[], places: readonly number[], a: number, b: number): boolean {
-  return times[a] < times[b] || (times[a] === times[b] && places[a] < places[b])
+function isBefore(times: readonly number[], positions: readonly number[], a: number, b: number): boolean {
+  return times[a] < times[b] || (times[a] === times[b] && positions[a] < positions[b])
 }

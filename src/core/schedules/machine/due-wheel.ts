@@ -41,24 +41,24 @@ const ENTRIES_PER_STEP = 10_000
 export class DueTimeWheel {
   count = 0
   #nowMs: number
-  readonly #isWanted: (place: number) => boolean
+  readonly #isWanted: (position: number) => boolean
   readonly #near = new DueTimeMinHeap()
   /** The entries that `take` has returned, stored as alternating due times and log positions. */
   readonly #taken = new Deque<number>()
   /** The slots of each level, keyed by start time divided by slot length. */
   readonly #levels: readonly Map<number, PackedDueTimes>[] = SLOT_MS.map(() => new Map<number, PackedDueTimes>())
 
-  constructor(nowMs: number, isWanted: (place: number) => boolean) {
+  constructor(nowMs: number, isWanted: (position: number) => boolean) {
     this.#nowMs = nowMs
     this.#isWanted = isWanted
   }
 
-  add(dueMs: number, place: number): void {
+  add(dueMs: number, position: number): void {
     this.count++
     const aheadMs = dueMs - this.#nowMs
-    if (aheadMs < HEAP_HORIZON_MS) this.#near.push(dueMs, place)
-    else if (aheadMs < SLOT_MS[0] * SLOTS) this.#put(0, dueMs, place)
-    else this.#put(aheadMs < SLOT_MS[1] * SLOTS ? 1 : 2, dueMs, place)
+    if (aheadMs < HEAP_HORIZON_MS) this.#near.push(dueMs, position)
+    else if (aheadMs < SLOT_MS[0] * SLOTS) this.#put(0, dueMs, position)
+    else this.#put(aheadMs < SLOT_MS[1] * SLOTS ? 1 : 2, dueMs, position)
   }
 
   /**
@@ -72,9 +72,9 @@ export class DueTimeWheel {
     if (!this.#cascade(nowMs)) return { places, isMore: true }
     while (this.#near.firstMs <= nowMs && places.length < countMax) {
       const dueMs = this.#near.firstMs
-      const place = this.#near.pop()
-      places.push(place)
-      this.#remember(dueMs, place)
+      const position = this.#near.pop()
+      places.push(position)
+      this.#remember(dueMs, position)
     }
     this.count -= places.length
     return { places, isMore: this.#near.firstMs <= nowMs }
@@ -100,12 +100,12 @@ export class DueTimeWheel {
     fromMs: number,
     untilMs: number,
     countMin: number,
-    visit: (dueMs: number, place: number) => boolean,
+    visit: (dueMs: number, position: number) => boolean,
   ): Iterable<void> {
     let count = 0
     let reachedMs = Number.NEGATIVE_INFINITY
-    const counted: DueEntryVisitor = (dueMs, place) => {
-      if (dueMs < fromMs || dueMs >= untilMs || !visit(dueMs, place)) return
+    const counted: DueEntryVisitor = (dueMs, position) => {
+      if (dueMs < fromMs || dueMs >= untilMs || !visit(dueMs, position)) return
       reachedMs = Math.max(reachedMs, dueMs)
       count++
     }
@@ -134,8 +134,8 @@ export class DueTimeWheel {
         // Pending entries are reinserted at the end of their slot.
         for (let left = slot.count; left > 0 && slots.get(number) === slot; left -= ENTRIES_PER_STEP) {
           const before = slot.count
-          slot.take(Math.min(left, ENTRIES_PER_STEP), (dueMs, place) => {
-            if (this.#isWanted(place)) slot.add(dueMs, place)
+          slot.take(Math.min(left, ENTRIES_PER_STEP), (dueMs, position) => {
+            if (this.#isWanted(position)) slot.add(dueMs, position)
           })
           this.count -= before - slot.count
           yield
@@ -153,7 +153,7 @@ export class DueTimeWheel {
       Array.from(level, ([slot, times]) => ({ level: i, slot, times: times.copy() })),
     )
     const others: number[] = []
-    this.#near.each((dueMs, place) => others.push(dueMs, place))
+    this.#near.each((dueMs, position) => others.push(dueMs, position))
     for (let i = 0; i < this.#taken.count; i++) others.push(this.#taken.at(i))
     return capturedPieces(slots, others)
   }
@@ -167,10 +167,10 @@ export class DueTimeWheel {
    * Remembers an entry that `take` returned. Each call also rechecks two older entries and drops those that are no
    * longer pending, so the list stays within twice the number of pending entries.
    */
-  #remember(dueMs: number, place: number): void {
+  #remember(dueMs: number, position: number): void {
     const taken = this.#taken
     taken.push(dueMs)
-    taken.push(place)
+    taken.push(position)
     for (let i = 0; i < 2 && taken.count > 0; i++) {
       const earlierMs = taken.shift()!
       const earlier = taken.shift()!
@@ -180,8 +180,8 @@ export class DueTimeWheel {
     }
   }
 
-  #put(level: number, dueMs: number, place: number): void {
-    this.#slot(level, Math.floor(dueMs / SLOT_MS[level])).add(dueMs, place)
+  #put(level: number, dueMs: number, position: number): void {
+    this.#slot(level, Math.floor(dueMs / SLOT_MS[level])).add(dueMs, position)
   }
 
   #slot(level: number, number: number): PackedDueTimes {
@@ -201,8 +201,8 @@ export class DueTimeWheel {
       const slots = this.#levels[level]
       const down: DueEntryVisitor =
         level === 0
-          ? (dueMs, place) => this.#near.push(dueMs, place)
-          : (dueMs, place) => this.#put(level - 1, dueMs, place)
+          ? (dueMs, position) => this.#near.push(dueMs, position)
+          : (dueMs, position) => this.#put(level - 1, dueMs, position)
       for (const [number, slot] of slots) {
         if (slot.earliestMs > nowMs + CASCADE_LEAD_MS[level]) continue
         const before = slot.count

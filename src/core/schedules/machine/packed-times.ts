@@ -6,7 +6,7 @@
 
 import { readVarint, unzigzag, varintEnd, writeVarint, zigzag } from '../../base/index.ts'
 
-export type DueEntryVisitor = (dueMs: number, place: number) => void
+export type DueEntryVisitor = (dueMs: number, position: number) => void
 
 /** A chunk of packed entries that can be decoded independently. */
 export interface PackedDueTimesChunk {
@@ -39,17 +39,17 @@ export class PackedDueTimes {
   }
 
   /** Appends an entry. `dueMs` must be within the slot. */
-  add(dueMs: number, place: number): void {
+  add(dueMs: number, position: number): void {
     if (this.#openBytes + ENTRY_BYTES_MAX > this.#open.length) this.#grow()
     const open = this.#open
-    const at = writeVarint(open, this.#openBytes, zigzag(place - this.#lastPosition))
+    const at = writeVarint(open, this.#openBytes, zigzag(position - this.#lastPosition))
     const afterMs = dueMs - this.#startMs
     open[at] = afterMs
     open[at + 1] = afterMs >>> 8
     open[at + 2] = afterMs >>> 16
     this.#openBytes = at + 3
     this.#openCount++
-    this.#lastPosition = place
+    this.#lastPosition = position
     this.count++
     if (dueMs < this.earliestMs) this.earliestMs = dueMs
   }
@@ -96,7 +96,7 @@ export class PackedDueTimes {
     const [first, ...others] = this.#full
     if (this.#takenCount > 0) {
       const rest = new PackedDueTimes(this.#startMs)
-      this.take(first.count - this.#takenCount, (dueMs, place) => rest.add(dueMs, place))
+      this.take(first.count - this.#takenCount, (dueMs, position) => rest.add(dueMs, position))
       yield* rest.copy().pieces()
     } else if (first.count > 0) yield first
     for (const piece of others) if (piece.count > 0) yield piece

@@ -37,7 +37,7 @@ export function isValidBase64ScheduledRecord(text: string): boolean {
 }
 
 /** Identifies the partition to which scheduled records are delivered. */
-export interface DeliveryTargetId {
+export interface DeliveryPartitionId {
   readonly topicId: TopicId
   readonly partition: number
 }
@@ -85,7 +85,7 @@ const TARGET_SCHEMA = {
  * `places` lists the records of the current batch, which is sent with `producerEpoch` and the base sequence `sequence`.
  * The next batch continues that sequence.
  */
-export interface DeliveryTargetRecord extends DeliveryTargetId, Infer<typeof TARGET_SCHEMA> {
+export interface DeliveryPartitionRecord extends DeliveryPartitionId, Infer<typeof TARGET_SCHEMA> {
   readonly kind: 'target'
 }
 
@@ -131,8 +131,8 @@ export type ScheduleRecord =
   | ScheduledRecordsAdded
   | ScheduledOutcomeRecord
   | { readonly kind: 'removed'; readonly place: number }
-  | DeliveryTargetRecord
-  | ({ readonly kind: 'target-removed' } & DeliveryTargetId)
+  | DeliveryPartitionRecord
+  | ({ readonly kind: 'target-removed' } & DeliveryPartitionId)
   | CronScheduleRecord
   | { readonly kind: 'cron-removed'; readonly name: string }
   | ScheduleSnapshotRecord
@@ -173,30 +173,31 @@ export const scheduleRecordCodec = {
 
   /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
   decode({ key, value }: StoredRecord): ScheduleRecord {
-    const scheduledPlace = key !== null && value !== null && isScheduledRecordValue(value) ? parsePositionKey(key) : -1
-    if (scheduledPlace >= 0) {
+    const scheduledPosition =
+      key !== null && value !== null && isScheduledRecordValue(value) ? parsePositionKey(key) : -1
+    if (scheduledPosition >= 0) {
       const { topicId, id, deliverAt } = decodeScheduledRecordMetadata(value!)
       const part = new ScheduledRecordChunk(value!)
       part.add(value!.length, id, deliverAt, NO_DELAY)
-      return { kind: 'scheduled', place: scheduledPlace, topicId, part }
+      return { kind: 'scheduled', place: scheduledPosition, topicId, part }
     }
     const text = key === null ? '' : decoder.decode(key)
     const found = KEY.exec(text)
     if (found === null && value !== null) return decodeSnapshotRecord(text, value)
     if (found === null) throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)
-    const [, placeText, topicText, partitionText, name] = found as unknown as (string | undefined)[]
+    const [, positionText, topicText, partitionText, name] = found as unknown as (string | undefined)[]
     if (name !== undefined) {
       if (value === null) return { kind: 'cron-removed', name }
       return { kind: 'cron', name, ...parseStoredJson('cron', value, CRON_SCHEMA) }
     }
-    if (placeText === undefined) {
+    if (positionText === undefined) {
       const topicId = topicText as TopicId
       const partition = Number(partitionText)
       if (value === null) return { kind: 'target-removed', topicId, partition }
       const target = parseStoredJson('target', value, TARGET_SCHEMA)
       return { kind: 'target', topicId, partition, ...target }
     }
-    const place = Number(placeText)
+    const place = Number(positionText)
     if (value === null) return { kind: 'removed', place }
     return { kind: 'ended', place, ...parseStoredJson('ended', value, OUTCOME_SCHEMA) }
   },
@@ -206,11 +207,11 @@ export const scheduleRecordCodec = {
 class ScheduledRun implements ConsecutiveStoredRecords {
   readonly count: number
   readonly bytes: number
-  readonly #place: number
+  readonly #position: number
   readonly #part: ScheduledRecordChunk
 
   constructor({ place, part }: ScheduledRecordsAdded) {
-    this.#place = place
+    this.#position = place
     this.#part = part
     this.count = part.count
     this.bytes = part.end + part.count * KEY_BYTES_MAX
@@ -220,7 +221,7 @@ class ScheduledRun implements ConsecutiveStoredRecords {
     const part = this.#part
     const key = new Uint8Array(KEY_BYTES_MAX)
     for (let i = 0; i < this.count; i++) {
-      visit(key, writePositionKey(key, this.#place + i), part.bytes, part.startOf(i), part.endOf(i))
+      visit(key, writePositionKey(key, this.#position + i), part.bytes, part.startOf(i), part.endOf(i))
     }
   }
 }
@@ -229,15 +230,15 @@ class ScheduledRun implements ConsecutiveStoredRecords {
  * Writes the key for a position and returns its length. It avoids string conversion, because it runs for every
  * scheduled record.
  */
-function writePositionKey(key: Uint8Array, place: number): number {
+function writePositionKey(key: Uint8Array, position: number): number {
   let length = 3
-  for (let above = place; above >= 10; above = Math.floor(above / 10)) length++
+  for (let above = position; above >= 10; above = Math.floor(above / 10)) length++
   key[0] = 0x73
   key[1] = 0x2f
   for (let at = length - 1; at > 1; at--) {
-    const rest = Math.floor(place / 10)
-    key[at] = 0x30 + place - rest * 10
-    place = rest
+    const rest = Math.floor(position / 10)
+    key[at] = 0x30 + position - rest * 10
+    position = rest
   }
   return length
 }
@@ -245,13 +246,13 @@ function writePositionKey(key: Uint8Array, place: number): number {
 /** Parses the position from a key. Returns -1 if it is not the key of a scheduled record. */
 function parsePositionKey(key: Uint8Array): number {
   if (key.length < 3 || key.length > KEY_BYTES_MAX || key[0] !== 0x73 || key[1] !== 0x2f) return -1
-  let place = 0
+  let position = 0
   for (let at = 2; at < key.length; at++) {
     const digit = key[at] - 0x30
     if (digit < 0 || digit > 9) return -1
-    place = place * 10 + digit
+    position = position * 10 + digit
   }
-  return place
+  return position
 }
 
 function encodeJsonRecord(key: string, value: object | null): StoredRecord {

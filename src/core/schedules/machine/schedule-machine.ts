@@ -9,7 +9,7 @@
 // from the wheel is not persisted, so after a load every pending record is on the wheel again.
 
 import { assert, isBugInjected, limits, type TopicId, unreachable } from '../../base/index.ts'
-import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   CancelScheduledRecordCommand,
   FireCronCommand,
@@ -27,12 +27,12 @@ import type {
   ScheduledOutcomeRecord,
   ScheduledRecordsAdded,
   ScheduleRecord,
-  DeliveryTargetRecord,
-  DeliveryTargetId,
+  DeliveryPartitionRecord,
+  DeliveryPartitionId,
 } from './records.ts'
 import { TopicScheduledRecords } from './topic-schedule.ts'
 
-type ScheduleDecision = Decision<ScheduleRecord, ScheduleReply, ScheduleCommand>
+type ScheduleDecision = StateMachineDecision<ScheduleRecord, ScheduleReply, ScheduleCommand>
 
 const SEQUENCE_MODULUS = 0x1_0000_0000
 /** The initial producer epoch and sequence. Epoch 0 is reserved for client producers. */
@@ -74,8 +74,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   /** Whether the scheduled record at this log position is pending and not yet assigned to a target partition. */
-  isWaiting(place: number): boolean {
-    return this.#waiting.has(place) && !this.#bound.has(place)
+  isWaiting(position: number): boolean {
+    return this.#waiting.has(position) && !this.#bound.has(position)
   }
 
   /** Number of records whose delivery is in progress. */
@@ -83,13 +83,13 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return this.#bound.size
   }
 
-  isBound(place: number): boolean {
-    return this.#bound.has(place)
+  isBound(position: number): boolean {
+    return this.#bound.has(position)
   }
 
   /** Returns the outcome of the record at this position, or null if it has none yet or the outcome has expired. */
-  outcomeAt(place: number): ScheduledOutcomeRecord | null {
-    return this.#ended.get(place) ?? null
+  outcomeAt(position: number): ScheduledOutcomeRecord | null {
+    return this.#ended.get(position) ?? null
   }
 
   /**
@@ -97,9 +97,9 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
    * unknown or has expired.
    */
   positionOfId(topicId: TopicId, id: string): number | undefined {
-    const place = this.#topics.get(topicId)?.ids.get(id)
+    const position = this.#topics.get(topicId)?.ids.get(id)
     // If a failed request was rolled back, the ids of its records remain in the index. Ignore such stale entries.
-    return place === undefined || this.#waiting.has(place) || this.#ended.has(place) ? place : undefined
+    return position === undefined || this.#waiting.has(position) || this.#ended.has(position) ? position : undefined
   }
 
   takeWoken(): readonly TopicScheduledRecords[] {
@@ -129,8 +129,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         return { records: target === null ? [] : [{ ...target, places: [] }], reply: { kind: 'done' } }
       }
       case 'drop': {
-        const places = command.places.filter((place) => this.isWaiting(place))
-        return { records: places.map((place) => ({ kind: 'removed', place })), reply: { kind: 'done' } }
+        const positions = command.places.filter((position) => this.isWaiting(position))
+        return { records: positions.map((position) => ({ kind: 'removed', place: position })), reply: { kind: 'done' } }
       }
       case 'drop-targets':
         return this.#decideDropTargets(command.topicId)
@@ -191,7 +191,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         return NO_TIMERS
       case 'named-places': {
         const { ids } = this.#topicOf(record.topicId)
-        for (const [id, place] of record.places) ids.set(id, place)
+        for (const [id, position] of record.places) ids.set(id, position)
         return NO_TIMERS
       }
       default:
@@ -222,12 +222,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   #addScheduled({ topicId, place: firstPlace, part }: ScheduledRecordsAdded): void {
     const topic = this.#topicOf(topicId)
     for (let i = 0; i < part.count; i++) {
-      const place = firstPlace + i
+      const position = firstPlace + i
       const id = part.ids[i]
-      this.#waiting.add(place)
+      this.#waiting.add(position)
       if (id !== null && topic.ids.get(id) !== undefined) topic.staleCount++
-      if (id !== null) topic.ids.set(id, place)
-      topic.due.add(part.dueTimes[i], place)
+      if (id !== null) topic.ids.set(id, position)
+      topic.due.add(part.dueTimes[i], position)
     }
     this.#woken.add(topic)
   }
@@ -237,18 +237,18 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     const count = parts.reduce((sum, part) => sum + part.count, 0)
     if (this.#waiting.size + count > scheduledMax) return replyOnly({ kind: 'too-many-scheduled', scheduledMax })
     for (const id of requestIds) {
-      const place = this.positionOfId(topicId, id)
-      if (place !== undefined && !this.isWaiting(place)) {
-        return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(place) })
+      const position = this.positionOfId(topicId, id)
+      if (position !== undefined && !this.isWaiting(position)) {
+        return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(position) })
       }
     }
     let hasReplaced = false
     const given = new Map<string, number>()
     const records: ScheduleRecord[] = []
     const replaced: ScheduleRecord[] = []
-    let place = nextOffset
+    let position = nextOffset
     for (const part of parts) {
-      records.push({ kind: 'scheduled', place, topicId, part })
+      records.push({ kind: 'scheduled', place: position, topicId, part })
       for (const id of part.ids) {
         if (id !== null) {
           const earlier = given.get(id) ?? this.positionOfId(topicId, id)
@@ -257,9 +257,9 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
           }
           hasReplaced ||= earlier !== undefined && !given.has(id)
           if (earlier !== undefined) replaced.push({ kind: 'removed', place: earlier })
-          given.set(id, place)
+          given.set(id, position)
         }
-        place++
+        position++
       }
     }
     for (const record of replaced) records.push(record)
@@ -276,15 +276,15 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   #decideCancel({ topicId, id, place: given }: CancelScheduledRecordCommand, endedAt: number): ScheduleDecision {
-    const place = id === null ? given : this.positionOfId(topicId, id)
-    if (place === undefined) return replyOnly({ kind: 'unknown-scheduled' })
-    const ended = this.outcomeAt(place)
+    const position = id === null ? given : this.positionOfId(topicId, id)
+    if (position === undefined) return replyOnly({ kind: 'unknown-scheduled' })
+    const ended = this.outcomeAt(position)
     if (ended?.isCancelled === true) return replyOnly({ kind: 'cancelled' })
-    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && this.#waiting.has(place)
-    if (!this.isWaiting(place) && !isBoundToo) return replyOnly({ kind: 'scheduled-ended', id, ended })
+    const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && this.#waiting.has(position)
+    if (!this.isWaiting(position) && !isBoundToo) return replyOnly({ kind: 'scheduled-ended', id, ended })
     const cancelled: ScheduledOutcomeRecord = {
       kind: 'ended',
-      place,
+      place: position,
       topicId,
       id,
       endedAt,
@@ -297,16 +297,21 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   // --- bound records -------------------------------------------------------------------------------------------------
 
-  #decideBind({ topicId, partition, places, freshProducerId }: AssignDeliveryPartitionCommand): ScheduleDecision {
+  #decideBind({
+    topicId,
+    partition,
+    places: positions,
+    freshProducerId,
+  }: AssignDeliveryPartitionCommand): ScheduleDecision {
     const before = this.#topics.get(topicId)?.targets.get(partition)
     // Only one batch is in flight per partition. It is resent until its delivery is confirmed.
     if (before !== undefined && before.places.length > 0) return replyOnly({ kind: 'handing-over', target: before })
-    const waiting = places.filter((place) => this.isWaiting(place))
+    const waiting = positions.filter((position) => this.isWaiting(position))
     if (waiting.length === 0) return replyOnly({ kind: 'nothing' })
     const producerId = before?.producerId ?? this.#producerId ?? freshProducerId
     if (producerId === null) return replyOnly({ kind: 'needs-producer-id' })
     const { producerEpoch, sequence } = before ?? INITIAL_PRODUCER_STATE
-    const target: DeliveryTargetRecord = {
+    const target: DeliveryPartitionRecord = {
       kind: 'target',
       topicId,
       partition,
@@ -324,12 +329,12 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     const isThis = target?.producerEpoch === command.producerEpoch && target.sequence === command.sequence
     if (target === null || !isThis) return replyOnly({ kind: 'nothing' })
     const records: ScheduleRecord[] = []
-    for (const [i, place] of target.places.entries()) {
+    for (const [i, position] of target.places.entries()) {
       const id = ids[i]
       const offset = baseOffset === null ? null : baseOffset + i
       const ended: ScheduledOutcomeRecord = {
         kind: 'ended',
-        place,
+        place: position,
         topicId,
         id,
         endedAt,
@@ -337,7 +342,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         partition,
         offset,
       }
-      records.push(id === null ? { kind: 'removed', place } : ended)
+      records.push(id === null ? { kind: 'removed', place: position } : ended)
     }
     const sequence = (target.sequence + target.places.length) % SEQUENCE_MODULUS
     records.push({ ...target, sequence, places: [] })
@@ -354,21 +359,21 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   /** Returns the delivery state of a target partition if it has an unconfirmed batch, and null otherwise. */
-  #boundTo({ topicId, partition }: DeliveryTargetId): DeliveryTargetRecord | null {
+  #boundTo({ topicId, partition }: DeliveryPartitionId): DeliveryPartitionRecord | null {
     const target = this.#topics.get(topicId)?.targets.get(partition)
     return target === undefined || target.places.length === 0 ? null : target
   }
 
-  #putTarget(record: DeliveryTargetRecord): void {
+  #putTarget(record: DeliveryPartitionRecord): void {
     const topic = this.#topicOf(record.topicId)
     this.#unbind(record)
-    for (const place of record.places) this.#bound.add(place)
+    for (const position of record.places) this.#bound.add(position)
     topic.targets.set(record.partition, record)
     this.#producerId = record.producerId
   }
 
-  #unbind({ topicId, partition }: DeliveryTargetId): void {
-    for (const place of this.#topics.get(topicId)?.targets.get(partition)?.places ?? []) this.#bound.delete(place)
+  #unbind({ topicId, partition }: DeliveryPartitionId): void {
+    for (const position of this.#topics.get(topicId)?.targets.get(partition)?.places ?? []) this.#bound.delete(position)
   }
 
   // --- outcomes ------------------------------------------------------------------------------------------------------
@@ -380,7 +385,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   #evictOldestOutcomes(added: number): ScheduleRecord[] {
     const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
     if (count <= 0) return []
-    return Array.from(this.#ended.keys().take(count), (place) => ({ kind: 'removed', place }))
+    return Array.from(this.#ended.keys().take(count), (position) => ({ kind: 'removed', place: position }))
   }
 
   #decideForget(now: number): ScheduleDecision {
@@ -396,16 +401,16 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return { records, reply: { kind: 'done' }, timers: isMore ? [forgetAfter(0)] : NO_TIMERS }
   }
 
-  #forget({ place, topicId, id }: ScheduledOutcomeRecord): void {
-    this.#ended.delete(place)
+  #forget({ place: position, topicId, id }: ScheduledOutcomeRecord): void {
+    this.#ended.delete(position)
     const ids = this.#topics.get(topicId)?.ids
-    if (id !== null && ids?.get(id) === place) ids.delete(id)
+    if (id !== null && ids?.get(id) === position) ids.delete(id)
   }
 
   #topicOf(topicId: TopicId): TopicScheduledRecords {
     let topic = this.#topics.get(topicId)
     if (topic !== undefined) return topic
-    topic = new TopicScheduledRecords(topicId, this.#nowMs, (place) => this.#waiting.has(place))
+    topic = new TopicScheduledRecords(topicId, this.#nowMs, (position) => this.#waiting.has(position))
     this.#topics.set(topicId, topic)
     return topic
   }
@@ -415,7 +420,7 @@ interface CapturedTopic {
   readonly topicId: TopicId
   readonly due: Iterable<DueTimeWheelChunk>
   readonly ids: Iterable<ScheduledIdEntry>
-  readonly targets: readonly DeliveryTargetRecord[]
+  readonly targets: readonly DeliveryPartitionRecord[]
 }
 
 function* snapshotRecords(
@@ -426,13 +431,13 @@ function* snapshotRecords(
   for (const page of pages) yield { kind: 'waiting-places', page }
   for (const { topicId, due, ids, targets } of topics) {
     for (const piece of due) yield { kind: 'due-times', topicId, piece }
-    let places: ScheduledIdEntry[] = []
+    let positions: ScheduledIdEntry[] = []
     for (const named of ids) {
-      if (places.push(named) < NAMES_PER_RECORD) continue
-      yield { kind: 'named-places', topicId, places }
-      places = []
+      if (positions.push(named) < NAMES_PER_RECORD) continue
+      yield { kind: 'named-places', topicId, places: positions }
+      positions = []
     }
-    if (places.length > 0) yield { kind: 'named-places', topicId, places }
+    if (positions.length > 0) yield { kind: 'named-places', topicId, places: positions }
     yield* targets
   }
   yield* others

@@ -19,9 +19,9 @@ export class ScheduledIdIndex {
     return this.#positions.get(id)
   }
 
-  set(id: string, place: number): void {
+  set(id: string, position: number): void {
     this.#savePrevious(id)
-    this.#positions.set(id, place)
+    this.#positions.set(id, position)
   }
 
   delete(id: string): void {
@@ -38,7 +38,7 @@ export class ScheduledIdIndex {
   *#captured(before: ReadonlyMap<string, number | undefined>): Iterable<ScheduledIdEntry> {
     try {
       for (const named of this.#positions) if (!before.has(named[0])) yield named
-      for (const [id, place] of before) if (place !== undefined) yield [id, place]
+      for (const [id, position] of before) if (position !== undefined) yield [id, position]
     } finally {
       this.#before = null
     }

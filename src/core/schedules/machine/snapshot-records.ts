@@ -52,11 +52,11 @@ export function decodeSnapshotRecord(key: string, value: Uint8Array): ScheduleSn
   return { kind: 'due-times', topicId, piece }
 }
 
-function encodeNames(places: readonly ScheduledIdEntry[]): Uint8Array {
-  const value = new Uint8Array(places.reduce((sum, [id]) => sum + POSITION_BYTES + 1 + id.length, 0))
+function encodeNames(positions: readonly ScheduledIdEntry[]): Uint8Array {
+  const value = new Uint8Array(positions.reduce((sum, [id]) => sum + POSITION_BYTES + 1 + id.length, 0))
   let at = 0
-  for (const [id, place] of places) {
-    writeU64(value, at, place)
+  for (const [id, position] of positions) {
+    writeU64(value, at, position)
     value[at + POSITION_BYTES] = id.length
     at += POSITION_BYTES + 1
     for (let i = 0; i < id.length; i++) value[at++] = id.charCodeAt(i)
@@ -65,12 +65,12 @@ function encodeNames(places: readonly ScheduledIdEntry[]): Uint8Array {
 }
 
 function decodeNames(value: Uint8Array): ScheduledIdEntry[] {
-  const places: ScheduledIdEntry[] = []
+  const positions: ScheduledIdEntry[] = []
   for (let at = 0; at < value.length;) {
     const idAt = at + POSITION_BYTES + 1
     const end = idAt + value[at + POSITION_BYTES]
-    places.push([decoder.decode(value.subarray(idAt, end)), readU64(value, at)])
+    positions.push([decoder.decode(value.subarray(idAt, end)), readU64(value, at)])
     at = end
   }
-  return places
+  return positions
 }

@@ -4,7 +4,7 @@
 import type { TopicId } from '../../base/index.ts'
 import { DueTimeWheel } from './due-wheel.ts'
 import { ScheduledIdIndex } from './scheduled-id-index.ts'
-import type { DeliveryTargetRecord } from './records.ts'
+import type { DeliveryPartitionRecord } from './records.ts'
 
 export class TopicScheduledRecords {
   readonly topicId: TopicId
@@ -15,9 +15,9 @@ export class TopicScheduledRecords {
   /** Approximate number of entries in `due` whose records were cancelled or replaced. */
   staleCount = 0
   /** The delivery state of each target partition. */
-  readonly targets = new Map<number, DeliveryTargetRecord>()
+  readonly targets = new Map<number, DeliveryPartitionRecord>()
 
-  constructor(topicId: TopicId, nowMs: number, isWanted: (place: number) => boolean) {
+  constructor(topicId: TopicId, nowMs: number, isWanted: (position: number) => boolean) {
     this.topicId = topicId
     this.due = new DueTimeWheel(nowMs, isWanted)
   }

@@ -24,7 +24,7 @@ export interface BeginTransactionCommand {
   /** Partitions to add to the transaction immediately. */
   readonly partitions: readonly TransactionPartition[]
   /** The idempotency key of a retryable one-shot transaction, or otherwise null. */
-  readonly request: RequestDigest | null
+  readonly request: IdempotentRequestDigest | null
 }
 
 /** An unused producer id and the secret from which its tokens are derived, as 128 random bits in hex. */
@@ -39,7 +39,7 @@ export interface TransactionPartition {
 }
 
 /** The hash of an Idempotency-Key and its principal, and a digest of the request body, both in hex. */
-export interface RequestDigest {
+export interface IdempotentRequestDigest {
   readonly keyHash: string
   readonly digest: string
 }

@@ -17,12 +17,12 @@ import {
   type TransactionRefusal,
   type TransactionEndCause,
 } from '../../base/index.ts'
-import { type Decision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
+import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   BeginTransactionCommand,
   EndTransactionCommand,
   JoinTransactionCommand,
-  RequestDigest,
+  IdempotentRequestDigest,
   TransactionCommand,
   TransactionReply,
 } from './commands.ts'
@@ -56,7 +56,7 @@ const NAMED_ID_RETENTION_MS = 7 * 24 * 60 * 60_000
 const REQUEST_RETENTION_MS = 24 * 60 * 60_000
 const TIMEOUT_CHECK_INTERVAL_MS = 5_000
 
-type TransactionDecision = Decision<TransactionsRecord, TransactionReply, TransactionCommand>
+type TransactionDecision = StateMachineDecision<TransactionsRecord, TransactionReply, TransactionCommand>
 
 export class TransactionMachine implements StateMachine<
   TransactionCommand,
@@ -218,7 +218,7 @@ export class TransactionMachine implements StateMachine<
   }
 
   /** Returns the reply for a retry with a known idempotency key, or null if the request should run. */
-  #earlierRequest({ keyHash, digest }: RequestDigest, attempt: number | undefined): TransactionReply | null {
+  #earlierRequest({ keyHash, digest }: IdempotentRequestDigest, attempt: number | undefined): TransactionReply | null {
     const known = this.#requests.get(keyHash)
     if (known === undefined) return null
     const { producerId, producerEpoch, result } = known
@@ -234,7 +234,7 @@ export class TransactionMachine implements StateMachine<
 
   /** Builds the record of an idempotent request, plus a tombstone for the oldest one if the limit is reached. */
   #requestRecords(
-    { keyHash, digest }: RequestDigest,
+    { keyHash, digest }: IdempotentRequestDigest,
     { producerId, producerEpoch }: TransactionStateRecord,
   ): TransactionsRecord[] {
     const records: TransactionsRecord[] = [

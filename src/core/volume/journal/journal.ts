@@ -38,7 +38,7 @@ const SLOT_BYTES = 44
 const GROWTH_BYTES = 1024 * 1024
 export const JOURNAL_HALF_BYTES_MIN = 16 * JOURNAL_BLOCK_BYTES
 
-export type JournalHalf = 0 | 1
+export type JournalRegionIndex = 0 | 1
 
 interface Slot {
   count: number
@@ -55,7 +55,7 @@ export class WriteAheadJournal {
   readonly #slot: Slot
   /** Number of allocated bytes in each half. */
   readonly #writtenBytes: [number, number] = [0, 0]
-  #active: JournalHalf = 0
+  #active: JournalRegionIndex = 0
   #position = 0
   #sequence = 0
   /** Sequence number of the first current entry in each half. */
@@ -112,7 +112,7 @@ export class WriteAheadJournal {
     return journal
   }
 
-  get active(): JournalHalf {
+  get active(): JournalRegionIndex {
     return this.#active
   }
 
@@ -120,7 +120,7 @@ export class WriteAheadJournal {
     return this.#sequence
   }
 
-  firstSequenceOf(half: JournalHalf): number {
+  firstSequenceOf(half: JournalRegionIndex): number {
     return this.#firstSequence[half]
   }
 
@@ -189,11 +189,11 @@ export class WriteAheadJournal {
     await this.#disk.sync([this.#file])
   }
 
-  #startOf(half: JournalHalf): number {
+  #startOf(half: JournalRegionIndex): number {
     return JOURNAL_DATA_START_POSITION + half * this.#slot.halfBytes
   }
 
-  #grow(half: JournalHalf, toBytes: number): void {
+  #grow(half: JournalRegionIndex, toBytes: number): void {
     const written = this.#writtenBytes[half]
     const to = Math.min(Math.max(roundUpToBlocks(toBytes), written + GROWTH_BYTES), this.#slot.halfBytes)
     this.#file.write(new Uint8Array(to - written), this.#startOf(half) + written)

@@ -20,10 +20,10 @@ import type { Disk, DiskFile } from '../../ports/index.ts'
 import type { JournalItem } from './entry.ts'
 import { JournaledRanges } from './journaled-ranges.ts'
 import { type JournalDependencies, openJournal } from './opening.ts'
-import type { JournalHalf, WriteAheadJournal } from './journal.ts'
+import type { JournalRegionIndex, WriteAheadJournal } from './journal.ts'
 import { JournaledFileState, JournaledFile } from './journaled-file.ts'
 import { folderOf, PathMap } from '../path-map.ts'
-import { RemovedPaths } from './removed-paths.ts'
+import { PendingJournaledDeletions } from './removed-paths.ts'
 
 export interface JournalSettings {
   /** Sets with fewer files than this are synced directly. */
@@ -48,7 +48,7 @@ export class JournaledDisk implements Disk {
   readonly #journal: WriteAheadJournal | null
   readonly #states = new PathMap<JournaledFileState>()
   readonly #journaledRanges = new JournaledRanges()
-  readonly #removed = new RemovedPaths()
+  readonly #removed = new PendingJournaledDeletions()
   /**
    * The settled folders: those that were synced after the last deletion or rename of a journaled file in them. A crash
    * cannot bring back a deleted or renamed file in such a folder.
@@ -291,7 +291,7 @@ export class JournaledDisk implements Disk {
   async #append(items: readonly JournalItem[]): Promise<void> {
     const journal = this.#journal!
     const isOtherFree = this.#checkpoint === null || this.#isCheckpointDone
-    const other: JournalHalf = journal.active === 0 ? 1 : 0
+    const other: JournalRegionIndex = journal.active === 0 ? 1 : 0
     const oldest = journal.firstSequenceOf(isOtherFree ? journal.active : other)
     for (const item of items) this.#journaledRanges.note(journal.active, item)
     await journal.append(items, oldest, (path, position, data) => {
@@ -324,7 +324,7 @@ export class JournaledDisk implements Disk {
    * Syncs a half's files one at a time, to leave the device free for syncs that clients wait for. During shutdown it
    * syncs them together.
    */
-  async #syncFilesOfHalf(half: JournalHalf): Promise<void> {
+  async #syncFilesOfHalf(half: JournalRegionIndex): Promise<void> {
     const paths = this.#journaledRanges.pathsOf(half)
     for (let next = 0; next < paths.length;) {
       const end = this.#isClosed ? paths.length : next + 1
@@ -334,14 +334,14 @@ export class JournaledDisk implements Disk {
     for (const { file } of [...this.#pendingDeletions]) await this.#disk.sync([file])
   }
 
-  #release(half: JournalHalf): void {
+  #release(half: JournalRegionIndex): void {
     const paths = this.#journaledRanges.pathsOf(half)
     this.#journaledRanges.release(half)
     for (const path of paths) {
       const state = this.#states.get(path)
       if (state !== undefined) this.#dropUnused(state)
     }
-    this.#removed.keep((path) => this.#journaledRanges.has(path))
+    this.#removed.retain((path) => this.#journaledRanges.has(path))
     this.#closeDeletedFiles()
   }
 
@@ -377,10 +377,10 @@ export class JournaledDisk implements Disk {
    * deleted or renamed since the sync began.
    */
   async #syncFolder(folder: string): Promise<() => void> {
-    const namesGone = this.#unlinkCount
+    const unlinkCountBefore = this.#unlinkCount
     await this.#disk.syncFolder(folder)
     return () => {
-      if (this.#unlinkCount === namesGone) this.#settled.set(folder, true)
+      if (this.#unlinkCount === unlinkCountBefore) this.#settled.set(folder, true)
     }
   }
 

@@ -6,7 +6,7 @@ import type { DiskFile } from '../../ports/index.ts'
 import type { FileByteRange } from './entry.ts'
 
 /** The value of `truncatedTo` if the file was not truncated. No file is this long. */
-export const NOT_TRUNCATED = Number.MAX_SAFE_INTEGER
+export const NO_TRUNCATION_POSITION = Number.MAX_SAFE_INTEGER
 
 /** The changes that the next sync of a file must make durable. */
 export interface PendingFileChanges {
@@ -14,7 +14,7 @@ export interface PendingFileChanges {
   truncatedTo: number
 }
 
-const NO_CHANGES: PendingFileChanges = { ranges: [], truncatedTo: NOT_TRUNCATED }
+const NO_CHANGES: PendingFileChanges = { ranges: [], truncatedTo: NO_TRUNCATION_POSITION }
 
 export class JournaledFileState {
   path: string
@@ -31,7 +31,7 @@ export class JournaledFileState {
    */
   isJournalable = false
   #ranges: FileByteRange[] = []
-  #truncatedTo = NOT_TRUNCATED
+  #truncatedTo = NO_TRUNCATION_POSITION
 
   constructor(path: string, file: DiskFile) {
     this.path = path
@@ -44,7 +44,7 @@ export class JournaledFileState {
   }
 
   get isPending(): boolean {
-    return this.#ranges.length > 0 || this.#truncatedTo !== NOT_TRUNCATED
+    return this.#ranges.length > 0 || this.#truncatedTo !== NO_TRUNCATION_POSITION
   }
 
   get pending(): PendingFileChanges {
@@ -63,7 +63,7 @@ export class JournaledFileState {
   /** Clears the pending changes, which a sync has taken over. Later changes belong to the next sync. */
   clearPending(): void {
     this.#ranges = []
-    this.#truncatedTo = NOT_TRUNCATED
+    this.#truncatedTo = NO_TRUNCATION_POSITION
   }
 
   recordWrite(position: number, end: number): void {

@@ -3,8 +3,8 @@
 // because logs grow at the end.
 
 import type { JournalItem, FileByteRange } from './entry.ts'
-import type { JournalHalf } from './journal.ts'
-import { NOT_TRUNCATED, type PendingFileChanges } from './journaled-file.ts'
+import type { JournalRegionIndex } from './journal.ts'
+import { NO_TRUNCATION_POSITION, type PendingFileChanges } from './journaled-file.ts'
 import { PathMap } from '../path-map.ts'
 
 export class JournaledRanges {
@@ -23,7 +23,7 @@ export class JournaledRanges {
     return new Set(this.#halves.flatMap((half) => half.below(path)))
   }
 
-  pathsOf(half: JournalHalf): string[] {
+  pathsOf(half: JournalRegionIndex): string[] {
     return [...this.#halves[half].keys()]
   }
 
@@ -42,7 +42,7 @@ export class JournaledRanges {
   }
 
   /** Records that an entry containing `item` is written to `half`. */
-  note(half: JournalHalf, item: JournalItem): void {
+  note(half: JournalRegionIndex, item: JournalItem): void {
     if (item.kind === 'forgotten') return
     const { path, ranges, truncatedTo } = item
     const journaled = this.#halves[half].get(path) ?? { position: Infinity, end: 0 }
@@ -51,7 +51,7 @@ export class JournaledRanges {
       journaled.end = Math.max(journaled.end, end)
     }
     // Replaying a truncation would remove all data after it.
-    if (truncatedTo !== NOT_TRUNCATED) {
+    if (truncatedTo !== NO_TRUNCATION_POSITION) {
       journaled.position = Math.min(journaled.position, truncatedTo)
       journaled.end = Infinity
     }
@@ -64,7 +64,7 @@ export class JournaledRanges {
   }
 
   /** Clears the tracked file ranges of a journal half whose entries will no longer be replayed. */
-  release(half: JournalHalf): void {
+  release(half: JournalRegionIndex): void {
     this.#halves[half].clear()
   }
 }

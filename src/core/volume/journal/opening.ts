@@ -1,7 +1,7 @@
 // Opens the journal at startup: replays the previous process's entries, records any lost writes for the affected logs,
 // and creates an empty journal. If the volume has no space for the smallest journal, every file is synced directly.
 
-import { type Codec, type Disk, DiskError, type Events, type Random } from '../../ports/index.ts'
+import { type Codec, type Disk, DiskError, type EventLogger, type Random } from '../../ports/index.ts'
 import { JOURNAL_BLOCK_BYTES } from './entry.ts'
 import { replayJournal } from './replay.ts'
 import { recordJournalLosses } from '../losses.ts'
@@ -10,7 +10,7 @@ import { JOURNAL_HALF_BYTES_MIN, WriteAheadJournal, JOURNAL_PATH } from './journ
 export interface JournalDependencies {
   codec: Codec
   random: Random
-  events: Events
+  events: EventLogger
 }
 
 /** Maximum fraction of the volume that both journal halves may use together. */

@@ -1,7 +1,7 @@
 // Deleted files that still have journal entries, grouped by the folder whose sync makes the deletion durable. They keep
 // their disk space until the deletion is journaled, because a replay after a crash may need them.
 
-export class RemovedPaths {
+export class PendingJournaledDeletions {
   readonly #byFolder = new Map<string, Set<string>>()
 
   get isEmpty(): boolean {
@@ -33,7 +33,7 @@ export class RemovedPaths {
   }
 
   /** Drops the paths that no longer have journal entries. */
-  keep(hasJournalEntries: (path: string) => boolean): void {
+  retain(hasJournalEntries: (path: string) => boolean): void {
     for (const folder of this.folders)
       this.drop(
         folder,

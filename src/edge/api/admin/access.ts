@@ -13,7 +13,7 @@ import {
   TOPIC_ACTIONS,
 } from '../../../core/access/index.ts'
 import { type AccessCommand, type ApiKeyImage, BROKER_SESSION_TIMEOUT_MS } from '../../../core/cluster/index.ts'
-import { type Caller, parseApiKey, generateApiKey } from '../../auth/index.ts'
+import { type AuthenticatedCaller, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,
   SetAccessPolicyRequestSchema,
@@ -244,7 +244,7 @@ function checkAccess({ authenticator: gate }: ControlPathDeps, { caller, body }:
 /**
  * Returns the error that `caller` would receive for `action` on the given resource, or null if the action is allowed.
  */
-function authorizeAction(caller: Caller, action: Action, topic?: string, group?: string): Problem | null {
+function authorizeAction(caller: AuthenticatedCaller, action: Action, topic?: string, group?: string): Problem | null {
   if (topic !== undefined && group === undefined && isActionIn(TOPIC_ACTIONS, action)) {
     return caller.topicsRefusal(action, [topic])
   }
@@ -344,7 +344,7 @@ async function rotateKey(path: ControlPathDeps, { address, caller, body }: Contr
  */
 async function submitKeyCommand(
   path: ControlPathDeps,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   command: AccessCommand,
   text: string | null = null,
 ): Promise<Response> {
@@ -364,7 +364,7 @@ async function submitKeyCommand(
  * once it is acknowledged. Each broker receives a request that it serves only after applying all earlier changes.
  * Returns null if all brokers confirm in time, otherwise an error response.
  */
-async function awaitPropagation(path: ControlPathDeps, caller: Caller): Promise<Response | null> {
+async function awaitPropagation(path: ControlPathDeps, caller: AuthenticatedCaller): Promise<Response | null> {
   const { broker, nodeId } = path
   const others = [...broker.image.liveBrokers()].filter((other) => other.nodeId !== nodeId)
   const hasApplied = async ({ address }: { readonly address: string }): Promise<boolean> => {
@@ -410,9 +410,9 @@ function unknownKeyResponse(): Response {
  */
 function parseGrants(given: z.infer<typeof ApiKeySchema>['grants'], pointer: string): readonly Grant[] | Problem {
   const grants = given.map((grant) => omitUndefined(grant))
-  const faults = validateGrants(grants)
-  if (faults.length === 0) return grants
-  return Problem.ofErrors(faults.map((fault) => ({ pointer: pointer + fault.pointer, message: fault.message })))
+  const errors = validateGrants(grants)
+  if (errors.length === 0) return grants
+  return Problem.ofErrors(errors.map((error) => ({ pointer: pointer + error.pointer, message: error.message })))
 }
 
 function keyView({ id, name, grants, expiresAt, createdAt, createdBy, quota }: ApiKeyImage): ApiKeyView {

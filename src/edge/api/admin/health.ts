@@ -1,10 +1,10 @@
 // GET /v1/health: reports the cluster's problems and their remedies. The receiving broker evaluates the cluster from
 // its metadata and queries every other live broker for local findings about its disk, process and coordinators.
 
-import type { Finding } from '../../../core/health/index.ts'
+import type { HealthFinding } from '../../../core/health/index.ts'
 import {
   findingView,
-  type FindingView,
+  type HealthFindingView,
   healthReport,
   HealthReportSchema,
   type HealthReportView,
@@ -48,20 +48,20 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
   const { health } = path.monitor
   await health.measure()
   const { own, cluster } = await health.evaluate()
-  const askedMs = path.broker.nowMs()
-  const reportHeader = { broker: nodeId, version, now: new Date(askedMs).toISOString() }
+  const requestedAtMs = path.broker.nowMs()
+  const reportHeader = { broker: nodeId, version, now: new Date(requestedAtMs).toISOString() }
   // The request comes from another broker, which evaluates the metadata itself and needs only the local findings.
   if (isForwardedRequest(call)) return jsonResponse(healthReport(own.map(findingView), reportHeader))
-  const findings: FindingView[] = []
-  const found: Finding[] = []
+  const findings: HealthFindingView[] = []
+  const found: HealthFinding[] = []
   const versions = new Map([[nodeId, version]])
   const responses = await fanOutToBrokers<HealthReportView>(path, call)
-  const answeredMs = path.broker.nowMs()
+  const respondedAtMs = path.broker.nowMs()
   for (const { broker, status, view } of responses) {
     if (status === 404) versions.set(broker, 'an older version')
     if (view !== null) {
       versions.set(broker, view.version)
-      const aheadMs = clockAheadMs({ askedMs, answeredMs }, view.now)
+      const aheadMs = clockAheadMs({ requestedAtMs, respondedAtMs }, view.now)
       findings.push(...view.findings.map((one) => toLocalClock(one, aheadMs)))
       if (aheadMs !== 0) found.push(clockFinding(nodeId, broker, aheadMs))
     } else if (status === 0 && !own.some(({ code, subject }) => code === 'peer-down' && subject.broker === broker)) {
@@ -85,15 +85,15 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
  * broker runs an older version that omits `now`.
  */
 function clockAheadMs(
-  { askedMs, answeredMs }: { askedMs: number; answeredMs: number },
+  { requestedAtMs, respondedAtMs }: { requestedAtMs: number; respondedAtMs: number },
   now: string | undefined,
 ): number {
   const theirMs = Date.parse(now ?? '')
-  if (theirMs - answeredMs > CLOCK_SKEW_MAX_MS) return theirMs - answeredMs
-  return askedMs - theirMs > CLOCK_SKEW_MAX_MS ? theirMs - askedMs : 0
+  if (theirMs - respondedAtMs > CLOCK_SKEW_MAX_MS) return theirMs - respondedAtMs
+  return requestedAtMs - theirMs > CLOCK_SKEW_MAX_MS ? theirMs - requestedAtMs : 0
 }
 
-function clockFinding(nodeId: number, broker: number, aheadMs: number): Finding {
+function clockFinding(nodeId: number, broker: number, aheadMs: number): HealthFinding {
   const seconds = Math.round(Math.abs(aheadMs) / 1_000)
   const by = seconds < 120 ? `${seconds} seconds` : `${Math.round(seconds / 60)} minutes`
   const where = aheadMs > 0 ? 'ahead of' : 'behind'
@@ -102,13 +102,13 @@ function clockFinding(nodeId: number, broker: number, aheadMs: number): Finding 
 }
 
 /** Converts the start time of a finding from the reporting broker's clock to the local clock. */
-function toLocalClock(finding: FindingView, aheadMs: number): FindingView {
+function toLocalClock(finding: HealthFindingView, aheadMs: number): HealthFindingView {
   const { since } = finding
   if (since === undefined || aheadMs === 0) return finding
   return { ...finding, since: new Date(Date.parse(since) - aheadMs).toISOString() }
 }
 
-function isVisibleToCaller({ caller }: ControlRequestContext, { topic, group }: FindingView['subject']): boolean {
+function isVisibleToCaller({ caller }: ControlRequestContext, { topic, group }: HealthFindingView['subject']): boolean {
   if (topic !== undefined && !caller.mayOnTopic('describe', topic)) return false
   return group === undefined || caller.mayOnGroup('describe', group)
 }

@@ -32,8 +32,8 @@ export const producerOperations: readonly ControlOperation[] = [
 async function createProducer(path: ControlPathDeps, { body, caller }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(EmptyBodySchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const made = await path.broker.newProducer()
-  if ('kind' in made) return topicReplyResponse(path, made)
-  const { producerId } = made
+  const created = await path.broker.newProducer()
+  if ('kind' in created) return topicReplyResponse(path, created)
+  const { producerId } = created
   return jsonResponse({ producerId, producerEpoch: caller.producerEpochOf(producerId) }, 201)
 }

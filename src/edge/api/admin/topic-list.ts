@@ -204,12 +204,12 @@ async function listSortedTopics(
   const isAfterToken = (row: (typeof rows)[number]): boolean =>
     value === undefined || row.value < Number(value) || (row.value === Number(value) && row.topic.name > name)
   const left = rows.filter(isAfterToken)
-  const shown = left.slice(0, limit)
-  const last = shown.at(-1)
+  const page = left.slice(0, limit)
+  const last = page.at(-1)
   const after = left.length > limit && last !== undefined ? `${last.value}/${last.topic.name}` : null
   return jsonResponse(
     buildTopicListView(
-      shown.map(({ topic }) => topic),
+      page.map(({ topic }) => topic),
       stats,
       after,
       [...silent],
@@ -223,8 +223,8 @@ function buildTopicListView(
   after: string | null,
   silent: readonly number[],
 ): TopicListView {
-  const told = topics.map((topic) => ({ ...toListedTopic(topic), stats: stats.get(topic.name)! }))
-  return { topics: told, after, ...(silent.length === 0 ? null : { silent: [...silent] }) }
+  const reported = topics.map((topic) => ({ ...toListedTopic(topic), stats: stats.get(topic.name)! }))
+  return { topics: reported, after, ...(silent.length === 0 ? null : { silent: [...silent] }) }
 }
 
 function toListedTopic({ id, name, partitions, replicationFactor }: TopicImage): ListedTopic {

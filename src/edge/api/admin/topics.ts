@@ -1,7 +1,7 @@
 // Operations on topics and their partitions under /v1/topics. Reads use this broker's metadata image, and the
 // controller decides changes.
 
-import type { TopicRoute } from '../../../core/replicas/index.ts'
+import type { TopicRoutingTable } from '../../../core/replicas/index.ts'
 import { REPLICATION_FACTOR_LEVEL_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import {
   RetirePartitionRequestSchema,
@@ -161,7 +161,7 @@ export const topicOperations: readonly ControlOperation[] = [
 function withTopicRoute(
   path: ControlPathDeps,
   topic: string,
-  respond: (route: TopicRoute) => Response | Promise<Response>,
+  respond: (route: TopicRoutingTable) => Response | Promise<Response>,
 ): Response | Promise<Response> {
   const route = path.broker.routeOf(topic)
   return 'kind' in route ? problemResponse(refusalToProblem(route)) : respond(route)

@@ -2,7 +2,7 @@
 // own groups, and the receiving broker merges these pages and truncates the result to the limit.
 
 import { z } from '@hono/zod-openapi'
-import type { GroupsRefusal } from '../../../core/groups/index.ts'
+import type { GroupServiceRefusal } from '../../../core/groups/index.ts'
 import { GROUP_SORT_ORDERS, GroupListSchema, type GroupListView } from './schemas.ts'
 import { groupRefusalToProblem } from './group-problems.ts'
 import {
@@ -92,7 +92,7 @@ async function listGroups(
 async function listLocalGroups(
   { broker, nodeId }: ControlPathDeps,
   hasStats: boolean,
-): Promise<ListedGroup[] | GroupsRefusal> {
+): Promise<ListedGroup[] | GroupServiceRefusal> {
   const { groups } = broker
   const listed = await groups.list()
   if ('kind' in listed) return listed
@@ -130,6 +130,6 @@ function lagOf({ stats }: ListedGroup): number {
   return stats?.lagRecords ?? 0
 }
 
-function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupsRefusal): Response {
+function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupServiceRefusal): Response {
   return problemResponse(groupRefusalToProblem(refusal, broker.image))
 }

@@ -24,7 +24,7 @@ import {
   TopicNameSchema,
 } from '../../wire/index.ts'
 import { memberRefusalToProblem } from './group-problems.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   jsonResponse,
   problemResponse,
@@ -152,7 +152,7 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
  */
 export function parseOffsetCommits(
   { broker }: Pick<ControlPathDeps, 'broker'>,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   { cursor, offsets }: Pick<ReturnType<typeof TransactionOffsetsRequestSchema.parse>, 'cursor' | 'offsets'>,
 ): OffsetCommit[] | Problem {
   if ((cursor === undefined) === (offsets === undefined)) {
@@ -228,7 +228,7 @@ async function resetOffsets(
 /** Resolves the topic and partition that a request selects. Returns null if the request applies to all topics. */
 function resolvePartitionFilter(
   { broker }: ControlPathDeps,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   { topic, partition }: Pick<GroupResetBody, 'topic' | 'partition'>,
 ): OffsetResetRequest['only'] | Problem {
   if (topic === undefined) {

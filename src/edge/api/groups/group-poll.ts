@@ -4,7 +4,7 @@
 
 import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../core/fetch/index.ts'
-import { type GroupsRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
+import { type GroupServiceRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
 import { CURSOR_SPANS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import { fetchSessionCursor, parseOwnedTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
@@ -76,17 +76,17 @@ export async function pollMember(
   if (read instanceof Problem) {
     return path.bodies.refuse(call.request, parseContentLength(call.headers['content-length']), read)
   }
-  const { fetchCall: asked, generation, transaction } = read
+  const { fetchCall, generation, transaction } = read
   const ended = transaction === null ? null : await path.broker.transactions.join(transaction, [], [])
   if (ended !== null) return problemResponse(refusalToProblem(ended))
   const commit = withoutDeletedPartitions(read.commit, path.broker.image)
   const unseen = call.caller.positionsRefusal(commit, path.broker.image)
   if (unseen !== null) return problemResponse(unseen)
-  const asker = call.caller.memberOwnerAt(path.broker.image.featureLevel)
-  const ask = { group, member, generation, commit, waitMs: asked.waitMs, ...asker }
+  const callerIdentity = call.caller.memberOwnerAt(path.broker.image.featureLevel)
+  const request = { group, member, generation, commit, waitMs: fetchCall.waitMs, ...callerIdentity }
   const poll = await path.broker.groups.poll(
-    transaction === null ? ask : { ...ask, transaction },
-    asked.request.isUncommitted,
+    transaction === null ? request : { ...request, transaction },
+    fetchCall.request.isUncommitted,
   )
   if (!(poll instanceof MemberPoll)) return memberErrorResponse(path, poll, member)
   const denied = authorizeFetchSession(call, poll.session)
@@ -97,12 +97,12 @@ export async function pollMember(
     const request = membership.settings.from === 'none' ? BASE_FETCH_REQUEST : CLAMPED_FETCH_REQUEST
     const isTopicVisible = (topic: string): boolean => call.caller.mayOnTopic('describe', topic)
     const fetch = {
-      ...asked,
+      ...fetchCall,
       request,
       tags,
       isGenerationStale,
       isTopicVisible,
-      waitMs: isGenerationStale ? 0 : asked.waitMs,
+      waitMs: isGenerationStale ? 0 : fetchCall.waitMs,
     }
     return await awaitPollResponse(path, fetch, poll, call)
   } catch (error) {
@@ -168,11 +168,11 @@ async function deniedResponse(poll: MemberPoll, denied: Problem): Promise<Respon
 /** Waits and reads until a response is ready. */
 async function awaitPollResponse(
   path: DataPathDeps,
-  asked: MemberFetch,
+  fetchRequest: MemberFetch,
   poll: MemberPoll,
   call: HttpRequestContext,
 ): Promise<Response> {
-  const waiter = new FetchWaiter(path, poll.session, asked, call, () => poll.isChanged)
+  const waiter = new FetchWaiter(path, poll.session, fetchRequest, call, () => poll.isChanged)
   const share = path.responseMemory.reserve(call)
   try {
     for (;;) {
@@ -180,8 +180,8 @@ async function awaitPollResponse(
       const { denied } = waiter
       if (denied !== null) return await deniedResponse(poll, denied)
       // Stop if the member's status changed or the client disconnected. Undelivered records must not count as sent.
-      if (poll.isChanged || call.request.signal.aborted) return statusOnlyResponse(path, asked, poll)
-      const response = await tryBuildPollResponse(path, asked, poll, waiter, share)
+      if (poll.isChanged || call.request.signal.aborted) return statusOnlyResponse(path, fetchRequest, poll)
+      const response = await tryBuildPollResponse(path, fetchRequest, poll, waiter, share)
       if (response !== null) return response
     }
   } finally {
@@ -196,17 +196,17 @@ async function awaitPollResponse(
  */
 async function tryBuildPollResponse(
   path: DataPathDeps,
-  asked: MemberFetch,
+  fetchRequest: MemberFetch,
   poll: MemberPoll,
   waiter: FetchWaiter,
   share: ResponseMemoryReservation,
 ): Promise<Response | null> {
   const { session } = poll
-  if (!share.admits(estimateFetchResponseBytes(session, asked))) return busyResponse(poll, share)
+  if (!share.admits(estimateFetchResponseBytes(session, fetchRequest))) return busyResponse(poll, share)
   const out = share.buffer()
-  if (asked.form === 'json') out.append(RECORDS_JSON_PREFIX)
-  const gathering = new FetchResponseBuilder(session, asked, path.records, out, share)
-  const bounds = { ...asked, mayRead: (position: FetchPosition) => poll.mayRead(position) }
+  if (fetchRequest.form === 'json') out.append(RECORDS_JSON_PREFIX)
+  const gathering = new FetchResponseBuilder(session, fetchRequest, path.records, out, share)
+  const bounds = { ...fetchRequest, mayRead: (position: FetchPosition) => poll.mayRead(position) }
   await gathering.fill(bounds)
   if (session.isPending)
     await gathering.fillFromRemoteLeaders(bounds, path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS)
@@ -225,24 +225,24 @@ async function tryBuildPollResponse(
       share.releaseBuffer()
       return null
     }
-    if (waiter.hasEnded && !asked.isGenerationStale && gathering.scannedBytes === 0 && poll.undecided !== null) {
+    if (waiter.hasEnded && !fetchRequest.isGenerationStale && gathering.scannedBytes === 0 && poll.undecided !== null) {
       await poll.end()
       return memberErrorResponse(path, poll.undecided, poll.membership.member.member)
     }
   }
   if (!share.admits(out.length)) return await busyResponse(poll, share)
   // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
-  const isWhole = poll.undecided === null
+  const isComplete = poll.undecided === null
   const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_SPANS_FEATURE_LEVEL
   const cursor = fetchSessionCursor(session, includesStartOffsets ? poll.initialOffsets : null)
-  const headers = asked.form === 'json' ? null : fetchPositionHeaders(session, isWhole, cursor)
-  const positionJson = headers === null ? formatFetchPositionJson(session, true, isWhole, cursor) : ''
+  const headers = fetchRequest.form === 'json' ? null : fetchPositionHeaders(session, isComplete, cursor)
+  const positionJson = headers === null ? formatFetchPositionJson(session, true, isComplete, cursor) : ''
   // From this point the records count as delivered to the member, even if another of its requests arrives in between.
   const memberStatus = await poll.prepareToSend()
   if (!isMembership(memberStatus)) return memberErrorResponse(path, memberStatus, poll.membership.member.member)
   gathering.recordMetrics(path.broker, 'group')
   if (headers !== null) return share.lines({ ...headers, ...memberHeaders(memberStatus) })
-  out.text(`${positionJson.slice(0, -1)},${formatMemberStatusJson(memberStatus, asked.isTopicVisible)}}`)
+  out.text(`${positionJson.slice(0, -1)},${formatMemberStatusJson(memberStatus, fetchRequest.isTopicVisible)}}`)
   return share.json()
 }
 
@@ -281,6 +281,6 @@ function memberHeaders({ member }: Membership): Record<string, string> {
   return { 'naru-generation': String(member.generation), 'naru-member-state': member.state }
 }
 
-function memberErrorResponse(path: DataPathDeps, refusal: GroupsRefusal, member: string): Response {
+function memberErrorResponse(path: DataPathDeps, refusal: GroupServiceRefusal, member: string): Response {
   return problemResponse(memberRefusalToProblem(refusal, member, path.broker.image))
 }

@@ -5,15 +5,15 @@
 // had not committed are delivered to another member.
 
 import type { TopicId } from '../../../core/base/index.ts'
-import type { GroupsRefusal, AssignmentPlanError } from '../../../core/groups/index.ts'
+import type { GroupServiceRefusal, AssignmentPlanError } from '../../../core/groups/index.ts'
 import type { RetryRefusal } from '../../../core/redelivery/index.ts'
 import type { ClusterImage } from '../../../core/cluster/index.ts'
 import { formatShortTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
 
 type TopicNameResolver = (topicId: TopicId) => string
 type GroupProblemMappers = {
-  readonly [Kind in GroupsRefusal['kind']]: (
-    refusal: Extract<GroupsRefusal, { kind: Kind }>,
+  readonly [Kind in GroupServiceRefusal['kind']]: (
+    refusal: Extract<GroupServiceRefusal, { kind: Kind }>,
     nameOf: TopicNameResolver,
   ) => Problem
 }
@@ -259,8 +259,8 @@ export function retryRefusalToProblem(refusal: RetryRefusal, image: ClusterImage
   }
 }
 
-export function groupRefusalToProblem(refusal: GroupsRefusal, image: ClusterImage): Problem {
-  const row = groupProblemMappers[refusal.kind] as (refusal: GroupsRefusal, nameOf: TopicNameResolver) => Problem
+export function groupRefusalToProblem(refusal: GroupServiceRefusal, image: ClusterImage): Problem {
+  const row = groupProblemMappers[refusal.kind] as (refusal: GroupServiceRefusal, nameOf: TopicNameResolver) => Problem
   return row(refusal, (topicId) => image.topicById(topicId)?.name ?? topicId)
 }
 
@@ -268,7 +268,7 @@ export function groupRefusalToProblem(refusal: GroupsRefusal, image: ClusterImag
  * Like `groupRefusalToProblem`, but reports an unknown group as `fenced`. A group is removed once it has no state
  * left, and the member recreates it by rejoining.
  */
-export function memberRefusalToProblem(refusal: GroupsRefusal, member: string, image: ClusterImage): Problem {
+export function memberRefusalToProblem(refusal: GroupServiceRefusal, member: string, image: ClusterImage): Problem {
   return refusal.kind === 'unknown-group'
     ? unknownMemberProblem(refusal.group, member)
     : groupRefusalToProblem(refusal, image)
@@ -284,7 +284,7 @@ function unknownMemberProblem(group: string, member: string): Problem {
 }
 
 type PlanErrorFormatters = {
-  readonly [Kind in AssignmentPlanError['kind']]: (fault: Extract<AssignmentPlanError, { kind: Kind }>) => string
+  readonly [Kind in AssignmentPlanError['kind']]: (error: Extract<AssignmentPlanError, { kind: Kind }>) => string
 }
 
 const planErrorFormatters: PlanErrorFormatters = {
@@ -298,7 +298,7 @@ const planErrorFormatters: PlanErrorFormatters = {
     `The plan does not assign partition ${partition} of topic "${topic}" to any member`,
 }
 
-function formatPlanError(fault: AssignmentPlanError): string {
-  const row = planErrorFormatters[fault.kind] as (fault: AssignmentPlanError) => string
-  return row(fault)
+function formatPlanError(error: AssignmentPlanError): string {
+  const row = planErrorFormatters[error.kind] as (error: AssignmentPlanError) => string
+  return row(error)
 }

@@ -2,9 +2,9 @@
 // operations are in group-offsets.ts.
 
 import { limits } from '../../../core/base/index.ts'
-import type { GroupsRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/groups/index.ts'
+import type { GroupServiceRefusal, LongPollOptions, MembershipResult, Assignment } from '../../../core/groups/index.ts'
 import { retryTopicsOf } from '../../../core/redelivery/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { Problem, parseJsonWithSchema } from '../../wire/index.ts'
 import {
   MemberGenerationSchema,
@@ -200,7 +200,7 @@ export const groupOperations: readonly ControlOperation[] = [
   },
 ]
 
-export function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupsRefusal): Response {
+export function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupServiceRefusal): Response {
   return problemResponse(groupRefusalToProblem(refusal, broker.image))
 }
 
@@ -259,7 +259,7 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<Quer
  * Returns the field that identifies the caller in a group command. Only the principal that joined as a member may act
  * as that member.
  */
-function principalField({ broker }: ControlPathDeps, caller: Caller): { readonly by?: string } {
+function principalField({ broker }: ControlPathDeps, caller: AuthenticatedCaller): { readonly by?: string } {
   return caller.memberOwnerAt(broker.image.featureLevel)
 }
 
@@ -328,7 +328,7 @@ async function putPlan(path: ControlPathDeps, { address, caller, body }: Control
 
 function membershipResponse(
   { broker }: ControlPathDeps,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   member: string,
   result: MembershipResult,
 ): Response {

@@ -1,10 +1,10 @@
 // Maps each kind of queue refusal to an API error.
 
-import type { QueuesRefusal } from '../../../core/queues/index.ts'
+import type { QueueServiceRefusal } from '../../../core/queues/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /** Converts a queue refusal to an API error. `topic` is the topic name from the request. */
-export function queueRefusalToProblem(refusal: QueuesRefusal, topic: string): Problem {
+export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: string): Problem {
   switch (refusal.kind) {
     case 'unknown-queue': {
       const { queue } = refusal

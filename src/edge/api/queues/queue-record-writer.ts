@@ -1,19 +1,19 @@
 // Serializes queue records for clients. Each stored record is extended with its delivery state in the queue.
 
-import type { PartitionDelivery } from '../../../core/queues/index.ts'
+import type { LeasedPartitionRecords } from '../../../core/queues/index.ts'
 import type { ResourceOwner, ByteWriter, RecordsJsonWriter } from '../../wire/index.ts'
 import { formatLeaseToken, formatReceipt } from './receipt.ts'
 
 const encoder = new TextEncoder()
 
 /**
- * The batches of one partition to serialize. `besides` returns the additional JSON fields of the record at an offset,
- * or null to omit that record.
+ * The batches of one partition to serialize. `extraFieldsAt` returns the additional JSON fields of the record at an
+ * offset, or null to omit that record.
  */
 export interface QueueOutputBatches {
   readonly partition: number
   readonly batches: readonly Uint8Array[]
-  readonly besides: (offset: number) => Uint8Array | null
+  readonly extraFieldsAt: (offset: number) => Uint8Array | null
 }
 
 /** Serializes the records of `parts` to `out` and returns the number of records written. */
@@ -24,7 +24,7 @@ export function writeQueueRecords(
   form: 'records' | 'ndjson-records',
 ): number {
   let recordsBefore = 0
-  for (const { partition, batches, besides } of parts) {
+  for (const { partition, batches, extraFieldsAt } of parts) {
     for (const batch of batches) {
       const { recordCount } = records.write(out, batch, {
         form,
@@ -37,7 +37,7 @@ export function writeQueueRecords(
         recordsBefore,
         wantedTags: null,
         inflatedBytesMax: Infinity,
-        extraFields: besides,
+        extraFields: extraFieldsAt,
       })
       recordsBefore += recordCount
     }
@@ -50,18 +50,18 @@ export function writeQueueRecords(
  * Otherwise each has a receipt that only `holder` can use.
  */
 export function toQueueOutputBatches(
-  part: PartitionDelivery,
+  part: LeasedPartitionRecords,
   isDone: boolean,
   holder: ResourceOwner,
 ): QueueOutputBatches {
   const { partition, batches, leasedUntil, attempts } = part
   const lease = isDone ? '' : formatLeaseToken(part.lease, holder)
-  const besides = (offset: number): Uint8Array | null => {
+  const extraFieldsAt = (offset: number): Uint8Array | null => {
     const attempt = attempts.get(offset)
     if (attempt === undefined) return null
     const receipt = `,"receipt":"${formatReceipt({ partition, offset, lease })}"`
     const members = isDone ? `,"attempt":${attempt}` : `${receipt},"attempt":${attempt},"leasedUntil":${leasedUntil}`
     return encoder.encode(members)
   }
-  return { partition, batches, besides }
+  return { partition, batches, extraFieldsAt }
 }

@@ -2,8 +2,8 @@
 // expires. GET …/records lists the records that were delivered but not acknowledged.
 
 import { limits } from '../../../core/base/index.ts'
-import type { QueueDelivery, QueuesRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 import { UNACKNOWLEDGED_STATES } from './schemas.ts'
 import { Problem } from '../../wire/index.ts'
@@ -119,13 +119,13 @@ function deliveryResponse(
   { parts, full, ready, waiting }: QueueDelivery,
   receiveCall: ReceiveCall,
   share: ResponseMemoryReservation,
-  caller: Caller,
+  caller: AuthenticatedCaller,
 ): Response {
   const out = share.buffer()
   if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
   const delivered = parts.map((part) => toQueueOutputBatches(part, receiveCall.isDone, caller))
   const count = writeQueueRecords(path.records, out, delivered, receiveCall.isLines ? 'ndjson-records' : 'records')
-  path.broker.traffic.recordFetch('queue', topic, count, out.length)
+  path.broker.throughput.recordFetch('queue', topic, count, out.length)
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
   out.text(`],"ready":${ready},"waiting":${waiting}${isFull}}`)
@@ -155,7 +155,7 @@ export async function peekQueue(
     out.append(RECORDS_JSON_PREFIX)
     const parts = seen.parts.map(({ held, ...part }) => ({
       ...part,
-      besides: (offset: number): Uint8Array | null => {
+      extraFieldsAt: (offset: number): Uint8Array | null => {
         const known = held.get(offset)
         if (known === undefined) return null
         const reason = known.reason === null ? '' : `,"reason":${JSON.stringify(known.reason)}`
@@ -171,6 +171,6 @@ export async function peekQueue(
   }
 }
 
-function queueErrorResponse(refusal: QueuesRefusal, topic: string): Response {
+function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Response {
   return problemResponse(queueRefusalToProblem(refusal, topic))
 }

@@ -1,8 +1,8 @@
 // Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
-import type { AppendTimeRange, QueuesRefusal, QueueSettlement } from '../../../core/queues/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AppendTimeRange, QueueServiceRefusal, QueueSettlement } from '../../../core/queues/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   Problem,
   refusalToProblem,
@@ -220,11 +220,11 @@ export const queueOperations: readonly ControlOperation[] = [
   },
 ]
 
-function queueErrorResponse(refusal: QueuesRefusal, topic: string): Response {
+function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Response {
   return problemResponse(queueRefusalToProblem(refusal, topic))
 }
 
-function topicVisibilityFor(caller: Caller): (topic: string) => boolean {
+function topicVisibilityFor(caller: AuthenticatedCaller): (topic: string) => boolean {
   return (topic) => caller.mayOnTopic('describe', topic)
 }
 
@@ -289,7 +289,11 @@ async function putQueue(path: ControlPathDeps, { address, caller, body }: Contro
 }
 
 /** Returns an error if the topic `name` cannot be used as a dead-letter topic, otherwise null. */
-async function validateDeadLetterTopic(path: ControlPathDeps, caller: Caller, name: string): Promise<Problem | null> {
+async function validateDeadLetterTopic(
+  path: ControlPathDeps,
+  caller: AuthenticatedCaller,
+  name: string,
+): Promise<Problem | null> {
   if (!isValidResourceName(name))
     return Problem.at(
       '/deadLetter',
@@ -313,13 +317,13 @@ async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequ
 type SettleRequestSchema =
   typeof QueueAckRequestSchema | typeof QueueNackRequestSchema | typeof ExtendLeaseRequestSchema
 
-async function settle<Shape extends SettleRequestSchema>(
+async function settle<Schema extends SettleRequestSchema>(
   path: ControlPathDeps,
   call: ControlRequestContext,
-  shape: Shape,
-  settlementOf: (given: ReturnType<Shape['parse']>) => QueueSettlement,
+  schema: Schema,
+  settlementOf: (given: ReturnType<Schema['parse']>) => QueueSettlement,
 ): Promise<Response> {
-  const given = parseJsonWithSchema(shape, call.body) as ReturnType<Shape['parse']> | Problem
+  const given = parseJsonWithSchema(schema, call.body) as ReturnType<Schema['parse']> | Problem
   return given instanceof Problem
     ? problemResponse(given)
     : settleReceipts(path, call, given.receipts, settlementOf(given))

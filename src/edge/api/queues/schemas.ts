@@ -353,7 +353,7 @@ export function queueView(
     sums.dead += dead
   }
   const { tags, backoffMs, deadLetter, ...rest } = given
-  const isShown = deadLetter === null || isTopicVisible(deadLetter)
-  const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isShown && { deadLetter }) }
+  const isVisible = deadLetter === null || isTopicVisible(deadLetter)
+  const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isVisible && { deadLetter }) }
   return { topic, queue, ...about, createdAt, oldestAt, ...sums, partitions }
 }

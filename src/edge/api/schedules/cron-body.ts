@@ -4,7 +4,7 @@
 import { limits } from '../../../core/base/index.ts'
 import type { Codec } from '../../../core/ports/index.ts'
 import {
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   skipJsonSpace,
   skipJsonString,
   skipJsonValue,
@@ -41,8 +41,8 @@ export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedul
     return Problem.at('/every', 'must be a duration of at least 1s, such as 15m')
   }
   for (const [name, ms] of Object.entries({ from, until })) {
-    const fault = ms === null ? null : validateRecordTimestamp(ms)
-    if (fault !== null) return Problem.at(`/${name}`, fault)
+    const error = ms === null ? null : validateRecordTimestamp(ms)
+    if (error !== null) return Problem.at(`/${name}`, error)
   }
   if (from !== null && until !== null && until <= from)
     return Problem.at('/until', 'must be later than the time in "from"')
@@ -54,8 +54,8 @@ export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedul
     missed,
     rule: { cron, everyMs, timeZone, from, until },
     readRecord(sink) {
-      const fault = readJsonBody(body.slice(at.start, at.end), sink, codec)
-      return fault === null ? null : bodyErrorToProblem({ ...fault, pointer: `/record${fault.pointer}` })
+      const error = readJsonBody(body.slice(at.start, at.end), sink, codec)
+      return error === null ? null : bodyErrorToProblem({ ...error, pointer: `/record${error.pointer}` })
     },
   }
 }
@@ -68,7 +68,7 @@ const OPEN_OBJECT = 0x7b
  * JSON object.
  */
 function findRecordField(bytes: Uint8Array): { readonly start: number; readonly end: number } | null {
-  const words = createJsonWordView(bytes)
+  const words = createInt32ViewForJsonScan(bytes)
   const { length } = bytes
   let found: { start: number; end: number } | null = null
   let at = skipJsonSpace(bytes, 0, length)

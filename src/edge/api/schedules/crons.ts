@@ -17,7 +17,7 @@ import { type ParsedCronSchedule, parseCronBody } from './cron-body.ts'
 import { iterateJsonArray, Problem, type ProblemCode, refusalToProblem, RecordsJsonWriter } from '../../wire/index.ts'
 import { PLACEHOLDER_TOPIC_ID } from './dry-run-session.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   jsonResponse,
   jsonTextResponse,
@@ -169,7 +169,7 @@ async function listSchedules(
 /** Looks up a schedule. If the caller may not describe its topic, the schedule is reported as unknown. */
 async function findVisibleSchedule(
   { broker }: ControlPathDeps,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   name: string,
 ): Promise<{ readonly cron: CronScheduleView } | CronScheduleRefusal> {
   const found = await broker.schedules.crons.get(name)
@@ -216,8 +216,8 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   const given = parseCronBody(body, broker.codec)
   if (given instanceof Problem) return problemResponse(given)
   const { topic, rule, missed } = given
-  const fault = crons.validateRule(rule)
-  if (fault !== null) return problemResponse(Problem.at(`/${fault.of}`, fault.message))
+  const error = crons.validateRule(rule)
+  if (error !== null) return problemResponse(Problem.at(`/${error.of}`, error.message))
   const before = await crons.get(name)
   if (!('cron' in before) && before.kind !== 'unknown-cron') return scheduleErrorResponse(before)
   const denied = caller.topicsRefusal('write', [topic])

@@ -6,7 +6,7 @@ import type { Broker } from '../../../core/broker/index.ts'
 import { DeferredTransactionHandle, runOneShotTransaction } from '../../../core/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
-import { type SchedulesRefusal, DelayedProduceSession } from '../../../core/schedules/index.ts'
+import { type ScheduleServiceRefusal, DelayedProduceSession } from '../../../core/schedules/index.ts'
 import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import {
   type RecordDelayFields,
@@ -55,9 +55,9 @@ export async function scheduleDelayedRecords<Taken extends string>(
   if (broker.image.topicNamed(topic) === null) {
     const trial = new DryRunScheduleSession(broker.codec, broker.nowMs())
     const tried = new DelayedRecordSink(trial, defaults, key)
-    const fault = read(tried)
+    const error = read(tried)
     const problem =
-      typeof fault === 'string' ? (tried.problem ?? trial.problem ?? tried.pastTimeProblem) : bodyErrorToProblem(fault)
+      typeof error === 'string' ? (tried.problem ?? trial.problem ?? tried.pastTimeProblem) : bodyErrorToProblem(error)
     if (problem !== null) return problem
   }
   const session = await broker.schedules.open({ ...request, idempotency: null })
@@ -68,13 +68,13 @@ export async function scheduleDelayedRecords<Taken extends string>(
   if (sink.problem !== null) return sink.problem
   if (session.refusal !== null) return scheduleRefusalToProblem(session.refusal, topic)
   const { records, nowMs, created } = session
-  let places: readonly number[] = []
+  let positions: readonly number[] = []
   const store = async (): Promise<DelayedProduceRefusal | null> => {
     if (sink.pastTimeProblem !== null || records.count === 0) return sink.pastTimeProblem
     const first = await session.finish()
-    const kept = key === null ? first : await scheduleRemainingRecords(broker.schedules, session, key, first)
-    if (!('places' in kept)) return kept
-    places = kept.places
+    const scheduled = key === null ? first : await scheduleRemainingRecords(broker.schedules, session, key, first)
+    if (!('places' in scheduled)) return scheduled
+    positions = scheduled.places
     return null
   }
   const meaning = [request.partition, defaults]
@@ -83,10 +83,10 @@ export async function scheduleDelayedRecords<Taken extends string>(
   if (done instanceof Problem) return done
   if (done !== null && 'kind' in done) return scheduleRefusalToProblem(done, topic)
   const { askedAt, replayed } = done ?? { askedAt: nowMs, replayed: false }
-  return { taken, count: records.count, created, replayed, topic, parts: records.parts, places, askedAt }
+  return { taken, count: records.count, created, replayed, topic, parts: records.parts, places: positions, askedAt }
 }
 
-type DelayedProduceRefusal = SchedulesRefusal | ProduceRefusal | Problem
+type DelayedProduceRefusal = ScheduleServiceRefusal | ProduceRefusal | Problem
 
 /**
  * Runs `store` in a dedicated transaction that records the idempotency key and the time of the first attempt. All
@@ -167,13 +167,13 @@ class DelayedRecordSink implements RecordSink {
     const hasTime = own !== null && (own.delayMs !== null || own.deliverAt !== null)
     const { delayMs, deliverAt } = (hasTime ? own : all) ?? { delayMs: null, deliverAt: null }
     const dueMs = deliverAt ?? (delayMs === null ? Number.NaN : nowMs + delayMs)
-    const fault = validateDeliveryTime(dueMs, nowMs)
+    const error = validateDeliveryTime(dueMs, nowMs)
     if (dueMs < nowMs - PAST_DELIVERY_TOLERANCE_MS) {
       const detail = `the delivery time ${new Date(dueMs).toISOString()} is in the past`
       this.pastTimeProblem ??= Problem.at(`/records/${index}`, detail)
     }
-    if (fault !== null) {
-      this.problem = Problem.at(`/records/${index}`, fault)
+    if (error !== null) {
+      this.problem = Problem.at(`/records/${index}`, error)
     } else if ((all?.scheduleId ?? null) !== null && index > 0) {
       this.problem = new Problem(
         'invalid',

@@ -1,12 +1,12 @@
 // Maps each kind of refusal for delayed records and recurring schedules to an API error.
 
-import type { CronScheduleRefusal, SchedulesRefusal } from '../../../core/schedules/index.ts'
+import type { CronScheduleRefusal, ScheduleServiceRefusal } from '../../../core/schedules/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 
 /** Converts a schedule refusal to an API error. `topic` is the topic name from the request. */
 export function scheduleRefusalToProblem(
-  refusal: SchedulesRefusal | CronScheduleRefusal | ProduceRefusal,
+  refusal: ScheduleServiceRefusal | CronScheduleRefusal | ProduceRefusal,
   topic: string,
 ): Problem {
   switch (refusal.kind) {

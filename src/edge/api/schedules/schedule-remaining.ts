@@ -36,12 +36,12 @@ export async function scheduleRemainingRecords(
   for (;;) {
     // A rejected request stores nothing, and its error identifies the first record that was already delivered or
     // cancelled. Submit the records in reverse order to find the last such record.
-    const backwards = await schedules.keep(topic.id, copyRecords(rest.toReversed()))
+    const backwards = await schedules.schedule(topic.id, copyRecords(rest.toReversed()))
     const last = endedIn(backwards)
     if (last === null) return backwards
     rest = rest.slice(rest.findIndex(({ part, i }) => part.ids[i] === last) + 1)
     if (rest.length === 0) return { kind: 'kept-scheduled', places: [] }
-    const result = await schedules.keep(topic.id, copyRecords(rest))
+    const result = await schedules.schedule(topic.id, copyRecords(rest))
     if (endedIn(result) === null) return result
   }
 }

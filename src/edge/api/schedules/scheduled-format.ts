@@ -82,24 +82,24 @@ export function writeScheduledResponse(
   out.text(']}')
 }
 
-function writeGeneratedId(out: ByteWriter, place: number): void {
+function writeGeneratedId(out: ByteWriter, position: number): void {
   out.reserve(NUMBER_BYTES_MAX)
   const { bytes, length: start } = out
   let end = start + 2
-  for (let above = 36; above <= place; above *= 36) end++
+  for (let above = 36; above <= position; above *= 36) end++
   bytes[start] = TILDE
   for (let at = end - 1; at > start; at--) {
-    const rest = Math.floor(place / 36)
-    bytes[at] = DIGITS[place - rest * 36]
-    place = rest
+    const rest = Math.floor(position / 36)
+    bytes[at] = DIGITS[position - rest * 36]
+    position = rest
   }
   out.length = end
 }
 
 /** Parses the id of a scheduled record. Returns null if `text` is not a valid id. */
 export function parseScheduledId(text: string): ScheduledRecordRef | null {
-  const place = Number.parseInt(GENERATED_ID_PATTERN.exec(text)?.[1] ?? '', 36)
-  if (Number.isSafeInteger(place)) return { place }
+  const position = Number.parseInt(GENERATED_ID_PATTERN.exec(text)?.[1] ?? '', 36)
+  if (Number.isSafeInteger(position)) return { place: position }
   return isValidResourceName(text) || isDelayedRetryId(text) ? { id: text } : null
 }
 

@@ -12,7 +12,7 @@ import {
 } from '../../../core/transactions/index.ts'
 import { type ProduceOutcome, ProduceSession } from '../../../core/produce/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   parseJsonWithSchema,
   produceResultFields,
@@ -115,7 +115,7 @@ function parseOptions(
 
 async function runAtomicProduce(
   broker: Broker,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   body: Uint8Array,
   options: AtomicProduceOptions,
 ): Promise<Response> {
@@ -126,11 +126,11 @@ async function runAtomicProduce(
   const parts = new Destinations()
   // Validate all records first, so that an invalid body opens no session and creates no topic.
   const sizes = new RecordSizeCheckSink()
-  const fault = readMultiTopicRecords(given, (topic, partition, record) => {
+  const error = readMultiTopicRecords(given, (topic, partition, record) => {
     parts.of(topic, partition)
     sizes.add(record)
   })
-  if (fault !== null) return problemResponse(bodyErrorToProblem(fault))
+  if (error !== null) return problemResponse(bodyErrorToProblem(error))
   if (sizes.problem !== null) return problemResponse(sizes.problem)
   if (parts.all.length === 0 && offsets === null)
     return problemResponse(Problem.at('/records', 'must contain at least one record'))
@@ -206,7 +206,7 @@ function orderForCreation({ image }: Broker, parts: ReadonlySet<Destination>): D
 /** Opens a produce session for each destination. Returns the first error, or null on success. */
 async function openSessions(
   broker: Broker,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   parts: readonly Destination[],
   transaction: DeferredTransactionHandle,
   { timeoutMs, headers }: AtomicProduceOptions,
@@ -234,7 +234,7 @@ async function openSessions(
 
 function parseGroupOffsets(
   broker: Broker,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   text: Uint8Array,
 ): Parameters<typeof runOneShotTransaction>[1]['offsets'] | Problem {
   const parsed = parseJsonWithSchema(

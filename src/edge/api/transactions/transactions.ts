@@ -4,8 +4,8 @@ import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { PRINCIPAL_BINDING_FEATURE_LEVEL, type PartitionImage } from '../../../core/cluster/index.ts'
 import type { DescribedTransaction } from '../../../core/transactions/index.ts'
-import type { TransactionsRefusal } from '../../../core/contracts/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { TransactionServiceRefusal } from '../../../core/contracts/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   parseOwnedTransactionId,
   formatFullTransactionId,
@@ -192,7 +192,7 @@ async function beginTransaction(path: ControlPathDeps, { body, caller }: Control
     request: null,
     ...ownerField(path, caller),
   })
-  if (begun.kind !== 'begun') return transactionErrorResponse(begun as TransactionsRefusal)
+  if (begun.kind !== 'begun') return transactionErrorResponse(begun as TransactionServiceRefusal)
   const { handle, expiresAt } = begun
   const view: BeginTransactionView = {
     transaction: formatFullTransactionId(handle, caller),
@@ -204,7 +204,7 @@ async function beginTransaction(path: ControlPathDeps, { body, caller }: Control
 }
 
 /** Returns the owner field of a new transaction. It is empty if the cluster does not distinguish between principals. */
-function ownerField({ broker }: ControlPathDeps, caller: Caller): { readonly owner?: string } {
+function ownerField({ broker }: ControlPathDeps, caller: AuthenticatedCaller): { readonly owner?: string } {
   const { featureLevel } = broker.image
   const { by } = caller.memberOwnerAt(featureLevel)
   return featureLevel < PRINCIPAL_BINDING_FEATURE_LEVEL || by === undefined ? {} : { owner: by }
@@ -239,7 +239,7 @@ async function endTransaction(
 function authorizeTransactionId(
   action: 'monitor' | 'operate',
   text: string,
-  caller: Caller,
+  caller: AuthenticatedCaller,
 ): ReturnType<typeof parseTransactionId> {
   const given = parseTransactionId(text, caller)
   if (given instanceof Problem) return given
@@ -257,20 +257,20 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
   const offsets = parseOffsetCommits(path, caller, given)
   if (offsets instanceof Problem) return problemResponse(offsets)
   const { group, member = null, generation = null } = given
-  const held = await path.broker.transactions.hold(handle, {
+  const offsetsResult = await path.broker.transactions.commitPendingOffsets(handle, {
     group,
     member,
     generation,
     offsets,
     ...caller.memberOwnerAt(path.broker.image.featureLevel),
   })
-  if (held.kind === 'held') return jsonResponse({ group, count: offsets.length })
-  if (held.kind !== 'offsets-refused') return transactionErrorResponse(held)
+  if (offsetsResult.kind === 'held') return jsonResponse({ group, count: offsets.length })
+  if (offsetsResult.kind !== 'offsets-refused') return transactionErrorResponse(offsetsResult)
   // The transaction has already ended at the group coordinator. Query the transaction coordinator for its outcome.
-  const isSettled = held.refusal.kind === 'offsets-settled'
+  const isSettled = offsetsResult.refusal.kind === 'offsets-settled'
   const ended = isSettled ? await path.broker.transactions.join(handle, [], [group]) : null
   return ended === null
-    ? problemResponse(groupRefusalToProblem(held.refusal, path.broker.image))
+    ? problemResponse(groupRefusalToProblem(offsetsResult.refusal, path.broker.image))
     : transactionErrorResponse(ended)
 }
 
@@ -303,7 +303,7 @@ async function listTransactions(
   const others = headers[FORWARDED_HEADER] === undefined ? own.otherCoordinators() : { addresses: [] }
   if ('kind' in others) return transactionErrorResponse(others)
   const found: TransactionView[] = []
-  let isCut = false
+  let isTruncated = false
   for (const transaction of own.all()) {
     const isMatch = state === undefined ? !isComplete(transaction) : transaction.state === state
     if (isMatch) found.push(transactionView(path, transaction))
@@ -314,11 +314,11 @@ async function listTransactions(
     if (response.status !== 200) return response
     const page = (await response.json()) as TransactionListView
     found.push(...page.transactions)
-    isCut ||= page.isCut
+    isTruncated ||= page.isCut
   }
   const old = found.filter(({ ageMs }) => ageMs >= olderThanMs)
   old.sort((a, b) => b.ageMs - a.ageMs)
-  const view: TransactionListView = { transactions: old.slice(0, limit), isCut: isCut || old.length > limit }
+  const view: TransactionListView = { transactions: old.slice(0, limit), isCut: isTruncated || old.length > limit }
   return jsonResponse(view)
 }
 
@@ -350,6 +350,6 @@ function transactionView({ broker }: ControlPathDeps, transaction: DescribedTran
   }
 }
 
-function transactionErrorResponse(refusal: TransactionsRefusal): Response {
+function transactionErrorResponse(refusal: TransactionServiceRefusal): Response {
   return problemResponse(refusalToProblem(refusal))
 }

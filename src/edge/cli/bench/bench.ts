@@ -210,10 +210,10 @@ class BenchRun {
     })
     await journeys.waitForDeliveries(() => this.#isStopped)
     isOver = true
-    const made = report(journeys.latencies.count, journeys.bytes, journeys.latencies)
+    const result = report(journeys.latencies.count, journeys.bytes, journeys.latencies)
     await all
     // Records that are still in flight when a signal stops the run do not count as lost.
-    return { ...made, lost: this.#isStopped ? 0 : journeys.missing, doubled: journeys.doubled }
+    return { ...result, lost: this.#isStopped ? 0 : journeys.missing, doubled: journeys.doubled }
   }
 
   /** Starts measuring wall-clock and CPU time. Returns a function that builds the report from the elapsed times. */
@@ -271,7 +271,7 @@ class BenchRun {
   }
 
   /** Runs a request. If it fails, counts the failure, backs off and returns null. */
-  async #tryRequest<Answer>(request: () => Promise<Answer>): Promise<Answer | null> {
+  async #tryRequest<Result>(request: () => Promise<Result>): Promise<Result | null> {
     try {
       return await request()
     } catch (error) {

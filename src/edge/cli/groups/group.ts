@@ -146,8 +146,8 @@ export function buildGroupLagTable(view: GroupDetailsView): TableData {
   return [
     ['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER', ...(isPending ? ['PENDING'] : [])],
     view.partitions.map(({ topic, partition, nextOffset, highWatermark, lag, member, pending }) => {
-      const shown = [topic, partition, nextOffset, highWatermark, lag, member]
-      return isPending ? [...shown, pending?.nextOffset ?? null] : shown
+      const cells = [topic, partition, nextOffset, highWatermark, lag, member]
+      return isPending ? [...cells, pending?.nextOffset ?? null] : cells
     }),
   ]
 }

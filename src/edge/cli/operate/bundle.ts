@@ -90,9 +90,9 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
   const hidden = hashNames === true ? new NameHasher() : null
   const files: Record<string, string> = {}
   let list = ''
-  const add = (file: string, holds: string, text: string): void => {
+  const add = (file: string, description: string, text: string): void => {
     files[file] = hidden === null ? text : file.endsWith('.json') ? hidden.hashJson(text) : hidden.hashMetrics(text)
-    list += `${file}: ${holds}\n`
+    list += `${file}: ${description}\n`
   }
   if (logFile !== undefined) add('log.txt', `the end of ${logFile}, unmodified`, await readLogSince(logFile, from))
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers')
@@ -101,8 +101,8 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
   for (const { file, path, holds, filter } of parts) add(file, holds, await fetchPart(remote, path, filter))
   for (let page = 1; page <= METRICS_SAMPLES; page++) {
     if (page > 1) await Bun.sleep(METRICS_INTERVAL_MS)
-    const holds = `metrics of the contacted broker at ${new Date().toISOString()}`
-    add(`metrics-${page}.txt`, holds, await fetchPart(remote, '/metrics'))
+    const description = `metrics of the contacted broker at ${new Date().toISOString()}`
+    add(`metrics-${page}.txt`, description, await fetchPart(remote, '/metrics'))
   }
   add('doctor.json', 'naru doctor results for this host', JSON.stringify(await runDiagnostics(options), null, 2))
   await Bun.Archive.write(output, { 'contents.txt': list, ...files }, { compress: 'gzip' })
@@ -173,9 +173,9 @@ function brokerParts(broker: number, from: string): BundlePart[] {
  * Fetches one part of the bundle. If the request fails, returns the error message instead, because it may help the
  * diagnosis. The message is formatted so that `NameHasher` can hash it.
  */
-async function fetchPart(remote: ApiClient, path: string, cut = (text: string) => text): Promise<string> {
+async function fetchPart(remote: ApiClient, path: string, shorten = (text: string) => text): Promise<string> {
   try {
-    return cut(await (await remote.send(path, { method: 'GET' })).text())
+    return shorten(await (await remote.send(path, { method: 'GET' })).text())
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
     const failed = JSON.stringify(error.message)

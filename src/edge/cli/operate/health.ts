@@ -2,7 +2,7 @@
 // findings, so that a script can continue only when the cluster is healthy.
 
 import { escapeControlChars } from '../../../core/base/index.ts'
-import type { FindingView, HealthReportView } from '../../wire/index.ts'
+import type { HealthFindingView, HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import type { AddRemoteSubcommand } from '../remote-command.ts'
@@ -94,7 +94,7 @@ export function formatHealthReport({ status, findings, causes }: HealthReportVie
   return `${status}\n${(causes ?? findings).map(formatCause).join('')}`
 }
 
-function formatCause(cause: FindingView & { readonly related?: readonly FindingView[] }): string {
+function formatCause(cause: HealthFindingView & { readonly related?: readonly HealthFindingView[] }): string {
   const { severity, what, since, doNext, code, related = [] } = cause
   const from = since === undefined ? '' : `since ${since.slice(0, 19)}Z `
   const effects = related.map((finding) => `  - ${finding.what}\n`).join('')

@@ -126,10 +126,10 @@ export function runDataDirectoryChecks(folder: string): DoctorCheck[] {
 }
 
 function checkDataDirectory(folder: string): DoctorCheck[] {
-  const fault = checkFolderAccess(folder)
+  const error = checkFolderAccess(folder)
   const check = 'data folder'
-  if (fault !== null) {
-    return [{ state: 'fail', check, found: fault, want: 'writable', fix: `sudo chown "$(id -u)" ${folder}` }]
+  if (error !== null) {
+    return [{ state: 'fail', check, found: error, want: 'writable', fix: `sudo chown "$(id -u)" ${folder}` }]
   }
   const { type, bavail, bsize } = fs.statfsSync(folder)
   const freeBytes = bavail * bsize

@@ -4,7 +4,7 @@
 // lost in the pipe are redelivered. On SIGINT, on completion or when the reader exits, the command commits the records
 // that were read and leaves the group, so that its partitions are reassigned immediately.
 
-import { type OutputPipe, inspectOutputPipe } from '../../host/index.ts'
+import { type OutputPipeStatus, inspectOutputPipe } from '../../host/index.ts'
 import { tryPrint, onStdoutClosed, escapeRecordsForTerminal, warnIfBlockedByTransaction } from '../output.ts'
 import { BrokerResponseError, type ApiClient } from '../api-client.ts'
 
@@ -61,7 +61,7 @@ class ConsumingMember {
   readonly #signal: AbortSignal
   readonly #path: string
   /** The output pipe, or null if standard output is a file or terminal, in which case written records count as read. */
-  readonly #pipe: OutputPipe | null = inspectOutputPipe(STANDARD_OUTPUT)
+  readonly #pipe: OutputPipeStatus | null = inspectOutputPipe(STANDARD_OUTPUT)
   /** Cursor after the records that were read but may not be committed yet. Empty if there are none. */
   #cursor = ''
   /**

@@ -75,22 +75,22 @@ async function dump(path: string, options: { records?: boolean; json?: boolean }
   const size = fstatSync(file).size
   let batches = 0
   let records = 0
-  let faults = 0
+  let errorCount = 0
   for (const batch of readBatches(file, size, options.records === true)) {
     batches++
     records += batch.records
-    if (batch.fault !== null) faults++
+    if (batch.fault !== null) errorCount++
     await print(options.json === true ? `${JSON.stringify(batch)}\n` : formatBatch(batch))
     if (!isTerminal) progress.show(() => `${formatBytes(batch.position)} of ${formatBytes(size)}`)
   }
   progress.end()
   closeSync(file)
   if (options.json !== true) {
-    await print(`${batches} batches, ${records} records, ${formatBytes(size)}, ${faults} errors\n`)
+    await print(`${batches} batches, ${records} records, ${formatBytes(size)}, ${errorCount} errors\n`)
   } else if (batches === 0) {
     await printJson({ batches: 0 })
   }
-  if (faults > 0) process.exitCode = 1
+  if (errorCount > 0) process.exitCode = 1
 }
 
 /**
@@ -104,19 +104,19 @@ function* readBatches(file: number, size: number, withRecords: boolean): Iterabl
     const filled = readSync(file, window, 0, WINDOW_BYTES, position)
     let at = 0
     while (at < filled) {
-      const fault = validateStoredBatch(window, at, filled, hostCodec)
+      const error = validateStoredBatch(window, at, filled, hostCodec)
       // A batch truncated by the buffer is read again from its start. A batch truncated by the end of the file is
       // corrupt.
-      if (fault?.kind === 'cut' && at > 0 && position + filled < size) break
-      if (fault !== null && (fault.kind === 'cut' || fault.kind === 'structure')) {
-        yield describeUnreadableRange(position + at, size - position - at, `${fault.kind}: ${fault.detail}`)
+      if (error?.kind === 'cut' && at > 0 && position + filled < size) break
+      if (error !== null && (error.kind === 'cut' || error.kind === 'structure')) {
+        yield describeUnreadableRange(position + at, size - position - at, `${error.kind}: ${error.detail}`)
         return
       }
       yield describeBatch(
         window,
         at,
         position + at,
-        fault === null ? null : `${fault.kind}: ${fault.detail}`,
+        error === null ? null : `${error.kind}: ${error.detail}`,
         withRecords,
         reader,
       )

@@ -218,8 +218,8 @@ class ProduceRun {
   }
 
   /** Records a parse error. Only the first failure is reported, because later ones usually result from it. */
-  #recordParseError(fault: ReturnType<LineRecordParser['push']>): void {
-    if (fault !== null) this.#failure ??= bodyErrorToProblem(fault).detail
+  #recordParseError(error: ReturnType<LineRecordParser['push']>): void {
+    if (error !== null) this.#failure ??= bodyErrorToProblem(error).detail
   }
 
   #recordSendError(error: unknown): void {

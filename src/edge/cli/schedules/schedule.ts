@@ -88,8 +88,8 @@ export function addScheduleCommand(program: Command): void {
  * Calls the broker. With `--json`, parses the response losslessly so that numbers in record values keep their
  * precision.
  */
-function callBroker<Answer>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Answer> {
-  return new ApiClient(options).call<Answer>(method, path, body, options.json === true ? parseJsonLossless : JSON.parse)
+function callBroker<Result>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Result> {
+  return new ApiClient(options).call<Result>(method, path, body, options.json === true ? parseJsonLossless : JSON.parse)
 }
 
 /** Fetches pages of delayed records until `limit` is reached or the list ends. */

@@ -1,12 +1,12 @@
-// Selects the `Archive` implementation for the configured archive URL.
+// Selects the `ArchiveStorage` implementation for the configured archive URL.
 
 import { fileURLToPath } from 'node:url'
-import type { Archive } from '../../../core/ports/index.ts'
+import type { ArchiveStorage } from '../../../core/ports/index.ts'
 import { FolderArchive } from './folder-archive.ts'
 import { S3Archive, type S3Settings } from './s3-archive.ts'
 
 /** Opens a directory or S3 archive. edge/config.ts has already validated the settings. */
-export function openArchive(settings: S3Settings): Archive {
+export function openArchive(settings: S3Settings): ArchiveStorage {
   const { archive } = settings
   return archive.startsWith('file:') ? new FolderArchive(fileURLToPath(archive)) : new S3Archive(settings)
 }

@@ -5,8 +5,8 @@
 import * as fs from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { Budget } from '../../../core/base/index.ts'
-import { type Archive, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
+import { WeightedSemaphore } from '../../../core/base/index.ts'
+import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
 
 /** Only the broker's user may read archived records. */
 const FILE_MODE = 0o600
@@ -26,14 +26,14 @@ const TEMP_FOLDER = '.unfinished'
  */
 const ABANDONED_MS = 10 * 60_000
 
-export class FolderArchive implements Archive {
+export class FolderArchive implements ArchiveStorage {
   readonly address: string
   readonly #root: string
   /**
    * Allows one read at a time. Bun's thread pool may have only two threads, and log syncs must not wait for archive
    * reads.
    */
-  readonly #reads = new Budget('reads of the folder', 1)
+  readonly #reads = new WeightedSemaphore('reads of the folder', 1)
   #nextCleanupAtMs = 0
 
   constructor(root: string) {
@@ -45,7 +45,7 @@ export class FolderArchive implements Archive {
     return withArchiveErrors('write', name, async () => {
       const path = join(this.#root, name)
       const unfinished = join(this.#root, TEMP_FOLDER, crypto.randomUUID())
-      await makeFolder(dirname(unfinished))
+      await createFolder(dirname(unfinished))
       await this.#removeAbandonedFiles()
       try {
         const file = await fs.open(unfinished, 'w', FILE_MODE)
@@ -57,7 +57,7 @@ export class FolderArchive implements Archive {
         } finally {
           await file.close()
         }
-        await makeFolder(dirname(path))
+        await createFolder(dirname(path))
         await fs.rename(unfinished, path)
       } catch (error) {
         await fs.rm(unfinished, { force: true }).catch(() => {})
@@ -141,11 +141,11 @@ export class FolderArchive implements Archive {
 }
 
 /** Creates a directory and its parents. All new directory entries are durable when this resolves. */
-async function makeFolder(folder: string): Promise<void> {
+async function createFolder(folder: string): Promise<void> {
   const first = await fs.mkdir(folder, { recursive: true, mode: FOLDER_MODE })
   if (first === undefined) return
-  for (let made = folder; made !== dirname(first) && made !== dirname(made); made = dirname(made))
-    await syncFolder(dirname(made))
+  for (let created = folder; created !== dirname(first) && created !== dirname(created); created = dirname(created))
+    await syncFolder(dirname(created))
 }
 
 /** Removes a directory if it is empty. Resolves to whether it no longer exists. */

@@ -1,7 +1,7 @@
 // An archive in S3-compatible storage, using Bun's S3 client. Each call is one request that transfers at most one
 // object. Retries are left to the broker, which has the context of the call.
 
-import { type Archive, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
+import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
 import { readSecretFile } from '../secret-file.ts'
 
 const LIST_PAGE_SIZE = 1_000
@@ -45,7 +45,7 @@ const REJECTION_CODE_PREFIXES = [
   'InvalidObjectState',
 ]
 
-export class S3Archive implements Archive {
+export class S3Archive implements ArchiveStorage {
   readonly address: string
   readonly #settings: S3Settings
   readonly #bucket: string

@@ -5,7 +5,7 @@
 // Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
 // their deadlines, and many quick small requests would be rejected.
 
-import { Budget, limits } from '../../../core/base/index.ts'
+import { WeightedSemaphore, limits } from '../../../core/base/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 
@@ -24,7 +24,7 @@ export class BodyMemoryBudget {
   readonly bytesMax: number
   readonly smallBytesMax: number
   /** The budgets for small bodies and for all others. */
-  readonly budgets: readonly [small: Budget, large: Budget]
+  readonly budgets: readonly [small: WeightedSemaphore, large: WeightedSemaphore]
   readonly #deadlines: DeadlineList
 
   constructor(deadlines: DeadlineList, bytesMax: number = limits.PRODUCE_BYTES_MAX) {
@@ -32,7 +32,10 @@ export class BodyMemoryBudget {
     this.bytesMax = bytesMax
     const smallBytes = Math.floor(bytesMax * SMALL_SHARE)
     this.smallBytesMax = Math.min(SMALL_BODY_BYTES, smallBytes / SMALL_BODIES_MIN)
-    this.budgets = [new Budget('small bodies', smallBytes), new Budget('bodies', bytesMax - smallBytes)]
+    this.budgets = [
+      new WeightedSemaphore('small bodies', smallBytes),
+      new WeightedSemaphore('bodies', bytesMax - smallBytes),
+    ]
   }
 
   get usedBytes(): number {
@@ -56,14 +59,14 @@ export class BodyMemoryBudget {
    * must then release its reservation. A body larger than the entire budget is admitted when no other body holds
    * memory.
    */
-  acquire(budget: Budget, held: number, bytes: number): boolean | Promise<boolean> {
-    if (held > 0 ? budget.tryGrow(held, bytes) : budget.tryTake(bytes)) return true
-    const turn = held > 0 ? budget.waitToGrow(held, bytes) : budget.wait(bytes)
-    if (turn === null) return false
-    const deadline = new WaitDeadline(turn)
+  acquire(budget: WeightedSemaphore, acquired: number, bytes: number): boolean | Promise<boolean> {
+    if (acquired > 0 ? budget.tryGrow(acquired, bytes) : budget.tryTake(bytes)) return true
+    const waiter = acquired > 0 ? budget.waitToGrow(acquired, bytes) : budget.wait(bytes)
+    if (waiter === null) return false
+    const deadline = new WaitDeadline(waiter)
     this.#deadlines.add(deadline)
-    void turn.taken.then(() => this.#deadlines.delete(deadline))
-    return turn.taken
+    void waiter.taken.then(() => this.#deadlines.delete(deadline))
+    return waiter.taken
   }
 
   refusal(): Problem {
@@ -82,7 +85,7 @@ export class BodyMemoryBudget {
 /** The body memory that one request has reserved. */
 export class BodyMemoryReservation {
   readonly memory: BodyMemoryBudget
-  #budget: Budget
+  #budget: WeightedSemaphore
   #bytes = 0
 
   constructor(memory: BodyMemoryBudget) {
@@ -139,14 +142,14 @@ export class BodyMemoryReservation {
 
 /** Cancels a wait for body memory when it times out. */
 class WaitDeadline extends Deadline {
-  readonly #turn: ReturnType<Budget['wait']>
+  readonly #waiter: ReturnType<WeightedSemaphore['wait']>
 
-  constructor(turn: ReturnType<Budget['wait']>) {
+  constructor(waiter: ReturnType<WeightedSemaphore['wait']>) {
     super(performance.now() + MEMORY_WAIT_MS)
-    this.#turn = turn
+    this.#waiter = waiter
   }
 
   override expire(): void {
-    this.#turn.end()
+    this.#waiter.end()
   }
 }

@@ -61,15 +61,15 @@ export function parseQueryValues<Definition extends QueryDefinition>(
 }
 
 /** Defines an optional text parameter. `shape` only documents a format: the handler must validate the text. */
-export function textParameter(about: string, shape: z.ZodType = z.string()): ParameterDefinition<string | undefined> {
-  return { about, shape, parse: (query, name) => query.get(name) }
+export function textParameter(about: string, schema: z.ZodType = z.string()): ParameterDefinition<string | undefined> {
+  return { about, shape: schema, parse: (query, name) => query.get(name) }
 }
 
 /** Defines a text parameter that must be present and not empty. `shape` is used as in `textParameter`. */
-export function requiredTextParameter(about: string, shape: z.ZodType): ParameterDefinition<string> {
+export function requiredTextParameter(about: string, schema: z.ZodType): ParameterDefinition<string> {
   return {
     about,
-    shape,
+    shape: schema,
     isRequired: true,
     parse: (query, name) =>
       query.get(name) || new Problem('malformed', `The ${name} query parameter is required`, { parameter: name }),
@@ -84,26 +84,26 @@ export function flagParameter(about: string): ParameterDefinition<boolean> {
 /** Defines a non-negative integer parameter with the bounds of `shape`. */
 export function integerParameter<Default extends number | undefined = undefined>(
   about: string,
-  shape: z.ZodNumber,
+  schema: z.ZodNumber,
   defaultValue?: Default,
 ): ParameterDefinition<number | Default> {
-  const { minValue: min, maxValue: max } = shape
+  const { minValue: min, maxValue: max } = schema
   assert(min !== null && min >= 0 && max !== null, 'an integer parameter needs a non-negative minimum and a maximum')
   return {
     about,
-    shape: defaultValue === undefined ? shape : shape.default(defaultValue),
+    shape: defaultValue === undefined ? schema : schema.default(defaultValue),
     parse: (query, name) => query.integer(name, defaultValue as Default, min, max),
   }
 }
 
 /** Defines a duration parameter such as `30s`, whose parsed value is in milliseconds. Without a default, it is 0. */
 export function durationParameter(about: string, maxMs: number, defaultText?: string): ParameterDefinition<number> {
-  const shape = durationTextSchema(maxMs)
+  const schema = durationTextSchema(maxMs)
   const defaultMs = defaultText === undefined ? 0 : parseDurationMs(defaultText)
   assert(defaultMs !== null, 'the default of a duration parameter must be a valid duration')
   return {
     about,
-    shape: defaultText === undefined ? shape : shape.default(defaultText),
+    shape: defaultText === undefined ? schema : schema.default(defaultText),
     parse: (query, name) => query.duration(name, defaultMs, maxMs),
   }
 }
@@ -126,10 +126,10 @@ export function enumParameter<Choice extends string, Default extends Choice | un
   choices: readonly Choice[],
   defaultValue?: Default,
 ): ParameterDefinition<Choice | Default> {
-  const shape = z.enum<readonly string[]>(choices)
+  const schema = z.enum<readonly string[]>(choices)
   return {
     about,
-    shape: defaultValue === undefined ? shape : shape.default(defaultValue),
+    shape: defaultValue === undefined ? schema : schema.default(defaultValue),
     parse: (query, name) => query.oneOf(name, choices, defaultValue as Default),
   }
 }

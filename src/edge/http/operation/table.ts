@@ -4,8 +4,8 @@
 import type { z } from '@hono/zod-openapi'
 import type { Broker } from '../../../core/broker/index.ts'
 import type { LimitsView, ProblemCode } from '../../wire/index.ts'
-import type { Caller, RequestAuthenticator } from '../../auth/index.ts'
-import type { Connection, RequestHeaderMap } from '../call.ts'
+import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
+import type { ServerConnectionControls, RequestHeaderMap } from '../call.ts'
 import type { ProcessMonitor } from '../monitor.ts'
 import type { QueryParams } from '../query.ts'
 import type { RouteParams, RouteTarget, HttpMethod, RoutePermissions, RouteLabel } from '../address.ts'
@@ -20,20 +20,20 @@ export interface ControlPathDeps {
   readonly limits: LimitsView
   readonly monitor: ProcessMonitor
   /** Forwards a client's request to the broker at `address`. */
-  forwardToBroker(request: Request, caller: Caller, address: string): Promise<Response>
+  forwardToBroker(request: Request, caller: AuthenticatedCaller, address: string): Promise<Response>
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
 }
 
 export interface ControlRequestContext<Query = unknown> {
   readonly address: RouteParams
-  readonly caller: Caller
+  readonly caller: AuthenticatedCaller
   /** The query parameters. A handler that is wrapped in `withQuery` receives their parsed values. */
   readonly query: Query
   readonly headers: RequestHeaderMap
   readonly body: Uint8Array
   /** Used by long-polling operations to detect a disconnect and to disable the connection's idle timeout. */
   readonly request: Request
-  readonly connection: Connection | null
+  readonly connection: ServerConnectionControls | null
 }
 
 export interface QueryParameter {

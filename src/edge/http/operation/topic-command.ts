@@ -2,7 +2,7 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { TopicCommand, TopicImage } from '../../../core/cluster/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Problem, refusalToProblem, topicView } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'
 import type { ControlPathDeps } from './table.ts'
@@ -17,7 +17,7 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
  */
 export async function authorizeRecordCopyToTopics(
   { broker }: ControlPathDeps,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   topics: readonly string[],
 ): Promise<Problem | null> {
   const denied = caller.topicsRefusal('write', topics)

@@ -11,11 +11,11 @@ const STATES = ['empty', 'assigning', 'reconciling', 'stable'] as const
 
 export function registerGroupMetrics(registry: MetricsRegistry, broker: Broker): void {
   const { groups } = broker
-  const { lag, traffic } = groups
+  const { lag, metrics } = groups
   registry.beforeScrape(() => lag.measure())
-  registry.total('naru_group_rebalances_total', () => traffic.rebalances)
-  registry.total('naru_group_commits_total', () => traffic.commits)
-  registry.total('naru_group_fenced_total', () => traffic.fenced)
+  registry.total('naru_group_rebalances_total', () => metrics.rebalances)
+  registry.total('naru_group_commits_total', () => metrics.commits)
+  registry.total('naru_group_fenced_total', () => metrics.fenced)
   registry.gauges('naru_groups', () => groupsByState(groups))
   registry.gauge('naru_groups_lag_records', () => lag.totalRecords)
   registry.gauges('naru_group_lag_records', () =>

@@ -4,9 +4,9 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 
 export function registerScheduleMetrics(registry: MetricsRegistry, { schedules }: Broker): void {
-  const { traffic } = schedules
+  const { metrics } = schedules
   registry.gauge('naru_schedule_pending', () => schedules.count)
   registry.gauge('naru_schedule_overdue', () => schedules.dueCount)
-  registry.total('naru_schedule_delivered_total', () => traffic.delivered)
-  registry.total('naru_schedule_dropped_total', () => traffic.dropped)
+  registry.total('naru_schedule_delivered_total', () => metrics.delivered)
+  registry.total('naru_schedule_dropped_total', () => metrics.dropped)
 }

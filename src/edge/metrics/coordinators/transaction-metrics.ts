@@ -7,10 +7,10 @@ import type { MetricsRegistry } from '../registry.ts'
 const INCOMPLETE_STATES = ['open', 'committing', 'aborting'] as const
 
 export function registerTransactionMetrics(registry: MetricsRegistry, broker: Broker): void {
-  const { traffic } = broker.transactions
-  registry.total('naru_transaction_ends_total', () => traffic.commits, { how: 'commit' })
-  registry.total('naru_transaction_ends_total', () => traffic.aborts, { how: 'abort' })
-  registry.total('naru_transaction_ends_total', () => traffic.timeOuts, { how: 'time_out' })
+  const { metrics } = broker.transactions
+  registry.total('naru_transaction_ends_total', () => metrics.commits, { how: 'commit' })
+  registry.total('naru_transaction_ends_total', () => metrics.aborts, { how: 'abort' })
+  registry.total('naru_transaction_ends_total', () => metrics.timeOuts, { how: 'time_out' })
   const counts = new Map<string, number>()
   let oldestMs = 0
   // Computes both metrics in one pass, because a coordinator retains many completed transactions.

@@ -95,7 +95,7 @@ export class StatsHistory {
     }
     let before: number[] | null = null
     const next = (seconds: number): number[] => {
-      const { producedRecords, producedBytes, fetchedRecords, fetchedBytes } = broker.traffic.topic(name)
+      const { producedRecords, producedBytes, fetchedRecords, fetchedBytes } = broker.throughput.topic(name)
       const now = [producedRecords, producedBytes, fetchedRecords, fetchedBytes]
       const rates = now.map((total, i) => (before === null ? Number.NaN : (total - before[i]) / seconds))
       before = now

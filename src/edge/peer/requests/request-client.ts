@@ -30,8 +30,8 @@ export class ForwardedRequestClient {
   readonly #channel: ForwardingMessageSender
   readonly #pending = new PendingRequests<PendingRequest>(0)
 
-  constructor(lane: ForwardingMessageSender) {
-    this.#channel = lane
+  constructor(sender: ForwardingMessageSender) {
+    this.#channel = sender
   }
 
   /** Sends a request to broker `to`, like `fetch`. Rejects if the connection is lost before the response arrives. */

@@ -23,8 +23,8 @@ export class ForwardedRequestServer {
   /** The local HTTP handler. Null while this broker is starting. */
   handler: ((request: Request) => Response | Promise<Response>) | null = null
 
-  constructor(lane: ForwardingMessageSender) {
-    this.#channel = lane
+  constructor(sender: ForwardingMessageSender) {
+    this.#channel = sender
   }
 
   onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {

@@ -25,7 +25,7 @@ import {
   type PeerHello,
   type RequestedChannel,
   PeerHelloSchema,
-  type KnownPeer,
+  type KnownPeerAddress,
   LEGACY_PEER_PROTOCOL_VERSION,
   PEER_PROTOCOL_VERSION,
   type PeerIdentity,
@@ -52,7 +52,7 @@ export type HandshakeStep =
       kind: 'done'
       lane: RequestedChannel
       peer: PeerIdentity
-      peers: readonly KnownPeer[]
+      peers: readonly KnownPeerAddress[]
       text: string | null
       seal: FrameCipher | null
     }
@@ -74,7 +74,7 @@ export class DialerHandshake implements PeerHandshake {
    * authenticated with another accepted secret.
    */
   #secret: string
-  readonly #lane: RequestedChannel
+  readonly #channel: RequestedChannel
   #peer: PeerIdentity | null = null
   #isProven = false
   /** The challenge to which this dialer has responded. It is needed to verify the acceptor's proof. */
@@ -94,7 +94,7 @@ export class DialerHandshake implements PeerHandshake {
     this.#self = self
     this.#secrets = secrets
     this.#secret = secrets[0]
-    this.#lane = lane
+    this.#channel = lane
     const key = exchange === null ? {} : { key: exchange.publicKey }
     const versions = [PEER_PROTOCOL_VERSION, LEGACY_PEER_PROTOCOL_VERSION]
     this.hello = JSON.stringify({ kind: 'hello', versions, lane, ...self, nonce, ...key })
@@ -132,7 +132,7 @@ export class DialerHandshake implements PeerHandshake {
       if (this.#cipher === null) return refuse(PeerCloseCode.insecure, UNENCRYPTED_REASON)
     }
     const { clusterId } = this.#self
-    const isNew = clusterId === null && this.#lane === 'introduce'
+    const isNew = clusterId === null && this.#channel === 'introduce'
     if (!isNew && challenge.clusterId !== clusterId) {
       if (challenge.clusterId === null) return refuse(PeerCloseCode.empty, EMPTY_FOLDER)
       if (isClusterIdRecoveredFrom(challenge.clusterId, clusterId))
@@ -150,7 +150,7 @@ export class DialerHandshake implements PeerHandshake {
     const opened = this.#cipher === null ? text : decryptText(this.#cipher, text)
     const welcome = opened === null ? null : parseHandshakeMessage(PeerWelcomeSchema, opened)
     if (welcome === null) return refuse(PeerCloseCode.malformed, 'the handshake welcome is malformed')
-    return { kind: 'done', lane: this.#lane, peer, peers: welcome.peers, text: null, seal: this.#cipher }
+    return { kind: 'done', lane: this.#channel, peer, peers: welcome.peers, text: null, seal: this.#cipher }
   }
 }
 
@@ -167,7 +167,7 @@ export interface AcceptorHandshakeDeps {
   acceptsLegacyHandshake(): boolean
   /** Validates the identity of an authenticated dialer. Returns the reason for rejecting it, or null to accept it. */
   validateHello(hello: PeerHello): PeerCloseReason | null
-  peers(): readonly KnownPeer[]
+  peers(): readonly KnownPeerAddress[]
   /** Called when the dialer has proved the secret, before its identity is checked. */
   onProven?(hello: PeerHello): void
 }

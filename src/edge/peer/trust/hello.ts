@@ -31,7 +31,7 @@ export interface PeerIdentity {
   readonly seedsDigest?: string | undefined
 }
 
-export interface KnownPeer {
+export interface KnownPeerAddress {
   readonly nodeId: number
   readonly address: string
 }
@@ -94,9 +94,9 @@ export function isTlsOrLoopback(address: string): boolean {
 }
 
 /** Parses a JSON handshake message. Returns null if it is not valid JSON or does not match the schema. */
-export function parseHandshakeMessage<Shape extends z.ZodType>(shape: Shape, text: string): z.output<Shape> | null {
+export function parseHandshakeMessage<Schema extends z.ZodType>(schema: Schema, text: string): z.output<Schema> | null {
   try {
-    const parsed = shape.safeParse(JSON.parse(text))
+    const parsed = schema.safeParse(JSON.parse(text))
     return parsed.success ? parsed.data : null
   } catch {
     return null

@@ -54,10 +54,10 @@ export class ChunkCache {
     if (isOnlyReader || memoryBytes > CACHED_CHUNK_BYTES_MAX || this.#chunks.has(positionKey)) return
     this.#chunks.set(positionKey, cached)
     this.#bytes += memoryBytes
-    for (const [oldest, { chunk: unit }] of this.#chunks) {
+    for (const [oldest, { chunk }] of this.#chunks) {
       if (this.#bytes <= CACHE_BYTES_MAX) break
       this.#chunks.delete(oldest)
-      this.#bytes -= unit.memoryBytes
+      this.#bytes -= chunk.memoryBytes
     }
   }
 }

@@ -260,7 +260,7 @@ export class ChunkReader {
   }
 
   #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Borrowed<Uint8Array>): undefined {
-    const { topic, reader: place } = position
+    const { topic, reader } = position
     const { records, chunkBytesMax } = this.#drafts
     const { out, recordCount } = draft
     if (draft.topicId === null) {
@@ -272,7 +272,7 @@ export class ChunkReader {
     const written = records.write(out, bytes, {
       form: 'records',
       topic: null,
-      partition: place.partition,
+      partition: reader.partition,
       fromOffset: position.offset,
       untilOffset: position.untilOffset,
       recordsMax: Number.POSITIVE_INFINITY,
@@ -311,10 +311,10 @@ export class ChunkReader {
     out.text(recordsFrameSuffix(cursor, isCaughtUp))
     const frame = recordCount === 0 ? '' : decoder.decode(out.view())
     this.#drafts.release(draft)
-    const unit = new RecordChunk({ topic, sub: this.#sub, frame, recordsBytes, recordCount, cursor, isCaughtUp })
+    const chunk = new RecordChunk({ topic, sub: this.#sub, frame, recordsBytes, recordCount, cursor, isCaughtUp })
     if (recordCount > 0 && !draft.hasTtl)
-      this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk: unit, moves: this.#listAdvances() })
-    return unit
+      this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk, moves: this.#listAdvances() })
+    return chunk
   }
 
   /**
@@ -323,9 +323,9 @@ export class ChunkReader {
    */
   #listAdvances(): ChunkOffsetRange[] {
     const moves: ChunkOffsetRange[] = []
-    for (const [index, { reader: place, offset: to }] of this.positions.entries()) {
+    for (const [index, { reader, offset: to }] of this.positions.entries()) {
       const from = this.#previousOffsets[index] ?? 0
-      if (to > from) moves.push({ index, place, from, to })
+      if (to > from) moves.push({ index, place: reader, from, to })
     }
     return moves
   }
@@ -354,7 +354,7 @@ export class ChunkReader {
 function isSamePosition(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
   const same = isSamePartition(mine.reader, theirs.reader)
     ? theirs
-    : all.find(({ reader: place }) => isSamePartition(mine.reader, place))
+    : all.find(({ reader }) => isSamePartition(mine.reader, reader))
   return same !== undefined && same.offset === mine.offset && same.problem === null && mine.problem === null
 }
 
@@ -369,6 +369,6 @@ function isSamePartition(mine: PartitionReader, theirs: PartitionReader): boolea
  */
 function canApplyAdvance({ place: moved, from, to }: ChunkOffsetRange, position: FetchPosition | undefined): boolean {
   if (position === undefined || position.offset !== from || position.problem !== null) return false
-  const { reader: place } = position
-  return isSamePartition(moved, place) && !place.isRemoved && from >= place.startOffset && to <= place.highWatermark
+  const { reader } = position
+  return isSamePartition(moved, reader) && !reader.isRemoved && from >= reader.startOffset && to <= reader.highWatermark
 }

@@ -7,8 +7,8 @@ export class SharedFeedRegistry {
   readonly #feeds = new Map<string, SharedFeed>()
   readonly #yieldToEventLoop: () => Promise<void>
 
-  constructor(turn: () => Promise<void>) {
-    this.#yieldToEventLoop = turn
+  constructor(yieldToEventLoop: () => Promise<void>) {
+    this.#yieldToEventLoop = yieldToEventLoop
   }
 
   /** Number of active feeds. */

@@ -27,9 +27,9 @@ export class SharedFeed {
   #idleSignal: { promise: Promise<void>; resolve: () => void } | null = null
 
   /** `reader` must be caught up. The feed takes ownership of it. */
-  constructor(reader: ChunkReader, turn: () => Promise<void>, onEnd: (feed: SharedFeed) => void) {
+  constructor(reader: ChunkReader, yieldToEventLoop: () => Promise<void>, onEnd: (feed: SharedFeed) => void) {
     this.#reader = reader
-    this.#yieldToEventLoop = turn
+    this.#yieldToEventLoop = yieldToEventLoop
     this.#onEnd = onEnd
   }
 

@@ -63,11 +63,11 @@ export class AssignedPartitions {
     const assigned: AssignedPartitionOffset[] = []
     this.#partitions = new Map()
     for (const position of positions) {
-      const { topic, reader: place, offset } = position
-      const key = partitionKey(topic.id, place.partition)
+      const { topic, reader, offset } = position
+      const key = partitionKey(topic.id, reader.partition)
       const known = before.get(key)
       before.delete(key)
-      if (known === undefined) assigned.push({ topic: topic.name, partition: place.partition, nextOffset: offset })
+      if (known === undefined) assigned.push({ topic: topic.name, partition: reader.partition, nextOffset: offset })
       const progress = known ?? createProgress(key, position)
       progress.position = position
       // Do not report the skipped offsets twice. The client was notified when this member first read past them.
@@ -82,16 +82,16 @@ export class AssignedPartitions {
 
   /** Marks partitions as revoked, and returns those that were not already marked. */
   revoke(assignment: Assignment): MemberPartition[] {
-    const places: MemberPartition[] = []
+    const memberPartitions: MemberPartition[] = []
     for (const { topicId, partitions } of assignment) {
       for (const partition of partitions) {
         const progress = this.#partitions.get(partitionKey(topicId, partition))
         if (progress === undefined || progress.isRevoked) continue
         progress.isRevoked = true
-        places.push(toMemberPartition(progress))
+        memberPartitions.push(toMemberPartition(progress))
       }
     }
-    return places
+    return memberPartitions
   }
 
   /** Removes the revoked partitions after the client has released them. */
@@ -174,11 +174,11 @@ function hasUncommitted({ position, committedOffset, deliveredOffset }: Partitio
 }
 
 function createProgress(key: string, position: FetchPosition): PartitionProgress {
-  const { topic, reader: place, offset } = position
-  const places = { topicId: topic.id, topic: topic.name, partition: place.partition }
+  const { topic, reader, offset } = position
+  const partitions = { topicId: topic.id, topic: topic.name, partition: reader.partition }
   return {
     key,
-    ...places,
+    ...partitions,
     position,
     sentOffset: offset,
     deliveredOffset: offset,

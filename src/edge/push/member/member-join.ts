@@ -3,18 +3,18 @@
 import type { CallerIdentity, JoinCommand, GroupStartPolicy } from '../../../core/groups/index.ts'
 import type { SubscribeOp } from '../schemas/push-ops.ts'
 
-/** Builds the join command. `asker` identifies the principal that will own the member. */
+/** Builds the join command. `callerIdentity` identifies the principal that will own the member. */
 export function buildJoinCommand(
   op: SubscribeOp,
   group: string,
   member: string,
-  asker: CallerIdentity,
+  callerIdentity: CallerIdentity,
 ): Omit<JoinCommand, 'kind'> {
   const { topics, from, tags, delivery, assignor, sessionMs, pollMs, rebalanceMs, static: place } = op
   return {
     group,
     member,
-    ...asker,
+    ...callerIdentity,
     topics,
     // The operation has been validated, so `from` is `earliest`, `latest` or `none`.
     ...(from === undefined ? null : { from: from as GroupStartPolicy }),

@@ -186,9 +186,9 @@ export class PushQueueReceiver implements ActiveSubscription {
       'records',
     )
     for (const { partition, lease, leasedUntil, attempts } of parts) {
-      const shown = formatLeaseToken(lease, this.#holder)
+      const leaseToken = formatLeaseToken(lease, this.#holder)
       for (const offset of attempts.keys()) {
-        const text = formatReceipt({ partition, offset, lease: shown })
+        const text = formatReceipt({ partition, offset, lease: leaseToken })
         this.#unacknowledged.set(text, { receipt: { partition, offset, lease }, leasedUntil })
       }
     }

@@ -7,7 +7,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import {
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
@@ -390,7 +390,7 @@ interface SplitFrame {
  */
 function splitRecordsFromFrame(text: string): SplitFrame | null {
   const bytes = encoder.encode(text)
-  const words = createJsonWordView(bytes)
+  const words = createInt32ViewForJsonScan(bytes)
   const end = bytes.length
   let records: Uint8Array | null = null
   const others: string[] = []

@@ -1,11 +1,14 @@
 // Defines the permissions that each WebSocket operation requires, as the route table does for HTTP requests. An
 // operation without an entry is a compile error.
 
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { ClientOp } from '../schemas/push-ops.ts'
 import type { Problem } from '../../wire/index.ts'
 
-type OpAuthorizer<Name extends ClientOp['op']> = (caller: Caller, op: Extract<ClientOp, { op: Name }>) => Problem | null
+type OpAuthorizer<Name extends ClientOp['op']> = (
+  caller: AuthenticatedCaller,
+  op: Extract<ClientOp, { op: Name }>,
+) => Problem | null
 
 const alwaysAllow = (): null => null
 
@@ -34,6 +37,6 @@ const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
   produce: (caller, { topic }) => caller.topicsRefusal('write', [topic]),
 }
 
-export function authorizeClientOp(caller: Caller, op: ClientOp): Problem | null {
+export function authorizeClientOp(caller: AuthenticatedCaller, op: ClientOp): Problem | null {
   return caller.permissions.isFree ? null : (authorizers[op.op] as OpAuthorizer<ClientOp['op']>)(caller, op)
 }

@@ -2,7 +2,7 @@
 // credential with a newer one for the same principal without reconnecting.
 
 import { limits } from '../../../core/base/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { JoinCommand } from '../../../core/groups/index.ts'
 import { Problem } from '../../wire/index.ts'
 import type { SubscribeOp } from '../schemas/push-ops.ts'
@@ -11,17 +11,17 @@ import { encodeErrorMessage, encodeWelcomeMessage } from '../messages.ts'
 import { buildJoinCommand } from '../member/member-join.ts'
 import { PushQuotaThrottle } from '../quota-throttle.ts'
 
-export class SocketCaller {
+export class SocketAuthContext {
   readonly #context: PushContext
   /** Called when the caller's permissions may have changed, or when quota throttling ends. */
   readonly #onAccessChanged: () => void
   readonly #address: string
-  #current: Caller
+  #current: AuthenticatedCaller
   #unwatch: () => void
   #isEnded = false
   readonly #throttle: PushQuotaThrottle
 
-  constructor(context: PushContext, caller: Caller, address: string, onAccessChanged: () => void) {
+  constructor(context: PushContext, caller: AuthenticatedCaller, address: string, onAccessChanged: () => void) {
     this.#address = address
     this.#throttle = new PushQuotaThrottle(caller.allowance, context, onAccessChanged)
     this.#context = context
@@ -30,7 +30,7 @@ export class SocketCaller {
     this.#unwatch = context.gate.watch(caller, onAccessChanged)
   }
 
-  get current(): Caller {
+  get current(): AuthenticatedCaller {
     return this.#current
   }
 

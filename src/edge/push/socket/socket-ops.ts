@@ -5,7 +5,7 @@ import type { FetchStart } from '../../../core/contracts/index.ts'
 import { Problem, readCursor, parseStartParameter } from '../../wire/index.ts'
 import type { ReceiveOp, SubscribeOp } from '../schemas/push-ops.ts'
 import { SubscriptionCredit } from '../feed/credit.ts'
-import type { PushRequest } from '../open-subscription.ts'
+import type { PushSubscriptionRequest } from '../open-subscription.ts'
 import type { RecordChunk } from '../feed/chunk.ts'
 
 const EARLIEST: FetchStart = { kind: 'earliest' }
@@ -41,7 +41,7 @@ export function validateNewSubscription(
 }
 
 /** Converts a `subscribe` operation without a group to a read request. Returns an error if its fields conflict. */
-export function toPushRequest(op: SubscribeOp, nowMs: number): PushRequest | Problem {
+export function toPushSubscriptionRequest(op: SubscribeOp, nowMs: number): PushSubscriptionRequest | Problem {
   const { topics, partition = null } = op
   if (partition !== null && topics.length > 1) return Problem.at('/partition', 'can only be used with a single topic')
   const start = parseStartPosition(op, nowMs)

@@ -4,7 +4,7 @@
 import type { Broker } from '../../../core/broker/index.ts'
 import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../core/produce/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   type BodyValidationError,
   ByteWriter,
@@ -34,7 +34,7 @@ const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
  */
 export function handleSocketProduce(
   broker: Broker,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   op: ProduceOp,
   respond: (text: string) => void,
   onFailure: (error: unknown) => void,
@@ -46,8 +46,8 @@ export function handleSocketProduce(
   if (request instanceof Problem) return respond(encodeErrorMessage(op, request))
   if (broker.image.topicNamed(op.topic) === null) {
     const check = new RecordSizeCheckSink()
-    const fault = readJsonBody(op.records, check, broker.codec)
-    if (fault !== null) return handleBodyError(broker, op, request, fault, respond, onFailure)
+    const error = readJsonBody(op.records, check, broker.codec)
+    if (error !== null) return handleBodyError(broker, op, request, error, respond, onFailure)
     if (check.problem !== null) return respond(encodeErrorMessage({ id: op.id }, check.problem))
   }
   const opened = broker.openProduce(request)
@@ -57,7 +57,7 @@ export function handleSocketProduce(
 
 function toProduceRequest(
   broker: Broker,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   { topic, partition, acks, transaction: name, idempotencyKey, records }: ProduceOp,
 ): ProduceRequest | Problem {
   const { codec } = broker
@@ -98,14 +98,14 @@ function append(
 ): void | Promise<void> {
   const { id } = op
   if (!(session instanceof ProduceSession)) return respond(encodeErrorMessage({ id }, refusalToProblem(session)))
-  let fault: ReturnType<typeof readJsonBody> | undefined
+  let error: ReturnType<typeof readJsonBody> | undefined
   try {
-    fault = readJsonBody(op.records, session, broker.codec)
+    error = readJsonBody(op.records, session, broker.codec)
   } finally {
     // Abandon the session on an exception too, because retries with the same idempotency key wait for it to end.
-    if (fault !== null) session.abandon()
+    if (error !== null) session.abandon()
   }
-  if (fault !== null) return handleBodyError(broker, op, request, fault, respond, onFailure)
+  if (error !== null) return handleBodyError(broker, op, request, error, respond, onFailure)
   const taken = op.acks === '0' ? session.recordCount : null
   session.finish().then((outcome) => respond(encodeProduceOutcome(broker, id, outcome, taken)), onFailure)
 }
@@ -114,12 +114,12 @@ function handleBodyError(
   broker: Broker,
   op: ProduceOp,
   request: ProduceRequest,
-  fault: BodyValidationError,
+  error: BodyValidationError,
   respond: (text: string) => void,
   onFailure: (error: unknown) => void,
 ): void | Promise<void> {
-  if (fault.code === 'later') return produceDelayed(broker, op, request).then(respond, onFailure)
-  respond(encodeErrorMessage({ id: op.id }, bodyErrorToProblem({ ...fault, pointer: `/records${fault.pointer}` })))
+  if (error.code === 'later') return produceDelayed(broker, op, request).then(respond, onFailure)
+  respond(encodeErrorMessage({ id: op.id }, bodyErrorToProblem({ ...error, pointer: `/records${error.pointer}` })))
 }
 
 /** Schedules records that specify their own delivery time, and returns the response message. */
@@ -128,27 +128,27 @@ async function produceDelayed(
   { id, topic, records }: ProduceOp,
   request: ProduceRequest,
 ): Promise<string> {
-  const kept = await scheduleDelayedRecords(
+  const stored = await scheduleDelayedRecords(
     broker,
     request,
     null,
     records,
     (sink) => readJsonBody(records, sink, broker.codec) ?? 'records',
   )
-  if (kept instanceof Problem) return encodeErrorMessage({ id }, kept)
-  const created = kept.created ? ',"created":true' : ''
+  if (stored instanceof Problem) return encodeErrorMessage({ id }, stored)
+  const created = stored.created ? ',"created":true' : ''
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic}"${created}`
   const out = new ByteWriter()
-  writeScheduledResponse(out, `${head},"count":${kept.count}${kept.replayed ? ',"replayed":true' : ''}`, kept)
+  writeScheduledResponse(out, `${head},"count":${stored.count}${stored.replayed ? ',"replayed":true' : ''}`, stored)
   return new TextDecoder().decode(out.view())
 }
 
 function encodeProduceOutcome(broker: Broker, id: string, outcome: ProduceOutcome, taken: number | null): string {
   const { refusal, topic, created, replayed } = outcome
   if (refusal !== null) {
-    const kept = refusal.kind === 'key-conflict' ? 0 : outcome.count
+    const stored = refusal.kind === 'key-conflict' ? 0 : outcome.count
     const first = { record: outcome.firstUnaccepted, line: null }
-    return encodeErrorMessage({ id }, partialProduceProblem(broker, refusalToProblem(refusal), outcome, kept, first))
+    return encodeErrorMessage({ id }, partialProduceProblem(broker, refusalToProblem(refusal), outcome, stored, first))
   }
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic.name}"${created ? ',"created":true' : ''}`
   if (taken !== null) return `${head},"count":${taken}}`

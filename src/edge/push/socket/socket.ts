@@ -8,7 +8,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { JoinCommand } from '../../../core/groups/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   type ClientOp,
   parseClientOp,
@@ -18,7 +18,7 @@ import {
   type SubscribeOp,
 } from '../schemas/push-ops.ts'
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../wire/index.ts'
-import { openPushSession, type PushRequest, createSubscription } from '../open-subscription.ts'
+import { openPushSession, type PushSubscriptionRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 import type { ChunkOffsetReset } from '../feed/chunk-reader.ts'
 import type { RecordChunk } from '../feed/chunk.ts'
@@ -39,24 +39,24 @@ import {
 import type { PushContext } from '../context.ts'
 import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiver.ts'
 import { SocketSendQueue, type RawClientSocket } from './outbox.ts'
-import type { SlowReader } from '../slow-readers.ts'
-import { SocketCaller } from './socket-caller.ts'
+import type { SlowConsumerConnection } from '../slow-readers.ts'
+import { SocketAuthContext } from './socket-caller.ts'
 import { authorizeClientOp } from './op-authorization.ts'
 import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
 import {
   createInitialCredit,
   unknownMemberSubscriptionError,
   unknownSubscriptionError,
-  toPushRequest,
+  toPushSubscriptionRequest,
   validateNewSubscription,
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
 import { handleSocketProduce } from './socket-produce.ts'
 
-export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowReader {
+export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection {
   readonly transport = 'ws'
   readonly #context: PushContext
-  readonly #caller: SocketCaller
+  readonly #caller: SocketAuthContext
   readonly #raw: RawClientSocket
   readonly #sendQueue: SocketSendQueue
   readonly #subscriptions = new Map<string, ActiveSubscription>()
@@ -76,9 +76,9 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #stalledAtMs = 0
   #stalledBytes = 0
 
-  constructor(context: PushContext, caller: Caller, raw: RawClientSocket) {
+  constructor(context: PushContext, caller: AuthenticatedCaller, raw: RawClientSocket) {
     this.#context = context
-    this.#caller = new SocketCaller(context, caller, raw.remoteAddress, () => this.reauthorize())
+    this.#caller = new SocketAuthContext(context, caller, raw.remoteAddress, () => this.reauthorize())
     this.#raw = raw
     this.#sendQueue = new SocketSendQueue(
       raw,
@@ -263,7 +263,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     switch (op.op) {
       case 'hello':
         if (op.token === undefined) return this.#send(this.#caller.welcome())
-        return this.#caller.reauthenticate(op.id ?? null, op.token).then((answer) => this.#send(answer))
+        return this.#caller.reauthenticate(op.id ?? null, op.token).then((response) => this.#send(response))
       case 'ping':
         return this.#send(encodeReplyMessage('pong', op.id))
       case 'subscribe':
@@ -280,20 +280,20 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
         return this.#receive(op)
       case 'produce': {
         this.#beginOperation(bytes)
-        const answer = (text: string): void => {
+        const response = (text: string): void => {
           this.#send(text)
           this.#endOperation(bytes)
         }
         const fail = (error: unknown): void => {
           this.#context.onFailure(error)
-          answer(
+          response(
             encodeErrorMessage(
               op,
               new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'),
             ),
           )
         }
-        return handleSocketProduce(this.#context.broker, this.#caller.current, op, answer, fail)?.catch(fail)
+        return handleSocketProduce(this.#context.broker, this.#caller.current, op, response, fail)?.catch(fail)
       }
       default:
         return this.#settle(op)
@@ -303,12 +303,19 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   async #subscribe(op: SubscribeOp): Promise<void> {
     const { id, group, member } = op
     if (group !== undefined && member !== undefined) return this.#join(op, this.#caller.buildJoin(op, group, member))
-    const request = validateNewSubscription(op, this.#subscriptions) ?? toPushRequest(op, this.#context.broker.nowMs())
+    const request =
+      validateNewSubscription(op, this.#subscriptions) ?? toPushSubscriptionRequest(op, this.#context.broker.nowMs())
     const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
     if (opened instanceof Problem) return this.#send(encodeErrorMessage({ id }, opened))
     if (this.#isClosed) return opened.session.close()
     const credit = createInitialCredit(op)
-    const subscription = createSubscription(this.#context, this, { name: id, credit }, request as PushRequest, opened)
+    const subscription = createSubscription(
+      this.#context,
+      this,
+      { name: id, credit },
+      request as PushSubscriptionRequest,
+      opened,
+    )
     this.#add(subscription, op)
     this.#send(encodeSubscribedMessage(id, fetchSessionCursor(opened.session), servingBrokerIds(opened.session)))
     for (const reset of opened.resets) this.sendReset(subscription, reset)
@@ -317,8 +324,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   /** Joins a consumer group. If another socket has the same member name, it is fenced after the join succeeds. */
   async #join(op: SubscribeOp, join: Omit<JoinCommand, 'kind'>): Promise<void> {
-    const fault = validateNewSubscription(op, this.#subscriptions)
-    if (fault !== null) return this.#send(encodeErrorMessage({ id: op.id }, fault))
+    const error = validateNewSubscription(op, this.#subscriptions)
+    if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
     const { members } = this.#context
     const member = new PushGroupMember(
       op.id,
@@ -342,8 +349,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   #receive(op: ReceiveOp): void {
     const receiving = new PushQueueReceiver(op, this.#context, this, this.#caller.current)
-    const fault = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
-    if (fault !== null) return this.#send(encodeErrorMessage({ id: op.id }, fault))
+    const error = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
+    if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
     this.#add(receiving, op)
     this.#send(encodeReplyMessage('ok', op.id))
     receiving.resume()
@@ -389,13 +396,13 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   #respondWhenDone(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>): void {
     this.#beginOperation(0)
-    const answer = (problem: Problem | null): void => {
+    const response = (problem: Problem | null): void => {
       this.#send(problem === null ? encodeReplyMessage('ok', op.id) : encodeErrorMessage(op, problem))
       this.#endOperation(0)
     }
-    done.then(answer, (error: unknown) => {
+    done.then(response, (error: unknown) => {
       this.#context.onFailure(error)
-      answer(new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'))
+      response(new Problem('internal', 'An unexpected error occurred. See the broker log for details.', {}, 'unknown'))
     })
   }
 

@@ -43,8 +43,8 @@ const EVENT_STREAM_DESCRIPTION =
 
 export function generateAsyncApiDocument(): string {
   const { ClientOps, ServerMessage, Event, ...schemas } = componentSchemas()
-  const said = buildMessages(ClientOps, 'op', clientMessageDocs(), Object.keys(clientOpSchemas))
-  const heard = buildMessages(ServerMessage, 'op', brokerMessageDocs())
+  const clientMessages = buildMessages(ClientOps, 'op', clientMessageDocs(), Object.keys(clientOpSchemas))
+  const brokerMessages = buildMessages(ServerMessage, 'op', brokerMessageDocs())
   const events = buildMessages(Event, 'type', streamEventDocs())
   const document = {
     asyncapi: '3.0.0',
@@ -68,13 +68,13 @@ export function generateAsyncApiDocument(): string {
         '/v1/ws',
         'socket',
         `Messages from the client to the broker.\n\n${WEBSOCKET_PROTOCOL_DESCRIPTION}`,
-        said,
+        clientMessages,
       ),
       heard: channel(
         '/v1/ws',
         'socket',
         `Messages from the broker to the client.\n\n${WEBSOCKET_PROTOCOL_DESCRIPTION}`,
-        heard,
+        brokerMessages,
       ),
       topicEvents: {
         ...channel('/v1/topics/{topic}/records/stream', 'http', EVENT_STREAM_DESCRIPTION, events),
@@ -124,12 +124,12 @@ export function generateAsyncApiDocument(): string {
  */
 function componentSchemas(): Record<string, Schema> {
   const app = new OpenAPIHono()
-  for (const [name, shape] of Object.entries({
+  for (const [name, schema] of Object.entries({
     ClientOps: z.union(Object.values(clientOpSchemas)),
     ServerMessage: ServerMessageSchema,
     Event: ServerSentEventSchema,
   }))
-    app.openAPIRegistry.register(name, shape)
+    app.openAPIRegistry.register(name, schema)
   const { components } = app.getOpenAPI31Document({ openapi: '3.1.0', info: { title: '', version: '' } })
   return components!.schemas as Record<string, Schema>
 }

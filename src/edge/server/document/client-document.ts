@@ -48,11 +48,11 @@ export function generateClientOpenApiDocument(fullText: string): string {
   const simple = new SchemaSimplifier(schemas)
   const paths: Record<string, Json> = {}
   for (const [path, operations] of Object.entries(full.paths)) {
-    const kept = Object.entries(operations).flatMap(([method, operation]) => {
-      const made = METHODS.has(method) ? simplifyOperation(operation as Json, simple) : null
-      return made === null ? [] : [[method, made] as const]
+    const retained = Object.entries(operations).flatMap(([method, operation]) => {
+      const simplified = METHODS.has(method) ? simplifyOperation(operation as Json, simple) : null
+      return simplified === null ? [] : [[method, simplified] as const]
     })
-    if (kept.length > 0) paths[path] = Object.fromEntries(kept)
+    if (retained.length > 0) paths[path] = Object.fromEntries(retained)
   }
   const used: Record<string, Json> = {}
   const use = (part: unknown): void => {
@@ -236,11 +236,11 @@ function convertNullable(schema: Json): Json {
   const { type, enum: values, ...rest } = schema as { type?: string | string[]; enum?: unknown[] }
   const types = Array.isArray(type) ? type.filter((one) => one !== 'null') : type === undefined ? [] : [type]
   const isNullable = Array.isArray(type) && types.length < type.length
-  const kept = values?.filter((value) => value !== null && value !== true)
+  const retained = values?.filter((value) => value !== null && value !== true)
   return {
     ...(types.length === 1 && typeWithFormat(types[0])),
     ...rest,
-    ...(kept !== undefined && kept.length > 0 && { enum: kept }),
+    ...(retained !== undefined && retained.length > 0 && { enum: retained }),
     ...(isNullable && { nullable: true }),
   }
 }

@@ -1,13 +1,20 @@
 // Serves /docs/runbooks, with one page for each alert and health finding, written for the on-call operator. The texts
 // come from the catalogue of health findings.
 
-import { FINDING_CATALOGUE, type FindingKind, TREND_CATALOGUE } from '../../../core/health/index.ts'
+import {
+  HEALTH_FINDING_CATALOGUE,
+  type HealthFindingDefinition,
+  METRIC_ALERT_CATALOGUE,
+} from '../../../core/health/index.ts'
 import { manualPageResponse } from '../../console/index.ts'
 
 const ROOT = '/docs/runbooks'
 const PLACEHOLDER_NOTE =
   'Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
-const kinds: Readonly<Record<string, FindingKind>> = { ...FINDING_CATALOGUE, ...TREND_CATALOGUE }
+const kinds: Readonly<Record<string, HealthFindingDefinition>> = {
+  ...HEALTH_FINDING_CATALOGUE,
+  ...METRIC_ALERT_CATALOGUE,
+}
 
 export const runbookPaths: readonly string[] = [ROOT, ...Object.keys(kinds).map((code) => `${ROOT}/${code}`)]
 
@@ -29,13 +36,13 @@ function listPage(): Response {
   )
 }
 
-function runbookPage(code: string, { severity, means, doNext, prevent }: FindingKind): Response {
+function runbookPage(code: string, { severity, means, doNext, prevent }: HealthFindingDefinition): Response {
   const parts = [
     ['Meaning and impact', means],
     ['How to fix it', /[A-Z]{5}/.test(doNext) ? `${doNext} ${PLACEHOLDER_NOTE}` : doNext],
     ['How to prevent it', prevent],
   ]
-  const text = parts.map(([title, said]) => `<h2>${title}</h2><p>${renderInlineCode(said)}</p>`).join('')
+  const text = parts.map(([title, paragraph]) => `<h2>${title}</h2><p>${renderInlineCode(paragraph)}</p>`).join('')
   return page(`${ROOT}/${code}`, code, `<p>${severity} · <a href="../runbooks">All runbooks</a></p>${text}`)
 }
 

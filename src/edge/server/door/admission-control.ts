@@ -91,13 +91,13 @@ export class AdmissionController {
     const { status } = response
     const isRefused = DENIAL_STATUSES.has(status)
     if (!isRefused && !(request.method !== 'GET' && status < 400 && isAudited(found))) return
-    const made = response.headers.get('location')
+    const location = response.headers.get('location')
     const requestId = response.headers.get(REQUEST_ID_HEADER)
     const audited = {
       principal: caller.principal,
       address: clientAddressOf({ request, connection }),
       action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
-      resource: { ...resourceOf(found), ...(made !== null && { made }) },
+      resource: { ...resourceOf(found), ...(location !== null && { made: location }) },
       status,
       ...(code !== null && { code }),
       ...(requestId !== null && { requestId }),

@@ -2,20 +2,20 @@
 // read or any resource is looked up. An unauthorized caller therefore cannot distinguish a missing resource from a
 // forbidden one.
 
-import type { Caller, RequestAuthenticator } from '../../auth/index.ts'
+import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import {
   type RouteParams,
   type RequiredPermission,
   FORWARDED_HEADER,
   QueryParams,
-  type Connection,
+  type ServerConnectionControls,
   type RequestHeaderMap,
 } from '../../http/index.ts'
 import type { RouteMatch } from '../route.ts'
 
 export interface AdmissionResult {
-  readonly caller: Caller
+  readonly caller: AuthenticatedCaller
   /** The authorization error, or null if the request is allowed. */
   readonly denied: Problem | null
 }
@@ -29,7 +29,7 @@ export interface AuthRequestInfo {
   readonly headers: RequestHeaderMap
   readonly ticket: string | null
   readonly request: Request
-  readonly connection: Connection | null
+  readonly connection: ServerConnectionControls | null
 }
 
 export function authorizeRequest(
@@ -89,7 +89,7 @@ export function removeTicketParam(queryText: string): string {
 function authenticate(
   gate: RequestAuthenticator,
   { method, path, queryText, headers, ticket }: AuthRequestInfo,
-): Caller | Problem {
+): AuthenticatedCaller | Problem {
   const signature = headers[FORWARDED_HEADER]
   if (signature !== undefined) {
     return gate.authenticateForwarded(signature, { method, target: queryText === '' ? path : `${path}?${queryText}` })
@@ -141,7 +141,7 @@ const BEARER = 'bearer.'
 const CLUSTER = { cluster: true } as const
 
 function checkPermission(
-  caller: Caller,
+  caller: AuthenticatedCaller,
   need: RequiredPermission,
   { topic, group, queue }: RouteParams,
   queryText: string,

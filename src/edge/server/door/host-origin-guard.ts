@@ -40,10 +40,10 @@ export class HostOriginGuard {
   /** Checks the Host and Origin of a client request. Returns null if the request is allowed. */
   checkRequest(request: Request, headers: RequestHeaderMap): Problem | null {
     const { host, origin } = headers
-    const verdict = this.#hosts.classify(host)
-    if (verdict === 'malformed') return hostProblem(host!, verdict)
-    if (verdict === 'foreign' && !isProbe(request.url) && !this.#needsCredential(headers))
-      return hostProblem(host!, verdict)
+    const result = this.#hosts.classify(host)
+    if (result === 'malformed') return hostProblem(host!, result)
+    if (result === 'foreign' && !isProbe(request.url) && !this.#needsCredential(headers))
+      return hostProblem(host!, result)
     if (origin !== undefined) return this.#isOriginAllowed(request, headers, origin) ? null : forbiddenOriginProblem()
     const site = headers['sec-fetch-site']
     return site === undefined || this.#isAllowedWithoutOrigin(request, headers, site) ? null : forbiddenOriginProblem()
@@ -84,9 +84,9 @@ export class HostOriginGuard {
   }
 }
 
-function hostProblem(host: string, verdict: 'foreign' | 'malformed'): Problem {
+function hostProblem(host: string, result: 'foreign' | 'malformed'): Problem {
   const close = { connection: 'close' }
-  if (verdict === 'malformed')
+  if (result === 'malformed')
     return new Problem(
       'malformed',
       'The request must have exactly one Host header with a valid host name',

@@ -29,12 +29,12 @@ export type PeerRequestSender = (url: URL, init: RequestInit) => Promise<Respons
 
 export interface ForwardedRequestDeps {
   readonly bodies: RequestBodyReader
-  readonly room: BodyMemoryBudget
+  readonly bodyMemory: BodyMemoryBudget
   readonly deadlines: DeadlineList
   readonly gate: RequestAuthenticator
   /** Returns the client certificate to present to other brokers and the settings for verifying theirs. */
   readonly tlsOfClient: (() => Bun.TLSOptions | undefined) | undefined
-  readonly askPeer: PeerRequestSender | undefined
+  readonly sendPeerRequest: PeerRequestSender | undefined
 }
 
 /** Error codes that can only occur before any byte of the request is sent. */
@@ -110,7 +110,7 @@ export class ForwardedRequest extends Deadline {
   /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
     const { request, headers } = this.#call
-    const share = this.#context.room.reserve()
+    const share = this.#context.bodyMemory.reserve()
     let hasResponse = false
     try {
       const body = await this.#readBody(share)
@@ -193,10 +193,10 @@ export class ForwardedRequest extends Deadline {
     for (const name of [...STRIPPED_REQUEST_HEADERS, ...ofConnection]) headers.delete(name)
     const url = new URL(path, this.#address)
     url.search = queryText
-    const passed = { method: request.method, target: url.pathname + url.search }
+    const target = { method: request.method, target: url.pathname + url.search }
     headers.set(
       FORWARDED_HEADER,
-      this.#call.headers[FORWARDED_HEADER] ?? this.#context.gate.signForwarded(caller, passed),
+      this.#call.headers[FORWARDED_HEADER] ?? this.#context.gate.signForwarded(caller, target),
     )
     const { span } = this.#call
     if (span !== null) {
@@ -219,7 +219,7 @@ export class ForwardedRequest extends Deadline {
       timeout: false,
       ...(tls && { tls }),
     }
-    return this.#context.askPeer?.(url, init as RequestInit) ?? fetch(url, init as RequestInit)
+    return this.#context.sendPeerRequest?.(url, init as RequestInit) ?? fetch(url, init as RequestInit)
   }
 
   #relayResponse(response: Response, onEnd: () => void): Response {

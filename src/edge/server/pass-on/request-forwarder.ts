@@ -5,7 +5,7 @@
 // is forwarded at most once: a broker that receives a forwarded request and is not the leader returns an error.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import type { Caller } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { Problem, refusalToProblem } from '../../wire/index.ts'
 import {
   type RouteParams,
@@ -88,10 +88,10 @@ export class RequestForwarder {
     let localCall = call
     if (route.createsTopic === true && broker.autoCreates && !this.#hasTopics(topics)) {
       // If the topic is rejected for another reason, the produce handler reports the error.
-      const made = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
-      if (made.kind === 'no-controller' || made.kind === 'unknown-outcome')
-        return problemResponse(refusalToProblem(made))
-      if (made.kind === 'created')
+      const created = await broker.submit({ kind: 'create-topic', name: address.topic, isAuto: true })
+      if (created.kind === 'no-controller' || created.kind === 'unknown-outcome')
+        return problemResponse(refusalToProblem(created))
+      if (created.kind === 'created')
         localCall = { ...call, headers: { ...call.headers, [FORWARDED_HEADER]: FORWARDED_HEADER_VALUE_TOPIC_CREATED } }
     }
     const other = broker.checkLocalLeadership(topics, address.partition)
@@ -174,7 +174,7 @@ export class RequestForwarder {
   /**
    * Sends a client's request to the broker at `address`. Used by handlers that merge the responses of several brokers.
    */
-  queryBroker(request: Request, caller: Caller, address: string): Promise<Response> {
+  queryBroker(request: Request, caller: AuthenticatedCaller, address: string): Promise<Response> {
     const { pathname, search } = new URL(request.url)
     const headers = request.headers.toJSON() as RequestHeaderMap
     // The forwarding signature identifies the caller, so the other broker does not need the ticket.

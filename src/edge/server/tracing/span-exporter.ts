@@ -2,7 +2,7 @@
 // up to a limit and sent in batches. Spans that exceed the buffer or that the collector does not accept in time are
 // dropped and counted.
 
-import type { Counter, Events, Meter } from '../../../core/ports/index.ts'
+import type { Counter, EventLogger, Meter } from '../../../core/ports/index.ts'
 
 const BUFFERED_SPANS_MAX = 2_048
 /** Maximum number of spans per export request. Serializing them takes one to two milliseconds. */
@@ -20,7 +20,7 @@ export interface SpanExporterOptions {
   readonly clusterId: string
   readonly nodeId: number
   readonly version: string
-  readonly events: Events
+  readonly events: EventLogger
   readonly meter: Meter
 }
 

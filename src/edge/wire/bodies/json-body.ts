@@ -3,7 +3,7 @@
 // atomicity must discard them.
 
 import type { Codec } from '../../../core/ports/index.ts'
-import { createJsonWordView, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonString, skipJsonValue } from '../../../core/record/index.ts'
 import { jsonStringEquals, parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
@@ -34,10 +34,10 @@ class JsonBodyParser {
 
   constructor(bytes: Uint8Array, sink: RecordSink) {
     this.#bytes = bytes
-    this.#words = createJsonWordView(bytes)
+    this.#words = createInt32ViewForJsonScan(bytes)
     this.#sink = sink
     this.#envelope.setInput(bytes, this.#words)
-    this.#envelope.mayHoldBreaks = bytes.includes(0x0a) || bytes.includes(0x0d)
+    this.#envelope.mayContainLineBreaks = bytes.includes(0x0a) || bytes.includes(0x0d)
   }
 
   read(): BodyValidationError | null {
@@ -69,7 +69,7 @@ class JsonBodyParser {
   /** Parses a body that consists of a single record. */
   #readOne(at: number): BodyValidationError | null {
     const after = this.#envelope.read(at, this.#bytes.length)
-    if (after < 0) return this.#envelope.fault
+    if (after < 0) return this.#envelope.error
     return this.#envelope.emitTo(this.#sink, this.#bytes, at, after) ?? this.#validateEnd(after)
   }
 
@@ -98,9 +98,9 @@ class JsonBodyParser {
     if (at < end && bytes[at] === CLOSE_ARRAY) return this.#validateAfterArray(at + 1, prefix, 0)
     for (;;) {
       const after = envelope.read(at, end)
-      if (after < 0) return this.#recordError(envelope.fault!, prefix, count)
-      const fault = envelope.emitTo(this.#sink, bytes, at, after)
-      if (fault !== null) return this.#recordError(fault, prefix, count)
+      if (after < 0) return this.#recordError(envelope.error!, prefix, count)
+      const error = envelope.emitTo(this.#sink, bytes, at, after)
+      if (error !== null) return this.#recordError(error, prefix, count)
       count++
       at = skipJsonSpace(bytes, after, end)
       if (at === end) return jsonSyntaxError(bytes, 0, end, end, count)
@@ -138,9 +138,9 @@ class JsonBodyParser {
   }
 
   /** Adds the record index to a record's error, and makes its pointer relative to the body's root. */
-  #recordError(fault: BodyValidationError, prefix: string, count: number): BodyValidationError {
-    if (fault.code === 'malformed') return { ...fault, record: count }
-    return { ...fault, pointer: `${prefix}/${count}${fault.pointer}`, record: count }
+  #recordError(error: BodyValidationError, prefix: string, count: number): BodyValidationError {
+    if (error.code === 'malformed') return { ...error, record: count }
+    return { ...error, pointer: `${prefix}/${count}${error.pointer}`, record: count }
   }
 
   /** Returns the error for a body that is neither an object nor an array. */

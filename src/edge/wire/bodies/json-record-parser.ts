@@ -39,9 +39,9 @@ const DELAY_FIELDS = (1 << RecordField.delayMs) | (1 << RecordField.deliverAt) |
 export class JsonRecordParser {
   readonly record = new RecordFieldSpans()
   /** The error from the last failed `read`, with a pointer relative to the record. */
-  fault: BodyValidationError | null = null
+  error: BodyValidationError | null = null
   /** The caller may set this to false if the input has no line breaks, to skip scanning for them. */
-  mayHoldBreaks = true
+  mayContainLineBreaks = true
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   readonly #fields = new RecordFieldScanner()
@@ -86,9 +86,9 @@ export class JsonRecordParser {
         'delayed records are accepted only in a JSON body sent to POST /v1/topics/{topic}/records',
       )
     }
-    const later = this.#readDelayFields()
-    if ('code' in later) return later
-    sink.addDelayed(this.record, later)
+    const delay = this.#readDelayFields()
+    if ('code' in delay) return delay
+    sink.addDelayed(this.record, delay)
     return null
   }
 
@@ -122,11 +122,11 @@ export class JsonRecordParser {
     this.#fields.setInput(bytes, words, origin)
   }
 
-  /** Parses the record that starts at `at`. Returns the position after it, or -1 after setting `fault`. */
+  /** Parses the record that starts at `at`. Returns the position after it, or -1 after setting `error`. */
   read(at: number, end: number): number {
     const after = this.#fields.find(at, end)
     if (after < 0) {
-      this.fault = this.#fields.fault
+      this.error = this.#fields.error
       return -1
     }
     this.#scratch.length = 0
@@ -174,7 +174,7 @@ export class JsonRecordParser {
     record.value = bytes
     record.valueStart = start
     record.valueEnd = end
-    if (this.mayHoldBreaks) removeJsonLineBreaks(record, this.#scratch)
+    if (this.mayContainLineBreaks) removeJsonLineBreaks(record, this.#scratch)
   }
 
   #takeKey(): boolean {
@@ -189,8 +189,8 @@ export class JsonRecordParser {
       record.keyEnd = end - 1
     } else {
       const key = parseJsonStringSpan(bytes, start, end)
-      const fault = validateSurrogatePairs(key)
-      if (fault !== null) return this.#refuse('key', fault)
+      const error = validateSurrogatePairs(key)
+      if (error !== null) return this.#refuse('key', error)
       record.keyStart = this.#scratch.length
       this.#scratch.text(key)
       record.key = this.#scratch.bytes
@@ -211,7 +211,7 @@ export class JsonRecordParser {
 
   #checkKeyBytes(field: string): boolean {
     if (this.record.keyEnd - this.record.keyStart <= limits.KEY_BYTES_MAX) return true
-    this.fault = createBodyError('too-large', `/${field}`, `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
+    this.error = createBodyError('too-large', `/${field}`, `the key exceeds the limit of ${limits.KEY_BYTES_MAX} bytes`)
     return false
   }
 
@@ -244,7 +244,7 @@ export class JsonRecordParser {
       this.record.tags = tags
       return true
     }
-    this.fault = tags as BodyValidationError
+    this.error = tags as BodyValidationError
     return false
   }
 
@@ -254,16 +254,16 @@ export class JsonRecordParser {
       this.#fields.startOf(RecordField.timestamp),
       this.#fields.endOf(RecordField.timestamp),
     )
-    const fault = validateRecordTimestamp(ms)
-    if (fault !== null) return this.#refuse('timestamp', fault)
+    const error = validateRecordTimestamp(ms)
+    if (error !== null) return this.#refuse('timestamp', error)
     this.record.timestamp = ms
     return true
   }
 
   #takeTtl(): boolean {
     const ttlMs = numberAt(this.#bytes, this.#fields.startOf(RecordField.ttlMs), this.#fields.endOf(RecordField.ttlMs))
-    const fault = validateRecordTtl(ttlMs)
-    if (fault !== null) return this.#refuse('ttlMs', fault)
+    const error = validateRecordTtl(ttlMs)
+    if (error !== null) return this.#refuse('ttlMs', error)
     this.record.ttlMs = ttlMs
     return true
   }
@@ -271,8 +271,8 @@ export class JsonRecordParser {
   #takeHeaders(): boolean {
     const start = this.#fields.startOf(RecordField.headers)
     const end = this.#fields.endOf(RecordField.headers)
-    this.fault = readJsonRecordHeaders(this.#bytes, start, end, this.#words, this.record, this.#scratch)
-    return this.fault === null
+    this.error = readJsonRecordHeaders(this.#bytes, start, end, this.#words, this.record, this.#scratch)
+    return this.error === null
   }
 
   /** Decodes standard base64, with or without padding. Rejects whitespace, which the decoder would ignore. */
@@ -298,7 +298,7 @@ export class JsonRecordParser {
   }
 
   #refuse(field: string, message: string): false {
-    this.fault = createBodyError('invalid', `/${field}`, message)
+    this.error = createBodyError('invalid', `/${field}`, message)
     return false
   }
 }

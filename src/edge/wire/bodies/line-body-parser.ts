@@ -4,7 +4,7 @@
 // Lines are parsed in place, and only a line that spans chunks is copied. Subclasses interpret each line.
 
 import { limits } from '../../../core/base/index.ts'
-import { createJsonWordView } from '../../../core/record/index.ts'
+import { createInt32ViewForJsonScan } from '../../../core/record/index.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 
@@ -63,7 +63,7 @@ export abstract class LineBodyParser {
   #readChunk(bytes: Uint8Array, at: number): void {
     const completeEnd = bytes.lastIndexOf(LINE_FEED) + 1
     if (completeEnd > at) {
-      this.#readLines(bytes, createJsonWordView(bytes), at, completeEnd)
+      this.#readLines(bytes, createInt32ViewForJsonScan(bytes), at, completeEnd)
       if (this.#error !== null) return
       at = completeEnd
     }
@@ -73,7 +73,7 @@ export abstract class LineBodyParser {
   #readPartialLine(): void {
     const end = this.#partialLineBytes
     this.#partialLineBytes = 0
-    if (this.#error === null) this.#readLines(this.#partialLine, createJsonWordView(this.#partialLine), 0, end)
+    if (this.#error === null) this.#readLines(this.#partialLine, createInt32ViewForJsonScan(this.#partialLine), 0, end)
   }
 
   /** Parses the complete lines in `start…end`. */
@@ -84,9 +84,9 @@ export abstract class LineBodyParser {
       const lineFeed = bytes.indexOf(LINE_FEED, start)
       const lineEnd = lineFeed > start && bytes[lineFeed - 1] === CARRIAGE_RETURN ? lineFeed - 1 : lineFeed
       this.lineCount++
-      const fault = lineEnd - start > limits.LINE_BYTES_MAX ? tooLong() : this.readLine(start, lineEnd, prevalidate)
-      if (fault !== null) {
-        this.#refuse(fault)
+      const error = lineEnd - start > limits.LINE_BYTES_MAX ? tooLong() : this.readLine(start, lineEnd, prevalidate)
+      if (error !== null) {
+        this.#refuse(error)
         return
       }
       start = lineFeed + 1
@@ -95,24 +95,24 @@ export abstract class LineBodyParser {
 
   /** Appends to the incomplete line. A line that already exceeds the limit is rejected without waiting for its end. */
   #appendPartialLine(bytes: Uint8Array, start: number, end: number): void {
-    const keptBytes = this.#partialLineBytes + end - start
+    const bufferedBytes = this.#partialLineBytes + end - start
     // Allow two extra bytes for the line terminator.
-    if (keptBytes > limits.LINE_BYTES_MAX + 2) {
+    if (bufferedBytes > limits.LINE_BYTES_MAX + 2) {
       this.lineCount++
       this.#refuse(tooLong())
       return
     }
-    if (keptBytes > this.#partialLine.length) {
-      const wider = new Uint8Array(Math.max(this.#partialLine.length * 2, keptBytes))
+    if (bufferedBytes > this.#partialLine.length) {
+      const wider = new Uint8Array(Math.max(this.#partialLine.length * 2, bufferedBytes))
       wider.set(this.#partialLine.subarray(0, this.#partialLineBytes))
       this.#partialLine = wider
     }
     this.#partialLine.set(bytes.subarray(start, end), this.#partialLineBytes)
-    this.#partialLineBytes = keptBytes
+    this.#partialLineBytes = bufferedBytes
   }
 
-  #refuse(fault: BodyValidationError): void {
-    this.#error = { ...fault, line: this.lineCount, record: this.recordCount }
+  #refuse(error: BodyValidationError): void {
+    this.#error = { ...error, line: this.lineCount, record: this.recordCount }
   }
 }
 

@@ -53,7 +53,7 @@ export class NdjsonRecordParser extends LineBodyParser {
 
   protected override prevalidate(bytes: Uint8Array, start: number, end: number): boolean {
     const lines = bytes.subarray(start, end)
-    this.#envelope.mayHoldBreaks = lines.includes(CARRIAGE_RETURN)
+    this.#envelope.mayContainLineBreaks = lines.includes(CARRIAGE_RETURN)
     return this.#codec.isUtf8(lines)
   }
 
@@ -64,11 +64,11 @@ export class NdjsonRecordParser extends LineBodyParser {
     if (!isSound && !this.#codec.isUtf8(bytes.subarray(start, end))) return NOT_UTF8
     this.#envelope.setInput(bytes, this.#words, start)
     const after = this.#envelope.read(at, end)
-    if (after < 0) return this.#envelope.fault
+    if (after < 0) return this.#envelope.error
     if (skipJsonSpace(bytes, after, end) !== end) return createBodyError('malformed', '', NOT_ONE_VALUE_MESSAGE)
-    const fault = this.#envelope.emitTo(this.#sink, bytes, at, after)
-    if (fault === null) this.recordCount++
-    return fault
+    const error = this.#envelope.emitTo(this.#sink, bytes, at, after)
+    if (error === null) this.recordCount++
+    return error
   }
 }
 
@@ -99,7 +99,7 @@ export class NdjsonValueParser extends LineBodyParser {
   readonly #scratch = new ByteWriter()
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
-  #mayHoldBreaks = false
+  #mayContainLineBreaks = false
 
   constructor(sink: RecordSink, codec: Codec, parameters: RecordParameters, pointers: KeyAndTagJsonPointers) {
     super()
@@ -120,7 +120,7 @@ export class NdjsonValueParser extends LineBodyParser {
 
   protected override prevalidate(bytes: Uint8Array, start: number, end: number): boolean {
     const lines = bytes.subarray(start, end)
-    this.#mayHoldBreaks = lines.includes(CARRIAGE_RETURN)
+    this.#mayContainLineBreaks = lines.includes(CARRIAGE_RETURN)
     return this.#codec.isUtf8(lines)
   }
 
@@ -143,10 +143,10 @@ export class NdjsonValueParser extends LineBodyParser {
     record.valueStart = at
     record.valueEnd = after
     if (search !== null) {
-      const fault = this.#extractKeyAndTag(search)
-      if (fault !== null) return fault
+      const error = this.#extractKeyAndTag(search)
+      if (error !== null) return error
     }
-    if (this.#mayHoldBreaks) removeJsonLineBreaks(record, this.#scratch)
+    if (this.#mayContainLineBreaks) removeJsonLineBreaks(record, this.#scratch)
     this.#sink.add(record, bytes, at, after)
     this.recordCount++
     return null
@@ -156,14 +156,14 @@ export class NdjsonValueParser extends LineBodyParser {
   #extractKeyAndTag(search: JsonPointerResolver): BodyValidationError | null {
     const keyPath = this.#keyPath
     if (keyPath !== null) {
-      const fault = this.#takeKey(search.startOf(0), search.endOf(0))
-      if (fault !== null) return createBodyError('invalid', keyPath.text, fault)
+      const error = this.#takeKey(search.startOf(0), search.endOf(0))
+      if (error !== null) return createBodyError('invalid', keyPath.text, error)
     }
     const tagPath = this.#tagPath
     if (tagPath === null) return null
     const pointer = keyPath === null ? 0 : 1
-    const fault = this.#takeTag(search.startOf(pointer), search.endOf(pointer))
-    return fault === null ? null : createBodyError('invalid', tagPath.text, fault)
+    const error = this.#takeTag(search.startOf(pointer), search.endOf(pointer))
+    return error === null ? null : createBodyError('invalid', tagPath.text, error)
   }
 
   /**
@@ -182,8 +182,8 @@ export class NdjsonValueParser extends LineBodyParser {
       record.keyEnd = end - 1
       if (skipUnescapedJsonText(bytes, start + 1, end, this.#words) !== end - 1) {
         const key = parseJsonStringSpan(bytes, start, end)
-        const fault = validateSurrogatePairs(key)
-        if (fault !== null) return fault
+        const error = validateSurrogatePairs(key)
+        if (error !== null) return error
         record.keyStart = this.#scratch.length
         this.#scratch.text(key)
         record.key = this.#scratch.bytes

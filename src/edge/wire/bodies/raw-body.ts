@@ -4,7 +4,7 @@
 import type { Codec } from '../../../core/ports/index.ts'
 import {
   isJson,
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   RecordAttribute,
   RecordFieldSpans,
   skipJsonSpace,
@@ -53,7 +53,7 @@ export function readFormBody(
   const at = skipJsonSpace(bytes, 0, bytes.length)
   const first = at < bytes.length ? bytes[at] : 0
   const isJsonLike = (first === OPEN_OBJECT || first === OPEN_ARRAY) && !parameters.isTombstone
-  const words = createJsonWordView(bytes)
+  const words = createInt32ViewForJsonScan(bytes)
   if (!isJsonLike || !codec.isUtf8(bytes) || !isJson(bytes, at, bytes.length, words)) {
     return readRawBody(bytes, parameters, sink) ?? { as: 'raw' }
   }

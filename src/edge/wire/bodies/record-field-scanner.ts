@@ -40,7 +40,7 @@ export class RecordFieldScanner {
   /** Whether `topic` and `partition` fields are allowed. Set by the caller. */
   namesTopic = false
   /** The error from the last failed `find`, with a pointer relative to the record. */
-  fault: BodyValidationError | null = null
+  error: BodyValidationError | null = null
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #origin = 0
@@ -70,7 +70,7 @@ export class RecordFieldScanner {
     return this.#spans[field * 2 + 1]
   }
 
-  /** Scans the record that begins at `start`. Returns the position after it, or -1 after setting `fault`. */
+  /** Scans the record that begins at `start`. Returns the position after it, or -1 after setting `error`. */
   find(start: number, end: number): number {
     this.plain = 0
     this.seen = 0
@@ -91,7 +91,7 @@ export class RecordFieldScanner {
    */
   #scanCommonPrefix(at: number, end: number): number {
     const bytes = this.#bytes
-    const places = this.#spans
+    const spans = this.#spans
     if (at + 16 > end) return at
     let seen = 0
     if (
@@ -105,8 +105,8 @@ export class RecordFieldScanner {
     ) {
       const stop = skipUnescapedJsonText(bytes, at + 8, end, this.#words)
       if (stop === end || bytes[stop] !== QUOTE) return at
-      places[RecordField.key * 2] = at + 7
-      places[RecordField.key * 2 + 1] = stop + 1
+      spans[RecordField.key * 2] = at + 7
+      spans[RecordField.key * 2 + 1] = stop + 1
       seen = 1 << RecordField.key
       this.plain = seen
       at = stop + 1
@@ -128,8 +128,8 @@ export class RecordFieldScanner {
     ) {
       const after = skipJsonValue(bytes, at + 9, end, this.#words)
       if (after < 0) return this.#refuseJson(end, -1 - after)
-      places[RecordField.value * 2] = at + 9
-      places[RecordField.value * 2 + 1] = after
+      spans[RecordField.value * 2] = at + 9
+      spans[RecordField.value * 2 + 1] = after
       seen |= 1 << RecordField.value
       at = after
     }
@@ -149,7 +149,7 @@ export class RecordFieldScanner {
   /** Scans the remaining fields. `at` must be the start of a field name. */
   #findMore(at: number, end: number): number {
     const bytes = this.#bytes
-    const places = this.#spans
+    const spans = this.#spans
     let seen = this.seen
     let plain = this.plain
     for (;;) {
@@ -165,7 +165,7 @@ export class RecordFieldScanner {
       }
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
       const valueStart = at
-      places[field * 2] = at
+      spans[field * 2] = at
       plain &= ~(1 << field)
       if (at < end && bytes[at] === QUOTE) {
         at = skipUnescapedJsonText(bytes, at + 1, end, this.#words)
@@ -179,7 +179,7 @@ export class RecordFieldScanner {
         at = skipJsonValue(bytes, at, end, this.#words)
       }
       if (at < 0) return this.#refuseJson(end, -1 - at)
-      places[field * 2 + 1] = at
+      spans[field * 2 + 1] = at
       seen |= 1 << field
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
       if (at < end && bytes[at] === CLOSE_OBJECT) {
@@ -200,12 +200,12 @@ export class RecordFieldScanner {
     const end = skipJsonString(this.#bytes, start, afterColon, this.#words)
     const name = parseJsonStringSpan(this.#bytes, start, end)
     const field = findRecordField(name, this.namesTopic)
-    if (field < 0) this.fault = unknownFieldError(name)
+    if (field < 0) this.error = unknownFieldError(name)
     return field
   }
 
   #refuseJson(end: number, position: number): -1 {
-    this.fault = jsonSyntaxError(this.#bytes, this.#origin, end, position)
+    this.error = jsonSyntaxError(this.#bytes, this.#origin, end, position)
     return -1
   }
 
@@ -213,7 +213,7 @@ export class RecordFieldScanner {
   #rejectNonObject(start: number, end: number): -1 {
     const after = skipJsonValue(this.#bytes, start, end, this.#words)
     if (after < 0) return this.#refuseJson(end, -1 - after)
-    this.fault = createBodyError('invalid', '', 'a record must be an object, such as {"value": 1}')
+    this.error = createBodyError('invalid', '', 'a record must be an object, such as {"value": 1}')
     return -1
   }
 }

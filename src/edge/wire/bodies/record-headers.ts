@@ -62,8 +62,8 @@ export function encodeHeaders(
     const pointer = `/headers${jsonPointerSegment(name)}`
     if (typeof value !== 'string') return createBodyError('invalid', pointer, 'a header value must be a string')
     if (name === '') return createBodyError('invalid', pointer, 'a header name must not be empty')
-    const fault = validateSurrogatePairs(name) ?? validateSurrogatePairs(value)
-    if (fault !== null) return createBodyError('invalid', pointer, fault)
+    const error = validateSurrogatePairs(name) ?? validateSurrogatePairs(value)
+    if (error !== null) return createBodyError('invalid', pointer, error)
     for (const text of [name, value]) {
       const utf8 = encoder.encode(text)
       into.reserve(utf8.length + 5)

@@ -45,19 +45,19 @@ export class RecordParameters {
         return createBodyError('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
       }
       for (const [i, tag] of given.tags.entries()) {
-        const fault = validateRecordTag(tag)
-        if (fault !== null) return createBodyError('invalid', `/tags/${i}`, fault)
+        const error = validateRecordTag(tag)
+        if (error !== null) return createBodyError('invalid', `/tags/${i}`, error)
       }
       template.tags = given.tags
     }
     if (given.timestamp !== undefined) {
-      const fault = validateRecordTimestamp(given.timestamp)
-      if (fault !== null) return createBodyError('invalid', '/timestamp', fault)
+      const error = validateRecordTimestamp(given.timestamp)
+      if (error !== null) return createBodyError('invalid', '/timestamp', error)
       template.timestamp = given.timestamp
     }
     if (given.headers !== undefined) {
-      const fault = encodeHeaders(given.headers, template, new ByteWriter())
-      if (fault !== null) return fault
+      const error = encodeHeaders(given.headers, template, new ByteWriter())
+      if (error !== null) return error
     }
     if (given.isTombstone === true) {
       if (given.key === undefined) return createBodyError('invalid', '/tombstone', 'a tombstone requires a key')

@@ -8,7 +8,7 @@ export interface RecordSink {
    */
   add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void
   /** Receives a delayed record. If a sink omits this method, delayed records are rejected. */
-  addDelayed?(record: RecordFieldSpans, later: RecordDelayFields): void
+  addDelayed?(record: RecordFieldSpans, delay: RecordDelayFields): void
 }
 
 /** The scheduling fields of a delayed record. Absent fields are null. */

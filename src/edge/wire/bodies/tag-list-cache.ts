@@ -39,8 +39,8 @@ export class TagListCache {
     let tags = this.#cache.get(text)
     if (tags === undefined) {
       const parsed: unknown = JSON.parse(text)
-      const fault = validateTags(parsed)
-      if (fault !== null) return fault
+      const error = validateTags(parsed)
+      if (error !== null) return error
       tags = this.#addToCache(text, parsed as string[])
     }
     this.#recent[this.#oldest] = { source: bytes.slice(start, end), tags }
@@ -71,8 +71,8 @@ function validateTags(tags: unknown): BodyValidationError | null {
     return createBodyError('too-large', '/tags', `a record can have at most ${limits.BATCH_TAGS_MAX} tags`)
   }
   for (const [i, tag] of tags.entries()) {
-    const fault = typeof tag === 'string' ? validateRecordTag(tag) : 'a tag must be a string'
-    if (fault !== null) return createBodyError('invalid', `/tags/${i}`, fault)
+    const error = typeof tag === 'string' ? validateRecordTag(tag) : 'a tag must be a string'
+    if (error !== null) return createBodyError('invalid', `/tags/${i}`, error)
   }
   return null
 }

@@ -3,7 +3,7 @@
 
 import type { Codec } from '../../../core/ports/index.ts'
 import {
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   type RecordFieldSpans,
   skipJsonSpace,
   skipJsonString,
@@ -43,7 +43,7 @@ export interface MultiTopicBody {
 export function scanMultiTopicBody(body: Uint8Array, codec: Codec): MultiTopicBody | BodyValidationError {
   const bytes = asPlainUint8Array(body)
   if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
-  const words = createJsonWordView(bytes)
+  const words = createInt32ViewForJsonScan(bytes)
   const end = bytes.length
   const malformed = (position: number): BodyValidationError => jsonSyntaxError(bytes, 0, end, position)
   let at = skipJsonSpace(bytes, 0, end)
@@ -96,11 +96,11 @@ export function readMultiTopicRecords(
   const end = bytes.length
   let at = skipJsonSpace(bytes, recordsAt + 1, end)
   for (let count = 0; bytes[at] !== CLOSE_ARRAY; count++) {
-    const refuse = (fault: BodyValidationError): BodyValidationError => {
-      return { ...fault, pointer: `/records/${count}${fault.pointer}`, record: count }
+    const refuse = (error: BodyValidationError): BodyValidationError => {
+      return { ...error, pointer: `/records/${count}${error.pointer}`, record: count }
     }
     const after = envelope.read(at, end)
-    if (after < 0) return refuse(envelope.fault!)
+    if (after < 0) return refuse(envelope.error!)
     if (envelope.isDelayed) return refuse(createBodyError('later', '', 'records in a transaction cannot be delayed'))
     const { topic, partition } = envelope
     if (topic === null)

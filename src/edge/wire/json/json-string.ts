@@ -25,8 +25,9 @@ SHORT_ESCAPES[BACKSLASH] = BACKSLASH
 
 /**
  * Writes a span as JSON string content, followed by the closing quote. The caller writes the opening quote. Returns
- * false, with nothing written, if the span is not UTF-8. `words` is a 32-bit view of `bytes` (see `createJsonWordView`), used to
- * scan four bytes at a time. UTF-8 validation runs only once, from the first non-ASCII byte.
+ * false, with nothing written, if the span is not UTF-8. `words` is a 32-bit view of `bytes` (see
+ * `createInt32ViewForJsonScan`), used to scan four bytes at a time. UTF-8 validation runs only once, from the first
+ * non-ASCII byte.
  */
 export function writeJsonStringContent(
   out: ByteWriter,

@@ -1,7 +1,7 @@
 // Decodes strings and other values from syntax-checked JSON. Used only by the few callers that need a value instead of
 // its bytes.
 
-import { createJsonWordView, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const ZERO = 0x30
@@ -41,7 +41,7 @@ export function parseJsonStringSpan(bytes: Uint8Array, start: number, end: numbe
  * Yields the source text of each element of the first array. The JSON comes from a broker, so no depth limit applies.
  */
 export function* iterateJsonArray(bytes: Uint8Array): Iterable<string> {
-  const words = createJsonWordView(bytes)
+  const words = createInt32ViewForJsonScan(bytes)
   const end = bytes.length
   for (let at = bytes.indexOf(OPEN_ARRAY); ;) {
     const start = skipJsonSpace(bytes, at + 1, end)

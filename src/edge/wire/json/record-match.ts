@@ -55,7 +55,7 @@ export class RecordMatcher {
     this.#bytes = null
   }
 
-  /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createJsonWordView`). */
+  /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createInt32ViewForJsonScan`). */
   matches(record: RecordFieldSpans, words: Int32Array): boolean {
     return this.#hasKey(record) && this.#hasBytes(record) && this.#hasValue(record, words)
   }

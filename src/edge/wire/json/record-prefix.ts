@@ -15,7 +15,7 @@ const VALUE_NEXT = encoder.encode(',"value":')
 const KEY_NEXT = encoder.encode(',"key":"')
 const DIGITS_MAX = 17
 
-export class RecordJsonPrefix {
+export class RecordJsonPrefixCache {
   bytes = new Uint8Array(512)
   length = 0
   /** The length without the trailing `,"value":` or `,"key":"`. */

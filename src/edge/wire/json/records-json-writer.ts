@@ -22,22 +22,22 @@ import {
   inflateRecordsAsync,
   isControlBatch,
   needsAsyncInflate,
-  createJsonWordView,
+  createInt32ViewForJsonScan,
   lastOffsetOf,
   metaBytesOf,
-  MetaType,
+  MetaEntryType,
   RecordAttribute,
   RecordReader,
   type RecordFieldSpans,
   recordsBytesOf,
-  type TagMask,
+  type TagBitmask,
   TagReader,
   ttlMsOf,
 } from '../../../core/record/index.ts'
 import { type ByteWriter, copyBytes } from './byte-writer.ts'
 import { skipPlainAscii, writeJsonStringContent } from './json-string.ts'
 import type { RecordMatcher } from './record-match.ts'
-import { RecordJsonPrefix } from './record-prefix.ts'
+import { RecordJsonPrefixCache } from './record-prefix.ts'
 import { TagFieldEncoder } from './tag-field-encoder.ts'
 
 export interface RecordsWriteOptions {
@@ -122,7 +122,7 @@ const LINE_FEED = 0x0a
 export class RecordsJsonWriter {
   readonly #codec: Codec
   readonly #reader = new RecordReader()
-  readonly #prefix = new RecordJsonPrefix()
+  readonly #prefix = new RecordJsonPrefixCache()
   readonly #tagFields = new TagFieldEncoder()
   /** The buffer that contains the current record's value, and its 32-bit view. Most records of a batch share it. */
   #bytes: Uint8Array = new Uint8Array(0)
@@ -197,7 +197,7 @@ export class RecordsJsonWriter {
   #writeBatch(batches: Uint8Array, at: number): boolean {
     const { fromOffset, untilOffset, wantedTags, form, recordsMax, extraFields, match = null } = this.#options
     const tags = tagsOf(batches, at)
-    let wanted: TagMask | null = null
+    let wanted: TagBitmask | null = null
     if (wantedTags !== null) {
       if (tags === null) return true
       wanted = tags.maskOf(wantedTags)
@@ -257,7 +257,7 @@ export class RecordsJsonWriter {
 
   #useBytes(bytes: Uint8Array): void {
     this.#bytes = bytes
-    this.#words = createJsonWordView(bytes)
+    this.#words = createInt32ViewForJsonScan(bytes)
   }
 
   // --- records ---
@@ -361,7 +361,7 @@ export class RecordsJsonWriter {
   #writeHeaders(record: RecordFieldSpans): void {
     const out = this.#out
     const { headers, headersEnd } = record
-    const words = headers === this.#bytes ? this.#words : createJsonWordView(headers)
+    const words = headers === this.#bytes ? this.#words : createInt32ViewForJsonScan(headers)
     out.append(HEADERS)
     let at = record.headersStart
     for (let part = 0; part < record.headerCount * 2; part++) {
@@ -403,6 +403,6 @@ function tagsOf(batches: Uint8Array, at: number): TagReader | null {
   const metaBytes = metaBytesOf(batches, at)
   if (metaBytes === 0) return null
   const metaStart = at + BATCH_HEADER_BYTES
-  const tags = findMetaEntry(batches, metaStart, metaStart + metaBytes, MetaType.tags)
+  const tags = findMetaEntry(batches, metaStart, metaStart + metaBytes, MetaEntryType.tags)
   return tags < 0 ? null : new TagReader(batches, tags)
 }

@@ -1,16 +1,20 @@
 // Groups health findings by root cause, so that a stopped broker is reported once and not once per affected topic.
 
-import { type FindingCode, type FindingKind, FINDING_CATALOGUE } from '../../../core/health/index.ts'
-import type { CauseView, FindingView } from './health-schema.ts'
+import {
+  type HealthFindingCode,
+  type HealthFindingDefinition,
+  HEALTH_FINDING_CATALOGUE,
+} from '../../../core/health/index.ts'
+import type { HealthRootCauseView, HealthFindingView } from './health-schema.ts'
 
 /** A newer broker may report codes that are not in this catalogue. */
-const kinds: Readonly<Record<string, FindingKind | undefined>> = FINDING_CATALOGUE
+const kinds: Readonly<Record<string, HealthFindingDefinition | undefined>> = HEALTH_FINDING_CATALOGUE
 
 /**
  * Headlines by finding code. If findings with one of these codes have no known root cause, they are merged into one
  * entry with this headline.
  */
-const MERGED_HEADLINES: Readonly<Partial<Record<FindingCode, string>>> = {
+const MERGED_HEADLINES: Readonly<Partial<Record<HealthFindingCode, string>>> = {
   'partitions-offline': 'Several topics have partitions without a leader',
   'under-min-isr': 'Several topics have too few in-sync replicas to accept writes with acks=all',
   'under-replicated': 'Several topics have out-of-sync replicas',
@@ -19,7 +23,7 @@ const MERGED_HEADLINES: Readonly<Partial<Record<FindingCode, string>>> = {
 }
 
 /** Returns the root causes in the order of `findings`. Every finding is a cause or is listed under at least one. */
-export function groupByCause(findings: readonly FindingView[]): CauseView[] {
+export function groupFindingsByRootCause(findings: readonly HealthFindingView[]): HealthRootCauseView[] {
   const roots = new Map(findings.map((finding) => [finding, findRootCauses(finding, findings)]))
   const unexplained = findings.filter((finding) => roots.get(finding)!.includes(finding))
   const byCode = Map.groupBy(unexplained, ({ code }) => code)
@@ -34,17 +38,17 @@ export function groupByCause(findings: readonly FindingView[]): CauseView[] {
   })
 }
 
-export function findingScope(code: FindingCode): CauseView['scope'] {
+export function findingScope(code: HealthFindingCode): HealthRootCauseView['scope'] {
   return kinds[code]?.scope ?? 'cluster'
 }
 
 /** Follows the chain of causes to its roots. A finding without a cause is its own root. */
-function findRootCauses(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
+function findRootCauses(finding: HealthFindingView, findings: readonly HealthFindingView[]): HealthFindingView[] {
   const causes = directCauses(finding, findings)
   return causes.length === 0 ? [finding] : causes.flatMap((cause) => findRootCauses(cause, findings))
 }
 
-function directCauses(finding: FindingView, findings: readonly FindingView[]): FindingView[] {
+function directCauses(finding: HealthFindingView, findings: readonly HealthFindingView[]): HealthFindingView[] {
   const { code, subject, waitingForBrokers = [] } = finding
   if (code === 'broker-down' || code === 'peer-down') {
     // Without a controller, the advice for a single broker cannot be followed: the quorum must be restored first.
@@ -60,11 +64,11 @@ function directCauses(finding: FindingView, findings: readonly FindingView[]): F
   return perBroker.every((causes) => causes.length > 0) ? perBroker.flat() : []
 }
 
-function stopsReplication({ code, subject }: FindingView, topic: string | undefined): boolean {
+function stopsReplication({ code, subject }: HealthFindingView, topic: string | undefined): boolean {
   return code === 'broker-down' || code === 'disk-refusing' || (code === 'damaged' && subject.topic === topic)
 }
 
-function toCause(finding: FindingView, related: FindingView[]): CauseView {
+function toCause(finding: HealthFindingView, related: HealthFindingView[]): HealthRootCauseView {
   const { code, subject, since, what, doNext, runbook } = finding
   const severity = related.some((other) => other.severity === 'critical') ? 'critical' : finding.severity
   const scope = findingScope(code)

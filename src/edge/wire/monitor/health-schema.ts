@@ -1,9 +1,9 @@
 // The schemas of the health report.
 
 import { z } from '@hono/zod-openapi'
-import { type FindingCode, FINDING_CATALOGUE } from '../../../core/health/index.ts'
+import { type HealthFindingCode, HEALTH_FINDING_CATALOGUE } from '../../../core/health/index.ts'
 
-const codes = Object.keys(FINDING_CATALOGUE) as [FindingCode, ...FindingCode[]]
+const codes = Object.keys(HEALTH_FINDING_CATALOGUE) as [HealthFindingCode, ...HealthFindingCode[]]
 const statuses = ['ok', 'degraded', 'failing'] as const
 
 const findingFields = {
@@ -108,6 +108,6 @@ export const HealthReportSchema = z
   })
   .openapi('HealthReport')
 
-export type FindingView = z.output<typeof FindingSchema>
-export type CauseView = z.output<typeof CauseSchema>
+export type HealthFindingView = z.output<typeof FindingSchema>
+export type HealthRootCauseView = z.output<typeof CauseSchema>
 export type HealthReportView = z.output<typeof HealthReportSchema>

@@ -1,13 +1,20 @@
 // Builds the API's health report from the findings that the core detects.
 
-import { type Finding, FINDING_CATALOGUE } from '../../../core/health/index.ts'
+import { type HealthFinding, HEALTH_FINDING_CATALOGUE } from '../../../core/health/index.ts'
 import { formatShortTransactionId } from '../transaction-handle.ts'
-import { groupByCause, findingScope } from './causes.ts'
-import type { FindingView, HealthReportView } from './health-schema.ts'
+import { groupFindingsByRootCause, findingScope } from './causes.ts'
+import type { HealthFindingView, HealthReportView } from './health-schema.ts'
 
-export { type FindingView, HealthReportSchema, type HealthReportView } from './health-schema.ts'
+export { type HealthFindingView, HealthReportSchema, type HealthReportView } from './health-schema.ts'
 
-export function findingView({ code, subject, what, doNext, sinceMs, waitingForBrokers }: Finding): FindingView {
+export function findingView({
+  code,
+  subject,
+  what,
+  doNext,
+  sinceMs,
+  waitingForBrokers,
+}: HealthFinding): HealthFindingView {
   const { partitions, transaction, ...plain } = subject
   const about = {
     ...plain,
@@ -16,11 +23,11 @@ export function findingView({ code, subject, what, doNext, sinceMs, waitingForBr
   }
   return {
     code,
-    severity: FINDING_CATALOGUE[code].severity,
+    severity: HEALTH_FINDING_CATALOGUE[code].severity,
     subject: about,
     ...(sinceMs === undefined ? null : { since: new Date(sinceMs).toISOString() }),
     what,
-    doNext: fillRemedyPlaceholders(about, doNext ?? FINDING_CATALOGUE[code].doNext),
+    doNext: fillRemedyPlaceholders(about, doNext ?? HEALTH_FINDING_CATALOGUE[code].doNext),
     runbook: `/docs/runbooks/${code}`,
     ...(waitingForBrokers === undefined ? null : { waitingForBrokers: [...waitingForBrokers] }),
   }
@@ -28,9 +35,9 @@ export function findingView({ code, subject, what, doNext, sinceMs, waitingForBr
 
 /**
  * Replaces the placeholders in a remedy with the finding's subject, so that its commands can be pasted as is. See
- * `FindingKind.doNext`.
+ * `HealthFindingDefinition.doNext`.
  */
-function fillRemedyPlaceholders(subject: FindingView['subject'], doNext: string): string {
+function fillRemedyPlaceholders(subject: HealthFindingView['subject'], doNext: string): string {
   const { broker, topic, partitions, offset, group, queue, transaction } = subject
   const names = {
     BROKER: broker,
@@ -51,23 +58,24 @@ function fillRemedyPlaceholders(subject: FindingView['subject'], doNext: string)
  * lists, but still count towards the status.
  */
 export function healthReport(
-  findings: readonly FindingView[],
+  findings: readonly HealthFindingView[],
   reporter: Pick<HealthReportView, 'broker' | 'version' | 'now'>,
-  isVisible: (finding: FindingView) => boolean = () => true,
+  isVisible: (finding: HealthFindingView) => boolean = () => true,
 ): HealthReportView {
-  const rank = (one: FindingView): number => (one.code === 'broker-down' ? 0 : one.severity === 'critical' ? 1 : 2)
-  const sinceMs = ({ since }: FindingView): number => (since === undefined ? Number.MAX_VALUE : Date.parse(since))
+  const rank = (one: HealthFindingView): number =>
+    one.code === 'broker-down' ? 0 : one.severity === 'critical' ? 1 : 2
+  const sinceMs = ({ since }: HealthFindingView): number => (since === undefined ? Number.MAX_VALUE : Date.parse(since))
   const visible = findings.filter(isVisible).sort((a, b) => rank(a) - rank(b) || sinceMs(a) - sinceMs(b))
   return {
     status: statusOf(findings),
     clusterStatus: statusOf(findings.filter(({ code }) => findingScope(code) === 'cluster')),
     findings: visible,
-    causes: groupByCause(visible),
+    causes: groupFindingsByRootCause(visible),
     ...reporter,
   }
 }
 
-function statusOf(findings: readonly FindingView[]): HealthReportView['status'] {
+function statusOf(findings: readonly HealthFindingView[]): HealthReportView['status'] {
   if (findings.length === 0) return 'ok'
   return findings.some(({ severity }) => severity === 'critical') ? 'failing' : 'degraded'
 }

@@ -12,10 +12,10 @@ const FULLY_VALIDATED_ENTRIES_MAX = 1_000
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 /** Parses and validates a JSON body. Returns the value, or a problem that lists the first errors. */
-export function parseJsonWithSchema<Shape extends z.ZodType>(
-  shape: Shape,
+export function parseJsonWithSchema<Schema extends z.ZodType>(
+  schema: Schema,
   body: Uint8Array,
-): z.output<Shape> | Problem {
+): z.output<Schema> | Problem {
   let value: unknown
   try {
     const text = decoder.decode(body)
@@ -28,18 +28,21 @@ export function parseJsonWithSchema<Shape extends z.ZodType>(
       `The body is not valid JSON: ${error instanceof Error ? error.message : String(error)}`,
     )
   }
-  return validateWithSchema(shape, value)
+  return validateWithSchema(schema, value)
 }
 
 /** Validates an already parsed value. Returns the value, or a problem that lists the first errors. */
-export function validateWithSchema<Shape extends z.ZodType>(shape: Shape, value: unknown): z.output<Shape> | Problem {
+export function validateWithSchema<Schema extends z.ZodType>(
+  schema: Schema,
+  value: unknown,
+): z.output<Schema> | Problem {
   const { prototype, entries } = inspect(value)
   if (prototype !== null) return Problem.at(prototype, 'unknown field')
   const context: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: entries > FULLY_VALIDATED_ENTRIES_MAX }
-  const result = shape.safeParse(value, context)
+  const result = schema.safeParse(value, context)
   if (result.success) return result.data
   const issues = result.error.issues.slice(0, LISTED_ERRORS_MAX)
-  return Problem.ofErrors(issues.flatMap((issue) => toFieldErrors(issue, shape, value)))
+  return Problem.ofErrors(issues.flatMap((issue) => toFieldErrors(issue, schema, value)))
 }
 
 /** Counts the entries of a body, and returns the pointer of any `__proto__` field, which zod would silently ignore. */
@@ -75,13 +78,13 @@ function escapePointerSegment(name: string): string {
   return name.replaceAll('~', '~0').replaceAll('/', '~1')
 }
 
-function toFieldErrors(issue: z.core.$ZodIssue, shape: z.ZodType, body: unknown): FieldValidationError[] {
+function toFieldErrors(issue: z.core.$ZodIssue, schema: z.ZodType, body: unknown): FieldValidationError[] {
   const at = issue.path.map((step) => `/${escapePointerSegment(String(step))}`).join('')
   if (issue.code !== 'unrecognized_keys') {
     const isRequired = issue.code !== 'custom' && isMissing(body, issue.path)
     return [{ pointer: at, message: isRequired ? 'this field is required' : issue.message }]
   }
-  const known = fieldNamesAt(shape, issue.path)
+  const known = fieldNamesAt(schema, issue.path)
   return issue.keys.slice(0, LISTED_ERRORS_MAX).map((key) => {
     const pointer = `${at}/${escapePointerSegment(key)}`
     if (known.length === 0) return { pointer, message: 'unknown field' }
@@ -102,11 +105,11 @@ function isMissing(body: unknown, path: readonly PropertyKey[]): boolean {
 }
 
 /** Returns the field names of the object at `path`, or none if the schema does not have a single object there. */
-function fieldNamesAt(shape: unknown, path: readonly PropertyKey[]): readonly string[] {
-  if (shape instanceof z.ZodOptional || shape instanceof z.ZodNullable || shape instanceof z.ZodDefault) {
-    return fieldNamesAt(shape.unwrap(), path)
+function fieldNamesAt(schema: unknown, path: readonly PropertyKey[]): readonly string[] {
+  if (schema instanceof z.ZodOptional || schema instanceof z.ZodNullable || schema instanceof z.ZodDefault) {
+    return fieldNamesAt(schema.unwrap(), path)
   }
-  if (shape instanceof z.ZodArray) return fieldNamesAt(shape.element, path.slice(1))
-  if (!(shape instanceof z.ZodObject)) return []
-  return path.length === 0 ? Object.keys(shape.shape) : fieldNamesAt(shape.shape[String(path[0])], path.slice(1))
+  if (schema instanceof z.ZodArray) return fieldNamesAt(schema.element, path.slice(1))
+  if (!(schema instanceof z.ZodObject)) return []
+  return path.length === 0 ? Object.keys(schema.shape) : fieldNamesAt(schema.shape[String(path[0])], path.slice(1))
 }

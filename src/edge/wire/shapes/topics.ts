@@ -4,7 +4,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import type { PartitionStatus } from '../../../core/partition/index.ts'
-import type { TopicRoute } from '../../../core/replicas/index.ts'
+import type { TopicRoutingTable } from '../../../core/replicas/index.ts'
 import {
   type ClusterImage,
   partitionHealth,
@@ -66,7 +66,7 @@ export const RetirePartitionRequestSchema = z
 
 // --- schemas for the API document: the same bodies, with every setting listed ---
 
-const TopicConfigSchema = z.strictObject(settingShapes((shape) => shape.optional())).openapi('TopicConfigPatch', {
+const TopicConfigSchema = z.strictObject(settingSchemas((schema) => schema.optional())).openapi('TopicConfigPatch', {
   description: 'Settings of the topic. Omitted settings use the defaults of the broker.',
 })
 
@@ -92,7 +92,7 @@ export const CreateTopicOpenApiSchema = z
 export const AlterTopicOpenApiSchema = z
   .strictObject({
     config: z
-      .strictObject(settingShapes((shape) => shape.nullable().optional()))
+      .strictObject(settingSchemas((schema) => schema.nullable().optional()))
       .optional()
       .openapi('TopicConfigChange', {
         description: 'Settings to change. Omitted settings keep their value, and null resets a setting to its default.',
@@ -109,12 +109,12 @@ export const AlterTopicOpenApiSchema = z
   })
   .openapi('TopicAlter', { minProperties: 1 })
 
-function settingShapes(wrap: (shape: z.ZodType) => z.ZodType): Record<TopicConfigKey, z.ZodType> {
-  const shapes = TOPIC_CONFIG_KEYS.map((key) => [key, wrap(settingShape(key))] as const)
-  return Object.fromEntries(shapes) as Record<TopicConfigKey, z.ZodType>
+function settingSchemas(wrap: (schema: z.ZodType) => z.ZodType): Record<TopicConfigKey, z.ZodType> {
+  const schemas = TOPIC_CONFIG_KEYS.map((key) => [key, wrap(settingSchema(key))] as const)
+  return Object.fromEntries(schemas) as Record<TopicConfigKey, z.ZodType>
 }
 
-function settingShape(key: TopicConfigKey): z.ZodType {
+function settingSchema(key: TopicConfigKey): z.ZodType {
   const setting = TOPIC_SETTINGS[key]
   const description = setting.about
   if (setting.kind === 'choice') {
@@ -123,8 +123,8 @@ function settingShape(key: TopicConfigKey): z.ZodType {
   const { min, max, orNone } = setting
   const within = z.int().min(min).max(max)
   // A value of -1 means no limit.
-  const shape = orNone && min > 0 ? z.union([z.literal(-1), within]) : orNone ? z.int().min(-1).max(max) : within
-  return shape.openapi({ description, default: setting.default })
+  const schema = orNone && min > 0 ? z.union([z.literal(-1), within]) : orNone ? z.int().min(-1).max(max) : within
+  return schema.openapi({ description, default: setting.default })
 }
 
 /** An offset that is null if it is unavailable from the partition leader, which is its only source. */
@@ -271,7 +271,7 @@ export function partitionView(
 export function topicView(
   cluster: ClusterImage,
   topic: TopicImage,
-  route: TopicRoute,
+  route: TopicRoutingTable,
   statuses: ReadonlyMap<number, PartitionStatus>,
 ): TopicView {
   const { resolved } = route

@@ -198,7 +198,7 @@ export class GroupMachineRig {
       topics: this.topics,
       groupCount: () => machine.count,
       offsetsRetentionMs: 7 * 86_400_000,
-      knowsBegun: () => true,
+      canStoreStartTime: () => true,
       ...this.#options,
     })
     return machine

@@ -82,7 +82,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
 
 describe('group record format', () => {
   test('stores member and group records in the released format', () => {
-    const rig = new GroupMachineRig({ knowsBegun: () => false })
+    const rig = new GroupMachineRig({ canStoreStartTime: () => false })
     rig.topics.create('orders', 4)
     rig.join('a', { static: 'first', tags: ['x'] })
     rig.join('b', { sessionMs: 10_000 })

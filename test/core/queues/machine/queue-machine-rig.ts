@@ -5,7 +5,7 @@ import { expect } from 'bun:test'
 import { limits, type TopicId } from '../../../../src/core/base/index.ts'
 import type { StoredRecord, TimerChange } from '../../../../src/core/machine/index.ts'
 import {
-  buildLeaseName,
+  buildLeaseId,
   type QueueCommand,
   QueueMachine,
   queueRecordCodec,
@@ -75,7 +75,7 @@ export class QueueMachineRig {
     const at = queue?.partitions.get(partition)
     const from = at?.nextOffset ?? 0
     const offsets = Array.from({ length: next }, (_, i) => from + i)
-    const lease = buildLeaseName(queue!, partition, `lease${this.#leases++}`)
+    const lease = buildLeaseId(queue!, partition, `lease${this.#leases++}`)
     const again = at === undefined ? [] : queue!.readyIn(at, 1_000)
     const keyHashes = this.keyOf === null ? [] : offsets.map(this.keyOf)
     const fresh = next === 0 ? null : { from, nextOffset: from + next, offsets, keyHashes }
@@ -88,7 +88,7 @@ export class QueueMachineRig {
         leaseMs,
         isDone,
         recordsMax,
-        again,
+        redeliveries: again,
         gone: [],
         expired,
         next: fresh,

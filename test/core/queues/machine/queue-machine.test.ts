@@ -133,7 +133,7 @@ describe('dead and unacknowledged queue records', () => {
       for (let [death] = queue.deaths(1); death !== undefined; [death] = queue.deaths(1)) {
         const { partition, lease, records } = death
         const receipts = Array.from(records.keys(), (offset) => ({ partition, offset, lease }))
-        rig.get({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts, areThere }, 'copies-kept')
+        rig.get({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts, wereCopied: areThere }, 'copies-kept')
       }
       return rig.state()
     })

@@ -12,7 +12,7 @@ import type { Assignment } from '../view.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
 import { OwnedPartitions } from '../state/owned-partitions.ts'
 import type { GroupStateRecord, GroupRecord, AssignedPartitions, MemberStateRecord } from '../state/records.ts'
-import type { GroupTopic, GroupTopicLookup } from '../state/topics.ts'
+import type { ConsumableTopic, GroupTopicLookup } from '../state/topics.ts'
 import { isSameAssignment, PartitionSet } from '../partition-set.ts'
 import { rangeAssignment } from './range.ts'
 import { type AssignorMember, stickyAssignment } from './sticky.ts'
@@ -125,19 +125,19 @@ export class GroupChangeSet {
 
   /** Revokes partitions that are outside a member's target, and assigns target partitions that have no owner. */
   reconcile(): void {
-    this.#setCut(this.#areTargetsIncomplete)
-    const held = new PartitionSet()
+    this.#setIncomplete(this.#areTargetsIncomplete)
+    const owned = new PartitionSet()
     for (const member of this.members.values()) {
       for (const list of [member.holding, member.revoking]) {
-        for (const { topicId, partitions } of list) for (const partition of partitions) held.add(topicId, partition)
+        for (const { topicId, partitions } of list) for (const partition of partitions) owned.add(topicId, partition)
       }
     }
     const wanting: string[] = []
     for (const [name, member] of this.members) {
       if (member.revoking.length === 0 && ownsTarget(member)) continue
-      if (!this.#revoke(member, held)) wanting.push(name)
+      if (!this.#revoke(member, owned)) wanting.push(name)
     }
-    for (const name of wanting) this.#assignFreePartitions(this.members.get(name)!, held)
+    for (const name of wanting) this.#assignFreePartitions(this.members.get(name)!, owned)
   }
 
   /** Returns the records that differ from the group's current state. */
@@ -157,8 +157,8 @@ export class GroupChangeSet {
 
   /** Converts the members to assignor input. */
   #input(): AssignorMember[] {
-    const known = new Map<string, GroupTopic | null>()
-    const topicNamed = (name: string): GroupTopic | null => {
+    const known = new Map<string, ConsumableTopic | null>()
+    const topicNamed = (name: string): ConsumableTopic | null => {
       let topic = known.get(name)
       if (topic === undefined) known.set(name, (topic = this.#options.topics.topicNamed(name)))
       return topic
@@ -184,11 +184,11 @@ export class GroupChangeSet {
     const targets = new Map<string, Assignment>()
     for (const { member, topics, previous } of this.#input()) {
       const allowed = PartitionSet.of(topics.map(({ id, partitions }) => ({ topicId: id, partitions })))
-      const kept = new PartitionSet()
+      const retained = new PartitionSet()
       for (const { topicId, partitions } of previous) {
-        for (const partition of partitions) if (allowed.has(topicId, partition)) kept.add(topicId, partition)
+        for (const partition of partitions) if (allowed.has(topicId, partition)) retained.add(topicId, partition)
       }
-      targets.set(member, kept.toAssignment())
+      targets.set(member, retained.toAssignment())
     }
     const { plannedEpoch } = this.group
     this.target(targets)
@@ -201,31 +201,31 @@ export class GroupChangeSet {
    * Revokes a member's partitions that are not in its target. Returns true if the member must not receive more
    * partitions yet.
    */
-  #revoke(member: MemberStateRecord, held: PartitionSet): boolean {
+  #revoke(member: MemberStateRecord, owned: PartitionSet): boolean {
     const target = PartitionSet.of(member.target)
-    const [kept, lost] = splitBySet(member.holding, target)
+    const [retained, lost] = splitBySet(member.holding, target)
     if (lost.length === 0) return member.revoking.length > 0
     if (member.isAway) {
       // An absent static member is not processing anything, so its partitions are released immediately.
-      if (!this.#putIfItFits(this.withNewGeneration({ ...member, holding: kept }))) this.#setCut(true)
+      if (!this.#putIfItFits(this.withNewGeneration({ ...member, holding: retained }))) this.#setIncomplete(true)
       else
-        for (const { topicId, partitions } of lost) for (const partition of partitions) held.delete(topicId, partition)
+        for (const { topicId, partitions } of lost) for (const partition of partitions) owned.delete(topicId, partition)
       return true
     }
     const revoking = OwnedPartitions.of(member.revoking, lost).toRecord()
-    if (!this.#putIfItFits({ ...member, holding: kept, revoking })) this.#setCut(true)
+    if (!this.#putIfItFits({ ...member, holding: retained, revoking })) this.#setIncomplete(true)
     return true
   }
 
   /** Assigns to a member the partitions of its target that no other member owns. */
-  #assignFreePartitions(member: MemberStateRecord, held: PartitionSet): void {
+  #assignFreePartitions(member: MemberStateRecord, owned: PartitionSet): void {
     if (member.isAway) return
     const own = OwnedPartitions.of(member.holding)
     const gained: { topicId: AssignedPartitions['topicId']; partition: number }[] = []
     for (const { topicId, partitions } of member.target) {
       for (const partition of partitions) {
         if (own.since(topicId, partition) !== null) continue
-        if (held.add(topicId, partition) || (NARU_INJECT_BUGS && isBugInjected('assign-before-revoked')))
+        if (owned.add(topicId, partition) || (NARU_INJECT_BUGS && isBugInjected('assign-before-revoked')))
           gained.push({ topicId, partition })
       }
     }
@@ -233,8 +233,8 @@ export class GroupChangeSet {
     const withNewGeneration = this.withNewGeneration(member)
     for (const { topicId, partition } of gained) own.put(topicId, partition, withNewGeneration.generation)
     if (this.#putIfItFits({ ...withNewGeneration, holding: own.toRecord() })) return
-    this.#setCut(true)
-    for (const { topicId, partition } of gained) held.delete(topicId, partition)
+    this.#setIncomplete(true)
+    for (const { topicId, partition } of gained) owned.delete(topicId, partition)
   }
 
   /**
@@ -257,8 +257,8 @@ export class GroupChangeSet {
     this.group = { ...this.group, leader: eldest?.member ?? null, planMs }
   }
 
-  #setCut(isCut: boolean): void {
-    if (this.group.isCut !== isCut) this.group = { ...this.group, isCut }
+  #setIncomplete(isIncomplete: boolean): void {
+    if (this.group.isCut !== isIncomplete) this.group = { ...this.group, isCut: isIncomplete }
   }
 
   /** Stores a member record if it fits in the draft. Returns false if the change must be deferred to a refresh. */
@@ -280,12 +280,12 @@ function ownsTarget({ holding, target }: MemberStateRecord): boolean {
 
 /** Splits owned partitions into those that are in `set` and those that are not. */
 function splitBySet(
-  held: readonly AssignedPartitions[],
+  owned: readonly AssignedPartitions[],
   set: PartitionSet,
 ): [AssignedPartitions[], AssignedPartitions[]] {
   const inside: AssignedPartitions[] = []
   const outside: AssignedPartitions[] = []
-  for (const { topicId, since, partitions } of held) {
+  for (const { topicId, since, partitions } of owned) {
     const within = partitions.filter((partition) => set.has(topicId, partition))
     if (within.length > 0) inside.push({ topicId, since, partitions: within })
     if (within.length === partitions.length) continue

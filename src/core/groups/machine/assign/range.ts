@@ -3,14 +3,14 @@
 // identically, so one member can join their matching partitions.
 
 import type { Assignment } from '../view.ts'
-import type { GroupTopic } from '../state/topics.ts'
+import type { ConsumableTopic } from '../state/topics.ts'
 import { PartitionSet } from '../partition-set.ts'
 import type { AssignorMember } from './sticky.ts'
 
 export function rangeAssignment(members: readonly AssignorMember[]): Map<string, Assignment> {
   const ordered = [...members].sort((a, b) => (a.member < b.member ? -1 : 1))
   const sets = new Map(ordered.map(({ member }) => [member, new PartitionSet()]))
-  const topics = new Map<string, { topic: GroupTopic; subscribers: string[] }>()
+  const topics = new Map<string, { topic: ConsumableTopic; subscribers: string[] }>()
   for (const { member, topics: subscribed } of ordered) {
     for (const topic of subscribed) {
       const known = topics.get(topic.id)

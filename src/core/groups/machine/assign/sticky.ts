@@ -8,12 +8,12 @@
 
 import type { TopicId } from '../../../base/index.ts'
 import type { Assignment } from '../view.ts'
-import type { GroupTopic } from '../state/topics.ts'
+import type { ConsumableTopic } from '../state/topics.ts'
 
 export interface AssignorMember {
   readonly member: string
   /** The subscribed topics that exist, without duplicates. */
-  readonly topics: readonly GroupTopic[]
+  readonly topics: readonly ConsumableTopic[]
   /** The member's previous target. If two members claim one partition, the earlier member in the list keeps it. */
   readonly previous: Assignment
 }
@@ -31,7 +31,7 @@ interface SharedTopic {
 
 export function stickyAssignment(members: readonly AssignorMember[]): Map<string, Assignment> {
   const assignor = new StickyAssignor(members)
-  assignor.keepPrevious()
+  assignor.retainPreviousAssignments()
   assignor.assignUnowned()
   assignor.balance()
   return assignor.assignments()
@@ -66,7 +66,7 @@ class StickyAssignor {
     this.#counts = new Int32Array(members.length * this.#topics.length)
   }
 
-  keepPrevious(): void {
+  retainPreviousAssignments(): void {
     const slots = new Map<TopicId, Map<number, number>>()
     for (const { id, partitions } of this.#topics)
       slots.set(id, new Map(partitions.map((partition, i) => [partition, i])))

@@ -121,7 +121,7 @@ function validateOwnership(
   generation: number | null,
   { topics }: GroupDecisionContext,
 ): GroupRefusal | null {
-  const since = member.held.since(topicId, partition)
+  const since = member.ownedPartitions.since(topicId, partition)
   if (since === null) {
     for (const { record } of group.members.values()) {
       if (record.topics.some((name) => topics.topicNamed(name)?.id === topicId)) {
@@ -184,9 +184,9 @@ function decideOperatorCommit(
   }
   const decision = decideOffsets(group, null, command, now, context)
   if ('kind' in decision) return rejectGroupCommand(decision)
-  const made = { ...(group.record ?? newGroupRecord(group.name, now)), ...groupStartTimeField(now, context) }
-  const isSame = group.record !== null && made.begunAt === group.record.begunAt
-  return isSame ? decision : { ...decision, records: [made, ...decision.records] }
+  const groupRecord = { ...(group.record ?? newGroupRecord(group.name, now)), ...groupStartTimeField(now, context) }
+  const isSame = group.record !== null && groupRecord.begunAt === group.record.begunAt
+  return isSame ? decision : { ...decision, records: [groupRecord, ...decision.records] }
 }
 
 /**
@@ -253,8 +253,8 @@ export function pinEndOffsets(
           ? ends?.get(`${topicId}/${partition}`)
           : { nextOffset, leaderEpoch: topics.leaderEpochBefore(topicId, partition, nextOffset) }
       if (end === undefined) return { kind: 'topic-opening', group: group.name, topic: name }
-      const place = { topicId, partition, ...end, metadata: null, committedAt: now }
-      records.push({ kind: 'offset', group: group.name, ...place })
+      const key = { topicId, partition, ...end, metadata: null, committedAt: now }
+      records.push({ kind: 'offset', group: group.name, ...key })
     }
   }
   return { records, isCut: false }
@@ -330,8 +330,8 @@ export function decideOffsetsExpiry(
   if (group.members.size > 0 || emptySince === null) return { records: [], reply: timed }
   let usedAt = emptySince
   for (const { committedAt } of group.offsets.all()) usedAt = Math.max(usedAt, committedAt)
-  const keptMs = group.offsets.count > 0 ? context.offsetsRetentionMs : UNUSED_GROUP_RETENTION_MS
-  const leftMs = usedAt + keptMs - now
+  const retentionMs = group.offsets.count > 0 ? context.offsetsRetentionMs : UNUSED_GROUP_RETENTION_MS
+  const leftMs = usedAt + retentionMs - now
   if (leftMs > 0) return { records: [], reply: timed, timers: [scheduleOffsetsExpiry(group.name, leftMs)] }
   const { records, reply } = decideDeleteGroup(group)
   const timers =
@@ -346,9 +346,9 @@ export function tombstonesForDeletedTopics(
   group: ConsumerGroupState,
   { topics }: GroupDecisionContext,
 ): GroupDecision['records'] {
-  const gone: (CommittedOffsetRecord | PendingOffsetRecord)[] = []
+  const removed: (CommittedOffsetRecord | PendingOffsetRecord)[] = []
   for (const offsets of [group.offsets, group.pending]) {
-    for (const topicId of offsets.topicIds()) if (topics.isDeleted(topicId)) gone.push(...offsets.all(topicId))
+    for (const topicId of offsets.topicIds()) if (topics.isDeleted(topicId)) removed.push(...offsets.all(topicId))
   }
-  return removals(group, gone)
+  return removals(group, removed)
 }

@@ -2,7 +2,7 @@
 // Deciding never changes state. A decision's records are applied after they are appended.
 
 import { limits } from '../../../base/index.ts'
-import type { Decision } from '../../../machine/index.ts'
+import type { StateMachineDecision } from '../../../machine/index.ts'
 import { type GroupChangeSetOptions, GroupChangeSet } from '../assign/draft.ts'
 import { buildAssignmentPlanRequest, type MemberSubscription } from '../assign/plan.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
@@ -19,7 +19,7 @@ import type {
 import type { Assignment } from '../view.ts'
 import { DEFAULT_GROUP_SETTINGS } from './settings.ts'
 
-export type GroupDecision = Decision<GroupRecord, GroupReply, GroupCommand>
+export type GroupDecision = StateMachineDecision<GroupRecord, GroupReply, GroupCommand>
 
 /** The inputs to a decision other than the group itself. */
 export interface GroupDecisionContext extends GroupChangeSetOptions {
@@ -28,7 +28,7 @@ export interface GroupDecisionContext extends GroupChangeSetOptions {
   /** How long the offsets of a group without members are retained. */
   offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
-  knowsBegun: () => boolean
+  canStoreStartTime: () => boolean
 }
 
 /** Maximum number of offsets that one decision removes. */
@@ -50,9 +50,9 @@ export function rejectGroupCommand(refusal: GroupRefusal): GroupDecision {
  */
 export function groupStartTimeField(
   now: number,
-  { knowsBegun }: GroupDecisionContext,
+  { canStoreStartTime }: GroupDecisionContext,
 ): Pick<GroupStateRecord, 'begunAt'> {
-  return knowsBegun() ? { begunAt: now } : {}
+  return canStoreStartTime() ? { begunAt: now } : {}
 }
 
 /** Builds the initial record of a group without members. */

@@ -39,8 +39,8 @@ export function decideJoin(
   now: number,
   context: GroupDecisionContext,
 ): GroupDecision {
-  const fault = validateJoin(join)
-  if (fault !== null) return rejectGroupCommand(fault)
+  const error = validateJoin(join)
+  if (error !== null) return rejectGroupCommand(error)
   const record = groupRecordOf(group)
   const params = memberJoinParameters(join)
   const own = group.members.get(join.member)?.record ?? null
@@ -77,9 +77,9 @@ export function decideJoin(
   const pins = isLatest ? pinEndOffsets(group, params.topics, isLatestAlready, join.ends, now, context) : NO_PINS
   if ('kind' in pins) return rejectGroupCommand(pins)
   if (pins.isCut) {
-    const made =
+    const groupRecord =
       group.record === null ? [{ ...newGroupRecord(group.name, now), ...groupStartTimeField(now, context) }] : []
-    return { records: [...made, ...pins.records], reply: { kind: 'pinning' } }
+    return { records: [...groupRecord, ...pins.records], reply: { kind: 'pinning' } }
   }
 
   const draft = createGroupChangeSet(group, context)
@@ -125,7 +125,7 @@ function addMember(
   if (previous !== own) draft.replace(previous.member)
   const taken = draft.withNewGeneration({ ...previous, ...params, member, isAway: false, revoking: [] })
   const { generation } = taken
-  const holding = previous.holding.map((held) => ({ ...held, since: generation }))
+  const holding = previous.holding.map((owned) => ({ ...owned, since: generation }))
   draft.put({ ...taken, joinedGeneration: generation, holding })
   const hasLeftOwn = own !== null && own !== previous
   return hasLeftOwn || !isSameList(previous.topics, params.topics)

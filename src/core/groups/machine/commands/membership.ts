@@ -35,7 +35,7 @@ export function decideHeartbeat(
   // The member reports partitions that it no longer owns, so it has missed an assignment change.
   if (
     owned !== null &&
-    anyOwnedPartitionMatches(owned, (topicId, partition) => member.held.since(topicId, partition) === null)
+    anyOwnedPartitionMatches(owned, (topicId, partition) => member.ownedPartitions.since(topicId, partition) === null)
   ) {
     return rejectGroupCommand(fencedMemberRefusal(member.record, generation ?? member.record.generation))
   }

@@ -59,7 +59,7 @@ export function buildPendingOffsets(
   for (const { committedAt: heldAt, ...offset } of commits) {
     // Ignore late retries. Pending offsets only move forward within a transaction.
     if ((group.pending.get(offset.topicId, offset.partition)?.nextOffset ?? -1) >= offset.nextOffset) continue
-    const since = member?.held.since(offset.topicId, offset.partition) ?? null
+    const since = member?.ownedPartitions.since(offset.topicId, offset.partition) ?? null
     records.push({ ...offset, kind: 'pending', heldAt, since, transaction })
   }
   const replaced = new Set(records.map(({ topicId, partition }) => `${topicId}/${partition}`))
@@ -69,8 +69,8 @@ export function buildPendingOffsets(
     if (!isPendingInTransaction(pending, transaction)) others++
     else if (!replaced.has(`${pending.topicId}/${pending.partition}`)) all.push(pending)
   }
-  const fault = checkTransactionLimits(all)
-  if (fault !== null) return fault
+  const error = checkTransactionLimits(all)
+  if (error !== null) return error
   if (others + all.length <= limits.PENDING_OFFSETS_MAX) return records
   return { kind: 'too-many-offsets', given: others + all.length, offsetsMax: limits.PENDING_OFFSETS_MAX }
 }
@@ -107,9 +107,9 @@ export function decideResolvePendingOffsets(
   for (const pending of group.pending.all()) {
     if (!isPendingInTransaction(pending, command)) continue
     const { topicId, partition, nextOffset, leaderEpoch, metadata } = pending
-    const place = { group: group.name, topicId, partition }
-    records.push({ kind: 'pending-removed', ...place })
-    if (isCommitted) records.push({ kind: 'offset', ...place, nextOffset, leaderEpoch, metadata, committedAt: now })
+    const key = { group: group.name, topicId, partition }
+    records.push({ kind: 'pending-removed', ...key })
+    if (isCommitted) records.push({ kind: 'offset', ...key, nextOffset, leaderEpoch, metadata, committedAt: now })
   }
   return { records, reply: { kind: 'settled' } }
 }
@@ -131,8 +131,13 @@ function expireSettled({ name: group, settled }: ConsumerGroupState, but: number
 /** Describes a partition whose position is undecided for a member that polls outside the pending transaction. */
 export function describePartitionWithPendingOffset(
   pending: PendingOffsetRecord,
-  { held }: GroupMemberState,
+  { ownedPartitions }: GroupMemberState,
 ): PartitionWithPendingOffset {
   const { topicId, partition, transaction, since } = pending
-  return { topicId, partition, transaction, isOwn: since !== null && held.since(topicId, partition) === since }
+  return {
+    topicId,
+    partition,
+    transaction,
+    isOwn: since !== null && ownedPartitions.since(topicId, partition) === since,
+  }
 }

@@ -63,8 +63,8 @@ function stateOfGroup(record: GroupStateRecord, members: ReadonlyMap<string, Mem
 }
 
 /** Converts owned partitions to an assignment by dropping their generations. */
-function assignmentOf(held: readonly AssignedPartitions[]): Assignment {
-  const topics = new Set(held.map(({ topicId }) => topicId))
-  if (topics.size < held.length) return PartitionSet.of(held).toAssignment()
-  return held.map(({ topicId, partitions }) => ({ topicId, partitions }))
+function assignmentOf(owned: readonly AssignedPartitions[]): Assignment {
+  const topics = new Set(owned.map(({ topicId }) => topicId))
+  if (topics.size < owned.length) return PartitionSet.of(owned).toAssignment()
+  return owned.map(({ topicId, partitions }) => ({ topicId, partitions }))
 }

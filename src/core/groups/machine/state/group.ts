@@ -16,7 +16,7 @@ import type { GroupView, MemberView } from '../view.ts'
 /** A member's record with lazily computed derived values. */
 export class GroupMemberState {
   readonly record: MemberStateRecord
-  #held: OwnedPartitions | null = null
+  #ownedPartitions: OwnedPartitions | null = null
   #view: MemberView | null = null
 
   constructor(record: MemberStateRecord) {
@@ -24,9 +24,9 @@ export class GroupMemberState {
   }
 
   /** The partitions in which the member may commit: all that it owns, including those being revoked. */
-  get held(): OwnedPartitions {
-    this.#held ??= OwnedPartitions.of(this.record.holding, this.record.revoking)
-    return this.#held
+  get ownedPartitions(): OwnedPartitions {
+    this.#ownedPartitions ??= OwnedPartitions.of(this.record.holding, this.record.revoking)
+    return this.#ownedPartitions
   }
 
   get view(): MemberView {

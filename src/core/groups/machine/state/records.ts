@@ -173,9 +173,9 @@ export const groupRecordCodec = {
       return { kind, group, topicId, partition, nextOffset, leaderEpoch, metadata, committedAt }
     }
     if (kind === 'pending' && names.length === 4 && isTopicId(third) && /^\d{1,9}$/.test(fourth)) {
-      const place = { group, topicId: third, partition: Number(fourth) }
-      if (value === null) return { kind: 'pending-removed', ...place }
-      return { kind, ...place, ...parseStoredJson(kind, value, PENDING_SCHEMA) }
+      const offsetKey = { group, topicId: third, partition: Number(fourth) }
+      if (value === null) return { kind: 'pending-removed', ...offsetKey }
+      return { kind, ...offsetKey, ...parseStoredJson(kind, value, PENDING_SCHEMA) }
     }
     if (kind === 'settled' && names.length === 3 && /^\d{1,16}$/.test(third)) {
       const producerId = Number(third)

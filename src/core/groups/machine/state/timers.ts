@@ -51,8 +51,8 @@ export function groupTimerChanges(before: GroupStateRecord | null, now: GroupSta
   else changes.push({ timer: refreshTimer(group), afterMs: null })
   if (!isAwaited) changes.push({ timer: planTimer(group), afterMs: null })
   else {
-    const isAsked = before?.epoch === epoch && before.leader === now.leader
-    if (!isAsked)
+    const isPlanAlreadyRequested = before?.epoch === epoch && before.leader === now.leader
+    if (!isPlanAlreadyRequested)
       changes.push({ timer: planTimer(group), afterMs: planMs, command: { kind: 'plan-expired', group, epoch } })
   }
   if (emptySince !== null && before?.emptySince !== emptySince) changes.push(scheduleOffsetsExpiry(group, 0))

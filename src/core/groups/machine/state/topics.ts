@@ -4,7 +4,7 @@
 import type { TopicId } from '../../../base/index.ts'
 
 /** A topic that groups can consume. */
-export interface GroupTopic {
+export interface ConsumableTopic {
   readonly id: TopicId
   /** The consumable partitions in ascending order: active ones, and retiring ones that are still readable. */
   readonly partitions: readonly number[]
@@ -14,7 +14,7 @@ export interface GroupTopic {
 
 /** The local broker's view of topics and their end offsets. */
 export interface GroupTopicLookup {
-  topicNamed(name: string): GroupTopic | null
+  topicNamed(name: string): ConsumableTopic | null
   /**
    * Whether the deletion of the topic is committed. A topic that is not yet in this broker's metadata does not count as
    * deleted.

@@ -2,7 +2,7 @@
 // broker checks later whether the topics and offsets exist.
 
 import { limits } from '../../../../core/base/index.ts'
-import type { FetchRequest, FetchStart, FetchUntil, ReadMode } from '../../../../core/contracts/index.ts'
+import type { FetchRequest, FetchStart, FetchEndBound, ReadMode } from '../../../../core/contracts/index.ts'
 import {
   Problem,
   type RecordMatcher,
@@ -120,7 +120,7 @@ function parseFetchRange(
   return { topics, partition, start, until, clamp, ...mode }
 }
 
-export function parseUntilParam(query: QueryParams, nowMs: number): FetchUntil | Problem | null {
+export function parseUntilParam(query: QueryParams, nowMs: number): FetchEndBound | Problem | null {
   const text = query.get('until')
   return text === undefined ? null : parseUntilPosition(text, nowMs)
 }

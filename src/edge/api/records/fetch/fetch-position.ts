@@ -75,19 +75,19 @@ export function refusalIfAllPartitionsFailed(session: FetchSession): FetchRefusa
 }
 
 /** Returns true if an open transaction prevents the reader from reaching the high watermark. */
-function isBlockedByTransaction({ reader: place, isUncommitted }: FetchPosition): boolean {
-  return place.readableEnd(isUncommitted) < place.highWatermark
+function isBlockedByTransaction({ reader, isUncommitted }: FetchPosition): boolean {
+  return reader.readableEnd(isUncommitted) < reader.highWatermark
 }
 
 function formatPartitionJson(position: FetchPosition, isManyTopics: boolean): string {
-  const { topic, reader: place, offset, problem, isNearest } = position
-  const { highWatermark, startOffset, servedBy } = place
+  const { topic, reader, offset, problem, isNearest } = position
+  const { highWatermark, startOffset, servedBy } = reader
   const named = isManyTopics ? `"topic":"${topic.name}",` : ''
   const by = isNearest && servedBy !== null ? `,"servedBy":${servedBy}` : ''
-  const held = isBlockedByTransaction(position) ? ',"heldBy":"transaction"' : ''
+  const blockedByJson = isBlockedByTransaction(position) ? ',"heldBy":"transaction"' : ''
   const optionalField = problem === null ? '' : `,"problem":${JSON.stringify(refusalToProblem(problem).body())}`
   return (
-    `{${named}"partition":${place.partition},"nextOffset":${offset},"highWatermark":${highWatermark},` +
-    `"logStartOffset":${startOffset}${by}${held}${optionalField}}`
+    `{${named}"partition":${reader.partition},"nextOffset":${offset},"highWatermark":${highWatermark},` +
+    `"logStartOffset":${startOffset}${by}${blockedByJson}${optionalField}}`
   )
 }

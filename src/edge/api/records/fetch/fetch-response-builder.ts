@@ -100,8 +100,8 @@ export class FetchResponseBuilder {
    * Adds the written records to the fetch metrics. Call this only when the response is sent, so that discarded data is
    * not counted.
    */
-  recordMetrics({ traffic }: Broker, way: DeliveryMode): void {
-    for (const { topic, records, bytes } of this.#topics) traffic.recordFetch(way, topic, records, bytes)
+  recordMetrics({ throughput }: Broker, way: DeliveryMode): void {
+    for (const { topic, records, bytes } of this.#topics) throughput.recordFetch(way, topic, records, bytes)
   }
 
   /** True if the request has reached its scan limit. */
@@ -179,9 +179,9 @@ export class FetchResponseBuilder {
   }
 
   /** Estimates how many bytes to read for the remaining records, based on the partition's average record size. */
-  #estimateReadBytes({ offset, reader: place }: FetchPosition, { recordsMax, bytesMax }: FetchResponseLimits): number {
+  #estimateReadBytes({ offset, reader }: FetchPosition, { recordsMax, bytesMax }: FetchResponseLimits): number {
     if (this.#fetchCall.tags !== null || this.#fetchCall.match !== null) return Math.min(bytesMax, FILTERED_READ_BYTES)
-    const likely = place.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD_FACTOR
+    const likely = reader.bytesBetween(offset, offset + recordsMax - this.recordCount) * READ_AHEAD_FACTOR
     return Math.min(bytesMax, READ_BYTES_MAX, Math.max(READ_BYTES_MIN, Math.ceil(likely)))
   }
 
@@ -191,13 +191,13 @@ export class FetchResponseBuilder {
     { recordsMax, bytesMax }: FetchResponseLimits,
     filledBytes: number,
   ): undefined {
-    const { topic, reader: place } = position
+    const { topic, reader } = position
     const inflated = this.#largeBatch?.position === position ? this.#largeBatch.inflated : null
     const leftBytes = bytesMax - filledBytes
     const options = {
       form: WRITER_FORMATS[this.#fetchCall.form],
       topic: this.#fetchCall.isMultiTopic ? topic.name : null,
-      partition: place.partition,
+      partition: reader.partition,
       fromOffset: position.offset,
       untilOffset: position.untilOffset,
       recordsMax: recordsMax - this.recordCount,

@@ -111,9 +111,9 @@ function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: nu
   if (recordsMax instanceof Problem) return recordsMax
   const previewBytes = parsePreviewParam(query, 'records')
   if (previewBytes instanceof Problem) return previewBytes
-  const place = { topics: [topic], partition: null, start, until: until ?? { kind: 'latest' }, clamp: true } as const
+  const request = { topics: [topic], partition: null, start, until: until ?? { kind: 'latest' }, clamp: true } as const
   return {
-    request: { ...place, isStanding: true, isUncommitted },
+    request: { ...request, isStanding: true, isUncommitted },
     recordsMax,
     bytesMax: CHUNK_BYTES_MAX,
     bytesMin: 1,
@@ -245,9 +245,9 @@ class RecordSearch {
   #progress(): object {
     let scannedRecords = 0
     let leftRecords = 0
-    for (const [i, { offset, reader: place, untilOffset }] of this.#session.positions.entries()) {
+    for (const [i, { offset, reader, untilOffset }] of this.#session.positions.entries()) {
       scannedRecords += offset - this.#startOffsets[i]
-      leftRecords += Math.max(0, Math.min(untilOffset, place.highWatermark) - offset)
+      leftRecords += Math.max(0, Math.min(untilOffset, reader.highWatermark) - offset)
     }
     const cursor = fetchSessionCursor(this.#session)
     return { matches: this.#matches, scannedRecords, leftRecords, scannedBytes: this.#scannedBytes, cursor }

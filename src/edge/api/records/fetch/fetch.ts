@@ -168,7 +168,12 @@ async function readBatchesResponse(
         return
       }
       const end = Math.min(nextOffset, position.untilOffset)
-      path.broker.traffic.recordFetch('poll', position.topic.name, Math.max(0, end - position.offset), batches.length)
+      path.broker.throughput.recordFetch(
+        'poll',
+        position.topic.name,
+        Math.max(0, end - position.offset),
+        batches.length,
+      )
       session.advance(position, { nextOffset: end, corruptUntilOffset: -1 })
       const cached = immutableCacheHeaders(fetchCall, position, from, end)
       response =
@@ -200,14 +205,14 @@ function storedBatchesResponse(
  */
 function immutableCacheHeaders(
   { request: { start } }: ParsedFetchRequest,
-  { topic, reader: place }: FetchSession['positions'][number],
+  { topic, reader }: FetchSession['positions'][number],
   from: number,
   end: number,
 ): { readonly etag: string; readonly 'cache-control': string } | null {
   const isFixed = start.kind === 'offset' || start.kind === 'cursor'
-  if (topic.config.archiveCaching !== 'public' || !isFixed || end <= from || end > place.sealedEnd) return null
+  if (topic.config.archiveCaching !== 'public' || !isFixed || end <= from || end > reader.sealedEnd) return null
   return {
-    etag: `"${topic.id}.${place.partition}.${from}-${end}"`,
+    etag: `"${topic.id}.${reader.partition}.${from}-${end}"`,
     'cache-control': 'public, max-age=31536000, immutable',
   }
 }

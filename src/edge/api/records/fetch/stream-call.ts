@@ -6,7 +6,7 @@ import { Problem } from '../../../wire/index.ts'
 import {
   type HttpRequestContext,
   type RequestHeaderMap,
-  type StreamRequest,
+  type EventStreamRequest,
   negotiateFormat,
   QueryParams,
   type RouteParams,
@@ -29,7 +29,7 @@ export function parseEventStreamRequest(
   address: RouteParams,
   call: HttpRequestContext,
   nowMs: number,
-): StreamRequest | Problem {
+): EventStreamRequest | Problem {
   const isManyTopics = address.topic === ''
   const query = QueryParams.parse(call.queryText, isManyTopics ? MULTI_TOPIC_STREAM_PARAMETERS : STREAM_PARAMETERS)
   if (query instanceof Problem) return query

@@ -49,8 +49,8 @@ async function appendBatches(
   request: ProduceRequest,
   body: Uint8Array,
 ): Promise<Response> {
-  const fault = validateProducerHeaders(request, body)
-  if (fault !== null) return problemResponse(fault)
+  const error = validateProducerHeaders(request, body)
+  if (error !== null) return problemResponse(error)
   const outcome = await path.broker.produceBatches({ ...request, partition: address.partition! }, body)
   if ('kind' in outcome) return problemResponse(refusalToProblem(outcome))
   if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)

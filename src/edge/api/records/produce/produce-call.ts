@@ -7,7 +7,7 @@ import type { ProduceRequest } from '../../../../core/produce/index.ts'
 import type { TransactionHandle } from '../../../../core/contracts/index.ts'
 import type { Codec } from '../../../../core/ports/index.ts'
 import { validateRecordTimestamp } from '../../../../core/record/index.ts'
-import type { Caller } from '../../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   type RecordParameterInput,
   parseOwnedTransactionId,
@@ -108,9 +108,9 @@ export function parseProduceRequest(
     )
     if (refused !== null) return refused
   }
-  const later = parseDelayParams(query)
-  if (later instanceof Problem) return later
-  return { request, kind, lines, parameters, keyPointer, tagPointer, delay: later }
+  const delay = parseDelayParams(query)
+  if (delay instanceof Problem) return delay
+  return { request, kind, lines, parameters, keyPointer, tagPointer, delay }
 }
 
 /** Parses the options that `/batches` and `/records` share, such as acks, the expected offset and the producer. */
@@ -152,7 +152,7 @@ export function parseProduceOptions(
 
 function parseTransactionParam(
   query: QueryParams,
-  caller: Caller,
+  caller: AuthenticatedCaller,
   acks: ProduceRequest['acks'],
   producer: ProduceRequest['producer'],
 ): TransactionHandle | null | Problem {
@@ -263,8 +263,8 @@ function parseRecordParameters(query: QueryParams, headers: RequestHeaderMap): R
   if (timestamp !== undefined) {
     if (!/^[0-9]{1,15}$/.test(timestamp))
       return new Problem('malformed', 'timestamp must be a Unix time in milliseconds')
-    const fault = validateRecordTimestamp(Number(timestamp))
-    if (fault !== null) return Problem.at('/timestamp', fault)
+    const error = validateRecordTimestamp(Number(timestamp))
+    if (error !== null) return Problem.at('/timestamp', error)
     given.timestamp = Number(timestamp)
   }
   isGiven ||= given.key !== undefined || given.tags !== undefined || isTombstone || timestamp !== undefined

@@ -9,11 +9,11 @@ import type { ParsedProduceRequest } from './produce-call.ts'
 
 export async function produceDelayed(
   { broker, buffers }: DataPathDeps,
-  { request, delay: later }: ParsedProduceRequest,
+  { request, delay }: ParsedProduceRequest,
   body: Uint8Array,
   readInto: (sink: RecordSink) => ProduceBodyFormat | BodyValidationError,
 ): Promise<Response> {
-  const scheduled = await scheduleDelayedRecords(broker, request, later, body, readInto)
+  const scheduled = await scheduleDelayedRecords(broker, request, delay, body, readInto)
   if (scheduled instanceof Problem) return problemResponse(scheduled)
   const { count, taken, created, replayed } = scheduled
   const head = `{"topic":"${request.topic}","count":${count},"as":"${taken}"${created ? ',"created":true' : ''}`

@@ -117,8 +117,8 @@ async function readFirstChunk(
   const piece = await body.next(idleMs)
   if (piece === null || piece instanceof Problem) return piece
   const trial = createLineBodyParser(path, produceCall, { add: () => {} })
-  const fault = trial.push(piece)
-  return fault !== null && fault.record === 0 ? bodyErrorToProblem(fault) : piece
+  const error = trial.push(piece)
+  return error !== null && error.record === 0 ? bodyErrorToProblem(error) : piece
 }
 
 async function drainAndReject(body: StreamedUpload | null, problem: Problem): Promise<Response> {
@@ -185,10 +185,10 @@ class ProduceStream {
       if (this.#authorize() !== null) body?.shortenDeadline()
     })
     try {
-      const fault = body === null ? null : await this.#read(body, idleMs, lines, share)
+      const error = body === null ? null : await this.#read(body, idleMs, lines, share)
       if (this.#linger !== null) clearTimeout(this.#linger)
       const outcome = await this.#session.finish()
-      return { outcome, problem: this.#buildProblem(outcome, fault) }
+      return { outcome, problem: this.#buildProblem(outcome, error) }
     } finally {
       // Abandon the produce session unless it has already finished. It must always end, because a retry with the same
       // Idempotency-Key waits for it.
@@ -216,10 +216,10 @@ class ProduceStream {
         if (chunk !== null) await body.drain()
         return denied
       }
-      const fault = chunk === null ? this.#body.end() : this.#body.push(chunk)
-      if (fault !== null || session.refusal !== null) {
+      const error = chunk === null ? this.#body.end() : this.#body.push(chunk)
+      if (error !== null || session.refusal !== null) {
         if (chunk !== null) await body.drain()
-        return fault === null || session.refusal !== null ? null : bodyErrorToProblem(fault)
+        return error === null || session.refusal !== null ? null : bodyErrorToProblem(error)
       }
       if (chunk === null) return null
       if (this.#linger === null && session.recordCount > this.#flushedCount) this.#armLinger()
@@ -229,8 +229,8 @@ class ProduceStream {
         share.set(session.backlogBytes)
         this.#lineNumbers.forgetBelow(this.#body.recordCount)
       }
-      const room = lines?.waitForCapacity()
-      if (room) await room
+      const capacity = lines?.waitForCapacity()
+      if (capacity) await capacity
     }
   }
 
@@ -247,12 +247,12 @@ class ProduceStream {
     lines?.write(encoder.encode(`${JSON.stringify(batch)}\n`))
   }
 
-  #buildProblem(outcome: ProduceOutcome, fault: Problem | null): Problem | null {
+  #buildProblem(outcome: ProduceOutcome, error: Problem | null): Problem | null {
     const { refusal, firstUnaccepted } = outcome
-    if (refusal === null && fault === null) return null
+    if (refusal === null && error === null) return null
     const record = refusal === null ? this.#body.recordCount : (firstUnaccepted ?? this.#body.recordCount)
-    const line = refusal === null ? failedLineNumber(fault!, this.#body) : this.#lineNumbers.lineOf(record)
-    const problem = refusal === null ? fault! : refusalToProblem(refusal)
+    const line = refusal === null ? failedLineNumber(error!, this.#body) : this.#lineNumbers.lineOf(record)
+    const problem = refusal === null ? error! : refusalToProblem(refusal)
     return partialProduceProblem(this.#path.broker, problem, outcome, this.#storedCount, { record, line })
   }
 }
@@ -261,7 +261,7 @@ class ProduceStream {
  * Returns the number of the line that failed to parse. After a timeout or disconnect, returns the line after the last
  * one that was read.
  */
-function failedLineNumber(fault: Problem, body: LineBodyParser): number {
-  const { line } = fault.numbers
+function failedLineNumber(error: Problem, body: LineBodyParser): number {
+  const { line } = error.numbers
   return typeof line === 'number' ? line : body.lineCount + 1
 }

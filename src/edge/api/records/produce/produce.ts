@@ -100,8 +100,8 @@ function openProduceSession(
   }
   if (!topicExists) {
     const check = new RecordSizeCheckSink()
-    const fault = readBody(path, produceCall, body, check)
-    if (typeof fault !== 'string') return fault.code === 'later' ? 'later' : problemResponse(bodyErrorToProblem(fault))
+    const error = readBody(path, produceCall, body, check)
+    if (typeof error !== 'string') return error.code === 'later' ? 'later' : problemResponse(bodyErrorToProblem(error))
     if (check.problem !== null) return problemResponse(check.problem)
   }
   return path.broker.openProduce(request)

@@ -6,16 +6,16 @@ import { useEffect, useState } from 'preact/hooks'
 import { fetchText } from './request.ts'
 import { apiKeyVersion } from './key.ts'
 
-export interface PolledResource<Answer> {
+export interface PolledResource<Result> {
   /** The latest successful response, or null before the first one. It is kept if later requests fail. */
-  readonly answer: Answer | null
+  readonly answer: Result | null
   /** The error of the latest request, or null if it succeeded. */
   readonly problem: Error | null
   /** Polls immediately, for example after the user has made a change. */
   readonly reload: () => void
 }
 
-type ParseResponse<Answer> = (text: string) => Answer
+type ParseResponse<Result> = (text: string) => Result
 /** Receives the response text when it changes, or the error when a request fails. */
 type Listener = (text: string | null, problem: Error | null) => void
 
@@ -32,12 +32,12 @@ const CACHE_ENTRIES_MAX = 50
  * Polls the relative path `to`, or nothing if it is null. `read` parses responses that contain records and must be the
  * same function on every render.
  */
-export function usePolledResource<Answer>(
+export function usePolledResource<Result>(
   to: string | null,
   everyMs = POLL_INTERVAL_MS,
-  read: ParseResponse<Answer> = JSON.parse,
-): PolledResource<Answer> {
-  const [state, setState] = useState<State<Answer>>(() => stateOf(to, read))
+  read: ParseResponse<Result> = JSON.parse,
+): PolledResource<Result> {
+  const [state, setState] = useState<State<Result>>(() => stateOf(to, read))
   useEffect(() => {
     if (to === null) return
     const listener: Listener = (text, problem) =>
@@ -52,9 +52,9 @@ export function usePolledResource<Answer>(
   return { answer, problem, reload: () => to !== null && polls.get(to)?.refresh() }
 }
 
-type State<Answer> = Omit<PolledResource<Answer>, 'reload'> & { readonly to: string | null }
+type State<Result> = Omit<PolledResource<Result>, 'reload'> & { readonly to: string | null }
 
-function stateOf<Answer>(to: string | null, read: ParseResponse<Answer>): State<Answer> {
+function stateOf<Result>(to: string | null, read: ParseResponse<Result>): State<Result> {
   const text = to === null ? undefined : responseCache.get(to)
   return { to, answer: text === undefined ? null : read(text), problem: null }
 }
@@ -104,7 +104,7 @@ class Poll {
   async #fetch(): Promise<void> {
     const sequence = ++this.#requestSequence
     const [text, problem] = await fetchText(this.#to).then(
-      (answered) => [answered, null] as const,
+      (response) => [response, null] as const,
       (error: Error) => [null, error] as const,
     )
     // Discard the response if the poll has stopped or a newer request has started.

@@ -38,16 +38,16 @@ export class ApiError extends Error {
 export const brokerUnreachableSince = signal<number | null>(null)
 
 /** Sends a request and returns the parsed JSON response. */
-export async function fetchJson<Answer>(to: string, sent: ApiRequestOptions = {}): Promise<Answer> {
-  return JSON.parse(await fetchText(to, sent)) as Answer
+export async function fetchJson<Result>(to: string, sent: ApiRequestOptions = {}): Promise<Result> {
+  return JSON.parse(await fetchText(to, sent)) as Result
 }
 
 /** Sends a request with an optional JSON body and returns the parsed JSON response. */
-export function sendJson<Answer>(
+export function sendJson<Result>(
   method: 'POST' | 'PUT' | 'PATCH' | 'DELETE',
   to: string,
   body?: unknown,
-): Promise<Answer> {
+): Promise<Result> {
   return fetchJson(to, body === undefined ? { method } : { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
 }
 

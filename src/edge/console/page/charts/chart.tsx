@@ -61,14 +61,14 @@ export function TimeSeriesChart(props: TimeSeriesChartProps) {
 function Plot({ lines, unit }: TimeSeriesChartProps) {
   const container = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot | null>(null)
-  const shown = useRef(lines)
-  shown.current = lines
+  const displayed = useRef(lines)
+  displayed.current = lines
   // Recreate the plot if the theme or time zone changes, because its colours and axis labels depend on them.
   const appearance = `${themeVersion.value} ${selectedTimeZone.value}`
   useEffect(() => {
     const element = container.current!
     const scales: uPlot.Scales = {
-      x: { range: () => [...shown.current.range] },
+      x: { range: () => [...displayed.current.range] },
       y: { range: (_, _min, max) => [0, Math.max(max * 1.1, UNITS[unit].topMin)] },
     }
     const options = { ...optionsOf(element, lines.values.length, unit), scales }
@@ -130,7 +130,7 @@ const ROWS_MAX = 60
 function ValueTable({ title, names, lines, unit }: TimeSeriesChartProps) {
   const { format } = UNITS[unit]
   const step = Math.ceil(lines.times.length / ROWS_MAX)
-  const shown = lines.times.map((time, at) => ({ time, at })).filter(({ at }) => at % step === 0)
+  const displayed = lines.times.map((time, at) => ({ time, at })).filter(({ at }) => at % step === 0)
   return (
     <div class="scroller values" role="region" aria-label={`${title} as a table`} tabIndex={0}>
       <table>
@@ -145,7 +145,7 @@ function ValueTable({ title, names, lines, unit }: TimeSeriesChartProps) {
           </tr>
         </thead>
         <tbody>
-          {shown.reverse().map(({ time, at }) => (
+          {displayed.reverse().map(({ time, at }) => (
             <tr key={time}>
               <td>{formatTimeOfDay(time * 1_000).slice(0, 8)}</td>
               {lines.values.map((values, i) => (

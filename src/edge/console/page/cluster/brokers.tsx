@@ -20,9 +20,9 @@ const COLUMNS: readonly TableColumn<Row>[] = [
   { title: 'Role', cell: ({ isController, isVoter }) => (isController ? 'controller' : isVoter ? 'voter' : '') },
   { title: 'Leaders', kind: 'number', cell: ({ leads }) => formatCount(leads) },
   { title: 'Replicas', kind: 'number', cell: ({ replicas }) => formatCount(replicas) },
-  { title: 'Disk free', kind: 'number', cell: ({ id }) => <ProcessCell id={id} tell={formatDiskFree} /> },
-  { title: 'Memory', kind: 'number', cell: ({ id }) => <ProcessCell id={id} tell={formatMemory} /> },
-  { title: 'Uptime', kind: 'number', cell: ({ id }) => <ProcessCell id={id} tell={formatUptime} /> },
+  { title: 'Disk free', kind: 'number', cell: ({ id }) => <ProcessCell id={id} format={formatDiskFree} /> },
+  { title: 'Memory', kind: 'number', cell: ({ id }) => <ProcessCell id={id} format={formatMemory} /> },
+  { title: 'Uptime', kind: 'number', cell: ({ id }) => <ProcessCell id={id} format={formatUptime} /> },
   { title: 'Rack', cell: ({ rack }) => rack },
   { title: 'Address', kind: 'code', cell: ({ address }) => address },
 ]
@@ -42,9 +42,9 @@ export function BrokerTable({ brokers }: { brokers: readonly Row[] }) {
 type Process = NonNullable<Broker['process']>
 
 /** A cell that shows one process metric of a broker. The cells of a row share a single request. */
-function ProcessCell({ id, tell }: { id: number; tell: (process: Process) => string }) {
+function ProcessCell({ id, format }: { id: number; format: (process: Process) => string }) {
   const { answer } = usePolledResource<Broker>(apiPath`v1/brokers/${id}`, POLL_INTERVAL_MS)
-  return <>{answer?.process ? tell(answer.process) : ''}</>
+  return <>{answer?.process ? format(answer.process) : ''}</>
 }
 
 function formatDiskFree({ disk }: Process): string {

@@ -35,9 +35,9 @@ export function RebalanceButton() {
 
 function BalanceDialog({ onClose }: { onClose: () => void }) {
   const [what, setWhat] = useState<BalanceTarget>('leaders')
-  const [shown, setShown] = useState<Balance | null>(null)
+  const [shown, setPreview] = useState<Balance | null>(null)
   const preview = useAsyncAction(async () =>
-    setShown(await sendJson('POST', 'v1/cluster/balance', { what, dryRun: true })),
+    setPreview(await sendJson('POST', 'v1/cluster/balance', { what, dryRun: true })),
   )
   const balance = useAsyncAction(async () => {
     await sendJson('POST', 'v1/cluster/balance', { what })
@@ -52,7 +52,7 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
             value={what}
             onChange={({ currentTarget }) => {
               setWhat(currentTarget.value as BalanceTarget)
-              setShown(null)
+              setPreview(null)
             }}
           >
             <option value="leaders">Leaders (immediate, copies no data)</option>

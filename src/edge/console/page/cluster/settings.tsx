@@ -62,13 +62,13 @@ export function BrokerSettingsView() {
       {answer === null ? (
         problem === null && <LoadingIndicator />
       ) : (
-        <SettingsDetails told={answer} wanted={wanted.toLowerCase()} />
+        <SettingsDetails response={answer} wanted={wanted.toLowerCase()} />
       )}
     </>
   )
 }
 
-function SettingsDetails({ told: { build, settings }, wanted }: { told: BrokerSettings; wanted: string }) {
+function SettingsDetails({ response: { build, settings }, wanted }: { response: BrokerSettings; wanted: string }) {
   const rows = settings
     .filter(({ name, flag, variable }) => `${name} ${flag} ${variable}`.toLowerCase().includes(wanted))
     .toSorted((a, b) => Number(a.source === 'default') - Number(b.source === 'default'))

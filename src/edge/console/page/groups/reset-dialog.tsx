@@ -27,11 +27,11 @@ export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialo
   const [to, setTo] = useState<ResetTarget>('')
   const [detail, setDetail] = useState('')
   const [scope, setScope] = useState('')
-  const [shown, setShown] = useState<GroupResetDone | null>(null)
+  const [shown, setPreview] = useState<GroupResetDone | null>(null)
   const [typed, setTyped] = useState('')
   const address = apiPath`v1/groups/${group.group}/offsets/reset`
   const body = { to: resetPosition(to, detail), ...scopeOf(scope) }
-  const preview = useAsyncAction(async () => setShown(await sendJson('POST', address, { ...body, dryRun: true })))
+  const preview = useAsyncAction(async () => setPreview(await sendJson('POST', address, { ...body, dryRun: true })))
   const reset = useAsyncAction(async () => {
     await sendJson('POST', address, body)
     onDone()
@@ -40,7 +40,7 @@ export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialo
   /** Applies an input change and discards the preview, which no longer matches the form. */
   const change = (set: () => void): void => {
     set()
-    setShown(null)
+    setPreview(null)
     setTyped('')
   }
   const members = group.members.length

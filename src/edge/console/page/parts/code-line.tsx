@@ -29,8 +29,8 @@ export function CopyButton({ text, what }: { text: string; what: string }) {
       setCopied(true)
       setTimeout(() => setCopied(false), COPIED_LABEL_MS)
     } catch {
-      const shown = button.current!.previousElementSibling
-      if (shown !== null) getSelection()?.selectAllChildren(shown)
+      const element = button.current!.previousElementSibling
+      if (element !== null) getSelection()?.selectAllChildren(element)
     }
   }
   return (

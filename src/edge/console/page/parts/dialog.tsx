@@ -25,10 +25,10 @@ export function Dialog({ title, onClose, children }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null)
   // Open and focus the dialog synchronously, so that it receives the next keystroke.
   useLayoutEffect(() => {
-    const shown = dialog.current!
-    shown.showModal()
-    shown.querySelector<HTMLElement>('input, select, textarea')?.focus()
-    return () => shown.close()
+    const element = dialog.current!
+    element.showModal()
+    element.querySelector<HTMLElement>('input, select, textarea')?.focus()
+    return () => element.close()
   }, [])
   return (
     <dialog

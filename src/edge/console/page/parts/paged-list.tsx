@@ -13,10 +13,10 @@ export interface SortableColumn<Row> extends TableColumn<Row> {
   readonly by?: string
 }
 
-interface PagedListProps<Answer, Row> {
+interface PagedListProps<Result, Row> {
   readonly title: string
   readonly path: string
-  readonly rowsOf: (answer: Answer) => readonly Row[]
+  readonly rowsOf: (data: Result) => readonly Row[]
   readonly columns: readonly SortableColumn<Row>[]
   readonly nameOf: (row: Row) => string
   readonly linkOf: (row: Row) => string
@@ -30,18 +30,18 @@ interface PagedListProps<Answer, Row> {
 
 const PAGE_ROWS = 500
 
-export function PagedList<Answer extends { readonly after: string | null }, Row>(props: PagedListProps<Answer, Row>) {
+export function PagedList<Result extends { readonly after: string | null }, Row>(props: PagedListProps<Result, Row>) {
   const { title, path, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
   const { query } = currentRoute.value
   const [q, sort, after] = ['q', 'sort', 'after'].map((name) => query.get(name) ?? '')
-  const { answer, problem, reload } = usePolledResource<Answer>(
+  const { answer, problem, reload } = usePolledResource<Result>(
     withQueryParams(path, { stats: 'true', q, sort, after, limit: PAGE_ROWS }),
     sort === '' ? undefined : SORTED_LIST_POLL_INTERVAL_MS,
   )
   // Keep the previous response until the next arrives, so that the list does not flicker while the user types.
-  const shown = useRef<Answer | null>(null)
-  shown.current = answer ?? shown.current
-  const rows = shown.current === null ? null : rowsOf(shown.current)
+  const displayed = useRef<Result | null>(null)
+  displayed.current = answer ?? displayed.current
+  const rows = displayed.current === null ? null : rowsOf(displayed.current)
   const isEmpty = rows?.length === 0 && q === '' && after === ''
   return (
     <section class="screen">
@@ -71,7 +71,7 @@ export function PagedList<Answer extends { readonly after: string | null }, Row>
           keyOf={nameOf}
           linkOf={linkOf}
           fills
-          foot={<PagingFooter after={shown.current?.after ?? null} q={rows.length === 0 ? q : ''} />}
+          foot={<PagingFooter after={displayed.current?.after ?? null} q={rows.length === 0 ? q : ''} />}
         />
       )}
     </section>

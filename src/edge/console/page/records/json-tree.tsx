@@ -39,9 +39,9 @@ function Node({ text, entry, depth }: { text: string; entry: Entry; depth: numbe
 
 function Branch({ written, name, depth }: { written: string; name: preact.ComponentChild; depth: number }) {
   const [isOpen, setOpen] = useState(depth < OPEN_DEPTH)
-  const [shown, setShown] = useState(PAGE_ENTRIES)
+  const [visibleCount, setVisibleCount] = useState(PAGE_ENTRIES)
   const isList = written.startsWith('[')
-  const entries = isOpen ? entriesOf(written, shown + 1) : []
+  const entries = isOpen ? entriesOf(written, visibleCount + 1) : []
   return (
     <li>
       <details open={isOpen} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
@@ -50,12 +50,12 @@ function Branch({ written, name, depth }: { written: string; name: preact.Compon
           <span class="brackets">{isList ? '[ ]' : '{ }'}</span>
         </summary>
         <ul>
-          {entries.slice(0, shown).map((entry, i) => (
+          {entries.slice(0, visibleCount).map((entry, i) => (
             <Node key={i} text={written} entry={entry} depth={depth + 1} />
           ))}
-          {entries.length > shown && (
+          {entries.length > visibleCount && (
             <li>
-              <button type="button" class="link" onClick={() => setShown(shown + PAGE_ENTRIES)}>
+              <button type="button" class="link" onClick={() => setVisibleCount(visibleCount + PAGE_ENTRIES)}>
                 More
               </button>
             </li>

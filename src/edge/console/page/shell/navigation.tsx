@@ -9,7 +9,7 @@ import { Icon } from '../parts/icon.tsx'
 import { timeZoneLabel } from '../parts/format.ts'
 import { buildRouteLink, currentRoute } from '../router.ts'
 import { setTheme, setTimeZone, selectedTheme, selectedTimeZone } from '../preferences.ts'
-import { visibleViews } from './views.ts'
+import { visibleNavigationItems } from './views.ts'
 
 export function NavigationSidebar({ onSearch }: { onSearch: () => void }) {
   const current = currentRoute.value.names[0] ?? ''
@@ -29,7 +29,7 @@ export function NavigationSidebar({ onSearch }: { onSearch: () => void }) {
         <kbd>Ctrl K</kbd>
       </button>
       <nav aria-label="Main navigation">
-        {visibleViews().map(({ name, title, icon }) => (
+        {visibleNavigationItems().map(({ name, title, icon }) => (
           <a key={name} href={buildRouteLink([name])} aria-current={name === current ? 'page' : undefined}>
             <Icon name={icon} />
             {title}

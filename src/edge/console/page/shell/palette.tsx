@@ -7,7 +7,7 @@ import { usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { Dialog } from '../parts/dialog.tsx'
 import { navigateTo, buildRouteLink } from '../router.ts'
-import { visibleViews } from './views.ts'
+import { visibleNavigationItems } from './views.ts'
 
 interface SearchResult {
   readonly kind: string
@@ -19,7 +19,11 @@ const RESULTS_PER_KIND_MAX = 8
 
 /** Returns the static destinations: the console's views and the documentation. */
 function pages(): readonly SearchResult[] {
-  const views = visibleViews().map(({ name, title }) => ({ kind: 'page', name: title, link: buildRouteLink([name]) }))
+  const views = visibleNavigationItems().map(({ name, title }) => ({
+    kind: 'page',
+    name: title,
+    link: buildRouteLink([name]),
+  }))
   const documents = [
     { kind: 'docs', name: 'Documentation', link: 'docs/manual' },
     { kind: 'docs', name: 'API reference', link: 'docs' },

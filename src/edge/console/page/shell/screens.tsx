@@ -19,14 +19,17 @@ interface Screen {
   readonly view: ComponentChildren
 }
 
-export function resolveScreen([kind = '', name, part, thing]: readonly string[]): Screen {
+export function resolveScreen([kind = '', name, part, selectedItem]: readonly string[]): Screen {
   switch (kind) {
     case '':
       return { title: '', view: <OverviewScreen /> }
     case 'topics':
       return name === undefined
         ? { title: 'Topics', view: <TopicsScreen /> }
-        : { title: name, view: <TopicScreen key={name} topic={name} part={part ?? 'records'} thing={thing} /> }
+        : {
+            title: name,
+            view: <TopicScreen key={name} topic={name} part={part ?? 'records'} selectedItem={selectedItem} />,
+          }
     case 'groups':
       return name === undefined
         ? { title: 'Consumer groups', view: <GroupsScreen /> }

@@ -3,7 +3,7 @@
 import { useEffect } from 'preact/hooks'
 import { Dialog } from '../parts/dialog.tsx'
 import { replaceRouteQuery, navigateTo, buildRouteLink } from '../router.ts'
-import { visibleViews } from './views.ts'
+import { visibleNavigationItems } from './views.ts'
 
 const SHORTCUTS: readonly (readonly [string, string])[] = [
   ['/ or Ctrl K', 'Search topics, groups and pages'],
@@ -24,7 +24,7 @@ export function useKeyboardShortcuts(open: (what: 'search' | 'keys') => void): v
         return open('search')
       }
       if (ctrlKey || metaKey || altKey || isTyping(target)) return
-      const view = isAfterG ? visibleViews().find((one) => one.key === key) : undefined
+      const view = isAfterG ? visibleNavigationItems().find((one) => one.key === key) : undefined
       if (view !== undefined) navigateTo(buildRouteLink([view.name]))
       else if (key === '?') open('keys')
       else if (key === 'Escape') replaceRouteQuery({ at: null, publish: null })
@@ -46,16 +46,17 @@ export function ShortcutsDialog({ onClose }: { onClose: () => void }) {
   return (
     <Dialog title="Keyboard shortcuts" onClose={onClose}>
       <dl class="keys">
-        {[...SHORTCUTS, ...visibleViews().map(({ key, title }) => [`g ${key}`, `Go to ${title}`] as const)].map(
-          ([key, meaning]) => (
-            <div key={key}>
-              <dt>
-                <kbd>{key}</kbd>
-              </dt>
-              <dd>{meaning}</dd>
-            </div>
-          ),
-        )}
+        {[
+          ...SHORTCUTS,
+          ...visibleNavigationItems().map(({ key, title }) => [`g ${key}`, `Go to ${title}`] as const),
+        ].map(([key, meaning]) => (
+          <div key={key}>
+            <dt>
+              <kbd>{key}</kbd>
+            </dt>
+            <dd>{meaning}</dd>
+          </div>
+        ))}
       </dl>
     </Dialog>
   )

@@ -3,7 +3,7 @@
 import { isAllowedOnCluster } from '../api/access.ts'
 import type { IconName } from '../parts/icon.tsx'
 
-export interface NavigationView {
+export interface NavigationItem {
   /** The view's path segment in the URL. */
   readonly name: string
   readonly title: string
@@ -16,7 +16,7 @@ export interface NavigationView {
 
 const mayMonitor = (): boolean => isAllowedOnCluster('monitor')
 
-const VIEWS: readonly NavigationView[] = [
+const VIEWS: readonly NavigationItem[] = [
   { name: '', title: 'Overview', icon: 'overview', key: 'o' },
   { name: 'topics', title: 'Topics', icon: 'topics', key: 't' },
   { name: 'groups', title: 'Groups', icon: 'groups', key: 'g' },
@@ -26,6 +26,6 @@ const VIEWS: readonly NavigationView[] = [
   { name: 'access', title: 'Access', icon: 'access', key: 'a', isVisible: () => isAllowedOnCluster('access') },
 ]
 
-export function visibleViews(): readonly NavigationView[] {
+export function visibleNavigationItems(): readonly NavigationItem[] {
   return VIEWS.filter(({ isVisible }) => isVisible?.() ?? true)
 }

@@ -30,10 +30,10 @@ interface TopicScreenProps {
   readonly topic: string
   readonly part: string
   /** The item selected within the tab, such as a queue name. */
-  readonly thing: string | undefined
+  readonly selectedItem: string | undefined
 }
 
-export function TopicScreen({ topic, part, thing }: TopicScreenProps) {
+export function TopicScreen({ topic, part, selectedItem }: TopicScreenProps) {
   const { answer, problem, reload } = usePolledResource<Topic>(apiPath`v1/topics/${topic}`)
   return (
     <section class="screen">
@@ -67,22 +67,22 @@ export function TopicScreen({ topic, part, thing }: TopicScreenProps) {
       {answer === null ? (
         problem === null && <LoadingIndicator />
       ) : (
-        <TabContent topic={answer} part={part} thing={thing} onChange={reload} />
+        <TabContent topic={answer} part={part} selectedItem={selectedItem} onChange={reload} />
       )}
     </section>
   )
 }
 
 function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onChange: () => void }) {
-  const { topic, part, thing, onChange } = props
+  const { topic, part, selectedItem, onChange } = props
   switch (part) {
     case 'partitions':
       return <TopicPartitionsTab topic={topic} onChange={onChange} />
     case 'queues':
-      return thing === undefined ? (
+      return selectedItem === undefined ? (
         <QueueTable topic={topic.topic} />
       ) : (
-        <QueueDetails key={thing} topic={topic.topic} queue={thing} />
+        <QueueDetails key={selectedItem} topic={topic.topic} queue={selectedItem} />
       )
     case 'scheduled':
       return <ScheduledRecordsTab topic={topic.topic} />
