@@ -106,7 +106,18 @@ const GENERATED: Step = {
   isLowPriority: true,
 }
 const EXECUTABLE_TEST_FILES = [...new Glob('./test/{client,compat,conformance,e2e}/**/*.test.ts').scanSync(ROOT)].sort()
-const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT }
+/**
+ * Makes JavaScriptCore wait longer before it compiles a function. Most processes in these tests are
+ * short-lived and never recover the cost of compiling. Hot code is still compiled.
+ */
+const LATE_JIT_ENV = {
+  BUN_JSC_thresholdForJITAfterWarmUp: '10000',
+  BUN_JSC_thresholdForJITSoon: '2000',
+  BUN_JSC_thresholdForOptimizeAfterWarmUp: '20000',
+  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: '20000',
+  BUN_JSC_thresholdForOptimizeSoon: '20000',
+}
+const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT, ...LATE_JIT_ENV }
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
   name: 'end-to-end tests with several brokers',

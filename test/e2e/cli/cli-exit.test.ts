@@ -5,6 +5,7 @@ import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ShellRun, type ShellResult } from '../../support/shell.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
 const { folder, remove } = createScratchFolder('cli-ends')
 let broker: BrokerProcess
@@ -123,22 +124,27 @@ test('an invalid --server URL prints one error line and exits with code 2', asyn
   expect(code).toBe(2)
 })
 
-test('serve exits with code 78 and names the cause or the owner if the data directory is not writable', async () => {
+test('serve exits with code 78 and names the cause if the data directory is not writable', async () => {
   const { code, err } = await runShell('$naru serve --data /dev/null/data --port 0')
   expect([code, err]).toEqual([
     78,
     'naru: cannot write to the data directory /dev/null/data: /dev/null is not a directory\n',
   ])
-  if (process.getuid?.() !== 0 || Bun.which('setpriv') === null) return
-  const other = '--reuid 65534 --regid 65534 --clear-groups'
-  // The other user cannot access the executable's directory, so open the file before switching users.
-  const script = `mkdir -m 755 /tmp/owned-$$; exec 9< $naru; setpriv ${other} /proc/self/fd/9 serve --data /tmp/owned-$$/a/b --port 0; code=$?; rmdir /tmp/owned-$$; exit $code`
-  const owned = await runShell(script)
-  expect(owned.err).toMatch(
-    /^naru: cannot write to the data directory \S+: \S+ is owned by uid 0, gid 0 with mode 0755, but this process runs as uid 65534, gid 65534 \(EACCES\)\n$/,
-  )
-  expect(owned.code).toBe(78)
 })
+
+testRequiring('root', 'setpriv')(
+  'serve exits with code 78 and names the owner if the data directory belongs to another user',
+  async () => {
+    const other = '--reuid 65534 --regid 65534 --clear-groups'
+    // The other user cannot access the executable's directory, so open the file before switching users.
+    const script = `mkdir -m 755 /tmp/owned-$$; exec 9< $naru; setpriv ${other} /proc/self/fd/9 serve --data /tmp/owned-$$/a/b --port 0; code=$?; rmdir /tmp/owned-$$; exit $code`
+    const owned = await runShell(script)
+    expect(owned.err).toMatch(
+      /^naru: cannot write to the data directory \S+: \S+ is owned by uid 0, gid 0 with mode 0755, but this process runs as uid 65534, gid 65534 \(EACCES\)\n$/,
+    )
+    expect(owned.code).toBe(78)
+  },
+)
 
 test.each([['--admin-key-file'], ['--audit-file'], ['--jwt-file']])(
   'serve prints one error line and exits with code 78 if %s is unusable',

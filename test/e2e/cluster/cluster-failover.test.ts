@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 import { runFailoverSoak } from '../soak/failover-run.ts'
 
 const TEST_TIMEOUT_MS = 60_000
@@ -19,7 +20,7 @@ test(
   async () => {
     const faults = ['leader killed', 'controller killed', 'controller paused', 'stopped'] as const
     const figures = await runFailoverSoak({ rounds: 1, faults })
-    for (const fault of faults) expect(figures.get(fault)!.longestMs).toBeLessThan(FAILOVER_MS_MAX)
+    for (const fault of faults) expectWithinTimeLimit(figures.get(fault)!.longestMs, FAILOVER_MS_MAX)
   },
   TEST_TIMEOUT_MS,
 )

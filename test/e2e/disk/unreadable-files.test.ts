@@ -1,29 +1,38 @@
 // Tests a partition whose files or folders are missing or have the wrong type, such as a folder instead of a file. The
 // broker must report the partition as corrupt, never serve it as empty, and keep serving other topics.
 
-import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'bun:test'
+import { cpSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const RECORDS = ['one', 'two', 'three']
 
+/** A data directory with two topics, which each test copies. */
+const template = createScratchFolder('unreadable-template')
+let topicId: string
 let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess
 let topicFolder: string
 let folder: string
 
-beforeEach(async () => {
-  scratch = createScratchFolder('unreadable')
-  broker = await BrokerProcess.start({ data: scratch.folder })
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: template.folder })
   for (const topic of ['hurt', 'whole']) {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { segmentBytes: 64 << 10 } })
     for (const value of RECORDS) await produce(topic, value)
   }
-  const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/hurt')
+  topicId = (await broker.call<{ topicId: string }>('GET', '/v1/topics/hurt')).topicId
+  expect(await broker.stop()).toBe(0)
+})
+
+afterAll(() => template.remove())
+
+beforeEach(() => {
+  scratch = createScratchFolder('unreadable')
+  cpSync(template.folder, scratch.folder, { recursive: true })
   topicFolder = join(scratch.folder, 'topics', topicId)
   folder = join(topicFolder, '0')
-  expect(await broker.stop()).toBe(0)
 })
 
 afterEach(async () => {
@@ -98,9 +107,8 @@ for (const [name, lose] of Object.entries(DATA_FILE_FAULTS))
       await expectOffline('hurt')
       if (starts === 0) await expectTopicIntact('whole')
       expect((await fetch(`${broker.url}/readyz`)).status).toBe(200)
-      expect(await broker.stop()).toBe(0)
+      if (starts === 0) expect(await broker.stop()).toBe(0)
     }
-    broker = await BrokerProcess.start({ data: scratch.folder })
     expect((await fetch(`${broker.url}/v1/topics/hurt`, { method: 'DELETE' })).status).toBe(200)
     await broker.call('PUT', '/v1/topics/hurt', { partitions: 1 })
     expect((await produce('hurt', 'anew')).status).toBe(200)
