@@ -120,23 +120,21 @@ const LATE_JIT_ENV = {
 const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT, ...LATE_JIT_ENV }
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
-  name: 'end-to-end tests with several brokers',
-  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter(startsCluster)],
+  name: 'cluster, group and soak tests',
+  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter(dependsOnHeartbeats)],
   env: EXECUTABLE_ENV,
 }
-const SINGLE_BROKER_TESTS: Step = {
-  name: 'client, conformance and end-to-end tests with one broker',
-  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter((file) => !startsCluster(file))],
+const OTHER_TESTS: Step = {
+  name: 'client, conformance and other end-to-end tests',
+  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter((file) => !dependsOnHeartbeats(file))],
   env: EXECUTABLE_ENV,
   isLowPriority: true,
 }
 
-/** Returns true if a test file is in a folder of cluster tests, or imports a module that starts a cluster. */
-function startsCluster(file: string): boolean {
-  if (/\/(cluster|replicas)\//.test(file)) return true
-  return /\/(support\/cluster|golden\/brokers|soak\/(queue|schedule)-run)\.ts'/.test(
-    readFileSync(join(ROOT, file), 'utf8'),
-  )
+/** Returns true if a test file runs a cluster, consumer groups or a soak test, judged by its folder and imports. */
+function dependsOnHeartbeats(file: string): boolean {
+  if (/\/e2e\/(cluster|groups|replicas)\//.test(file)) return true
+  return /\/(support\/cluster|golden\/brokers|soak\/\w+-run)\.ts'/.test(readFileSync(join(ROOT, file), 'utf8'))
 }
 
 async function run({ name, command, env = {}, requires = [], isLowPriority = false }: Step): Promise<Outcome> {
@@ -149,7 +147,7 @@ async function run({ name, command, env = {}, requires = [], isLowPriority = fal
   const isTests = command[1] === 'test'
   const times = join(tmpdir(), `naru-tests-${crypto.randomUUID()}.xml`)
   const timed = isTests ? [...command, '--reporter=junit', `--reporter-outfile=${times}`] : command
-  const child = Bun.spawn(isLowPriority ? ['nice', '-n', '5', ...timed] : timed, {
+  const child = Bun.spawn(isLowPriority ? ['nice', '-n', '3', ...timed] : timed, {
     cwd: ROOT,
     env: { ...process.env, ...env },
     stdin: 'ignore',
@@ -234,7 +232,7 @@ if (!IS_QUICK) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
   if (built.every(({ failed }) => failed === 0))
-    outcomes.push(...(await runAll([PROPERTIES, CLUSTER_TESTS, SINGLE_BROKER_TESTS, GENERATED], 3)))
+    outcomes.push(...(await runAll([PROPERTIES, CLUSTER_TESTS, OTHER_TESTS, GENERATED], 3)))
 }
 if (process.argv.includes('--update-timings')) {
   await Bun.write(TIMINGS, `${JSON.stringify({ version: 1, files: Object.fromEntries(fileDurations) }, null, 2)}\n`)

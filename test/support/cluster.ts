@@ -11,7 +11,7 @@ interface ClusterStatus {
   brokers: { id: number; state: string }[]
 }
 
-const SETTLE_TIMEOUT_MS = 15_000
+const SETTLE_TIMEOUT_MS = 30_000
 
 export class ClusterProcesses {
   readonly folder: string

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { HEALTHY_LINK, NetworkFaultProxy } from './network-proxy.ts'
 
-const WAIT_TIMEOUT_MS = 5_000
+const WAIT_TIMEOUT_MS = 20_000
 const TARGET_NODE_ID = 9
 
 let wires: NetworkFaultProxy

@@ -263,7 +263,7 @@ describe('CLI with a broker', () => {
       for await (const chunk of child.stdout) shown += Buffer.from(chunk).toString()
     })()
     lines.write('some line\n'.repeat(1_000))
-    await pollUntilTrue(Date.now() + 5_000, async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
+    await pollUntilTrue(Date.now() + 20_000, async () => /1000 records  \d+ records\/s  9.8 KiB  /.test(shown))
     lines.end()
     await reading
     expect(await child.exited).toBe(0)

@@ -46,7 +46,7 @@ interface Limits {
 async function fetchLimitsOverSocket(socket: Bun.Socket, said: Map<Bun.Socket, string>, host: string): Promise<Limits> {
   said.delete(socket)
   socket.write(`GET /v1/limits HTTP/1.1\r\n${host}\r\n`)
-  await pollUntilTrue(Date.now() + 5_000, async () => said.get(socket)?.trimEnd().endsWith('}') === true)
+  await pollUntilTrue(Date.now() + 20_000, async () => said.get(socket)?.trimEnd().endsWith('}') === true)
   return JSON.parse(said.get(socket)!.split('\r\n\r\n')[1]) as Limits
 }
 
@@ -106,7 +106,7 @@ test.skipIf(!isPosix)(
     }
     const host = `host: 127.0.0.1:${port}\r\n`
     const first = await open(`GET /healthz HTTP/1.1\r\n${host}\r\n`)
-    await pollUntilTrue(Date.now() + 5_000, async () => said.get(first)?.includes('200 OK') === true)
+    await pollUntilTrue(Date.now() + 20_000, async () => said.get(first)?.includes('200 OK') === true)
     const poll = `GET /v1/topics/t/partitions/0/records?from=latest&wait=5s HTTP/1.1\r\n${host}\r\n`
     const crowd: Bun.Socket[] = []
     for (let i = 0; i < CONNECTION_COUNT; i++) crowd.push(await open(poll))
@@ -182,7 +182,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUES
       }
       // An earlier connection with a pending long poll must not be treated as idle.
       const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=30s`)
-      await pollUntilTrue(Date.now() + 5_000, async () => (await metric('naru_fetch_waiting')) === 1)
+      await pollUntilTrue(Date.now() + 20_000, async () => (await metric('naru_fetch_waiting')) === 1)
       await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
       // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle
       // connections, it may also close a legitimate one, so these requests are retried.

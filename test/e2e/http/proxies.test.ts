@@ -1,6 +1,5 @@
 // Runs the broker behind the documented reverse proxies: nginx, Caddy and HAProxy. Each is tested with a minimal
-// configuration and with the documented one. A proxy that is not installed is skipped; scripts/test installs nginx, and
-// scripts/nightly installs all three.
+// configuration and with the documented one. A proxy that is not installed is skipped.
 
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
