@@ -182,6 +182,24 @@ export const QUEUE_RECORDS_MAX = 1_000
 export const QUEUE_AHEAD_BYTES_MAX = 64 << 20
 /** Length of the `reason` of a nack. */
 export const QUEUE_REASON_CHARS_MAX = 200
+/** Concurrent push requests of one queue. */
+export const QUEUE_PUSH_CONCURRENCY_MAX = 256
+/** Shortest timeout of a push request. */
+export const QUEUE_PUSH_TIMEOUT_MS_MIN = 100
+/** Longest timeout of a push request. */
+export const QUEUE_PUSH_TIMEOUT_MS_MAX = 900_000
+/** Length of the URL that a queue pushes to. */
+export const QUEUE_PUSH_URL_CHARS_MAX = 2_048
+/** Number of entries in `push.headers`. */
+export const QUEUE_PUSH_HEADERS_MAX = 16
+/** Length of one value in `push.headers`. */
+export const QUEUE_PUSH_HEADER_CHARS_MAX = 4_096
+/** Record bytes that one queue has leased for push requests. A queue can always lease one record. */
+export const QUEUE_PUSH_BYTES_MAX = 16 << 20
+/** Bytes of a push response that the broker reads. It closes the connection if the response is longer. */
+export const QUEUE_PUSH_RESPONSE_BYTES_MAX = 64 << 10
+/** Longest time for which the previous signing secret of a queue stays in use after a rotation. */
+export const QUEUE_PUSH_GRACE_MS_MAX = 604_800_000
 
 // --- Delayed records and schedules ---
 

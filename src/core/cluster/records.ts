@@ -39,6 +39,9 @@ export const NEWEST_FEATURE_LEVEL = 6
  */
 export const RECOVERY_FEATURE_LEVEL = 6
 
+/** The feature level that enables queues that push to a URL, and grants with the `push` action. */
+export const PUSH_FEATURE_LEVEL = 6
+
 /** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
 export const TRANSACTIONS_FEATURE_LEVEL = 3
 

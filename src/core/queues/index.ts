@@ -15,6 +15,7 @@ export type {
   QueueSettlement,
 } from './machine/commands.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
+export { PUSH_FORMATS, type PushSettings, type PushUpdate, pushOrigin } from './machine/push-settings.ts'
 export { QueueMachine } from './machine/queue-machine.ts'
 export { queueRecordCodec } from './machine/records.ts'
 export type { QueueSettings } from './machine/settings.ts'

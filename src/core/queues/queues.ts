@@ -8,6 +8,7 @@
 import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../base/index.ts'
 import {
   ORDERED_QUEUES_FEATURE_LEVEL,
+  PUSH_FEATURE_LEVEL,
   QUEUES_FEATURE_LEVEL,
   QUEUES_TOPIC,
   TTL_FEATURE_LEVEL,
@@ -39,6 +40,7 @@ import {
   type UnacknowledgedPartitionRecords,
   type QueuePeekRequest,
   type PutQueueRequest,
+  type PutQueueResult,
   type QualifiedQueueName,
   type QueueStartPosition,
   type QueueServiceRefusal,
@@ -176,12 +178,13 @@ export class QueueService implements CoordinatedService {
   // --- queues --------------------------------------------------------------------------------------------------------
 
   /** Creates a queue, or updates the given settings of an existing one. */
-  async put(
-    request: PutQueueRequest,
-  ): Promise<{ readonly isNew: boolean; readonly queue: DescribedQueue } | QueueServiceRefusal> {
+  async put(request: PutQueueRequest): Promise<PutQueueResult | QueueServiceRefusal> {
     const name = this.#nameOf(request)
     if ('kind' in name) return name
     if (!isValidResourceName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
+    const { featureLevel } = this.#routes.image
+    if ((request.push ?? null) !== null && featureLevel < PUSH_FEATURE_LEVEL)
+      return queueUpgradeRefusal(featureLevel, PUSH_FEATURE_LEVEL)
     // Workers declare their queue on every start. Reading the current settings avoids contacting other brokers if
     // nothing changes.
     const known = await this.#submit(name, { kind: 'describe', ...name })
@@ -192,17 +195,18 @@ export class QueueService implements CoordinatedService {
     if ('kind' in starts) return starts
     const creationError = await this.ensureTopic()
     if (creationError !== null) return creationError
-    const { settings, deadLetterIfNew } = request
-    const put = { kind: 'put-queue', ...name, settings, deadLetterIfNew, starts } as const
+    const { settings, push, deadLetterIfNew } = request
+    const put = { kind: 'put-queue', ...name, settings, push, deadLetterIfNew, starts } as const
     for (;;) {
       const reply = await this.#submit(name, put)
       if (reply.kind === 'put') {
-        const { isNew, view } = reply
+        const { isNew, isPushNew, view } = reply
         const { deleteDone } = view.settings
         const isChecked = this.#routes.image.featureLevel >= ORDERED_QUEUES_FEATURE_LEVEL
         const isOther = isChecked && (isNew || (previousDeleteDone !== null && previousDeleteDone !== deleteDone))
         const differing = isOther ? await this.#trimmer.checkDeleteDoneConflict(name, deleteDone) : null
-        if (differing?.kind !== 'queue-differs') return { isNew, queue: await this.#describer.describe(view) }
+        if (differing?.kind !== 'queue-differs')
+          return { isNew, isPushNew, queue: await this.#describer.describe(view) }
         // Another coordinator concurrently gave a queue of this topic a different `deleteDone` setting. Each
         // coordinator checks again after its own write, so at least one of them sees the conflict and undoes its
         // change.
@@ -231,6 +235,16 @@ export class QueueService implements CoordinatedService {
     }
     if (previousDeleteDone !== null && (deleteDone ?? previousDeleteDone) === previousDeleteDone) return null
     return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
+  }
+
+  /** Replaces the signing secret of a queue that pushes. The old secret also signs requests for another `graceMs`. */
+  rotatePushSecret(
+    address: QualifiedQueueName,
+    secret: string,
+    graceMs: number,
+  ): Promise<ReplyOf<'push-secret-rotated'> | QueueServiceRefusal> {
+    const rotation = { kind: 'rotate-push-secret', secret, graceMs } as const
+    return this.#request(address, (name) => ({ ...rotation, ...name }), 'push-secret-rotated')
   }
 
   async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {

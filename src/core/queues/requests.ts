@@ -4,13 +4,13 @@
 import type { UnacknowledgedRecord } from './machine/records.ts'
 import type {
   UnacknowledgedState,
+  PutQueueCommand,
   QueuePartitionPosition,
   QueueRefusal,
   QueueView,
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
-import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../contracts/index.ts'
 
@@ -43,11 +43,20 @@ export interface AppendTimeRange {
 }
 
 export interface PutQueueRequest extends QualifiedQueueName {
-  readonly settings: Partial<QueueSettings>
+  readonly settings: PutQueueCommand['settings']
+  /** Changes the push settings. Null stops pushing. */
+  readonly push?: PutQueueCommand['push']
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
   /** The start position to use if the queue is new. */
   readonly from: QueueStartPosition
+}
+
+export interface PutQueueResult {
+  readonly isNew: boolean
+  /** Whether the request enabled push, so that its `secretIfNew` is now the signing secret. */
+  readonly isPushNew: boolean
+  readonly queue: DescribedQueue
 }
 
 export interface QueueReceiveRequest {

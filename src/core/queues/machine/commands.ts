@@ -1,6 +1,7 @@
 // Commands and replies of the queue state machine. A command identifies its queue by topic id and queue name.
 
 import type { TopicId } from '../../base/index.ts'
+import type { PushUpdate } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
 
 export interface QueueId {
@@ -18,11 +19,20 @@ export interface DeliveryReceipt {
 /** Creates a queue, or updates the given settings of an existing one. */
 export interface PutQueueCommand extends QueueId {
   readonly kind: 'put-queue'
-  readonly settings: Partial<QueueSettings>
+  readonly settings: Partial<Omit<QueueSettings, 'push'>>
+  /** Changes the push settings. Null stops pushing and deletes the credentials. */
+  readonly push?: PushUpdate | null | undefined
   /** The dead-letter topic to use if the queue is new and the settings do not specify one. */
   readonly deadLetterIfNew: string | null
   /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
+}
+
+/** Replaces the signing secret of a queue that pushes. The old secret also signs requests for another `graceMs`. */
+export interface RotatePushSecretCommand extends QueueId {
+  readonly kind: 'rotate-push-secret'
+  readonly secret: string
+  readonly graceMs: number
 }
 
 /** Leases records of one partition to a receiver under a single lease. */
@@ -111,6 +121,7 @@ export interface DeadLetterCopiedCommand extends QueueId {
 export type QueueCommand =
   | DeadLetterCopiedCommand
   | PutQueueCommand
+  | RotatePushSecretCommand
   | LeaseRecordsCommand
   | SettleReceiptsCommand
   | SettleDeadRecordsCommand
@@ -153,6 +164,8 @@ export type QueueRefusal =
   | { readonly kind: 'invalid-name'; readonly field: 'queue'; readonly name: string }
   /** The request conflicts with a setting of an existing queue that cannot be changed. */
   | { readonly kind: 'queue-differs'; readonly queue: string; readonly setting: 'order' | 'deleteDone' }
+  /** The operation requires a queue that pushes to a URL. */
+  | { readonly kind: 'not-pushing'; readonly queue: string }
   | { readonly kind: 'too-many-queues'; readonly queuesMax: number }
   /**
    * Some dead records were skipped because they are not yet copied to the dead-letter topic. `uncopied` is their
@@ -162,7 +175,10 @@ export type QueueRefusal =
 
 export type QueueReply =
   | QueueRefusal
-  | { readonly kind: 'put'; readonly isNew: boolean; readonly view: QueueView }
+  /** `isPushNew` is true if the command enabled push, so that its `secretIfNew` is now the signing secret. */
+  | { readonly kind: 'put'; readonly isNew: boolean; readonly isPushNew: boolean; readonly view: QueueView }
+  /** `previousExpiresAt` is the time until which the old secret signs requests, or null if it no longer does. */
+  | { readonly kind: 'push-secret-rotated'; readonly previousExpiresAt: number | null }
   /** The records were leased. `nextOffset` is the queue's new position. */
   | { readonly kind: 'taken'; readonly records: readonly LeasedRecord[]; readonly nextOffset: number }
   /** Nothing was leased, because the queue's position changed after the records were read. */

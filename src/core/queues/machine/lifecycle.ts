@@ -1,8 +1,9 @@
 // Decides the creation, update and deletion of a queue.
 
 import { isValidResourceName, limits } from '../../base/index.ts'
-import type { PutQueueCommand, QueueView } from './commands.ts'
+import type { PutQueueCommand, QueueView, RotatePushSecretCommand } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { DEFAULT_PUSH_RETRIES, mergePushUpdate } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
 import type { QueueSettingsRecord, QueueRecord } from './records.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
@@ -18,17 +19,18 @@ export function decidePutQueue(
 ): QueueDecision {
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
+  const isPushNew = (put.push ?? null) !== null && record?.pushCredentials === undefined
   if (record !== null) {
     // The `order` setting cannot change, because the queue has not stored the keys of the records that it has already
     // read.
     const { order } = record.settings
     if ((settings.order ?? order) !== order)
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
-    const changed = { ...record, settings: { ...record.settings, ...settings } }
-    const isSame = JSON.stringify(changed.settings) === JSON.stringify(record.settings)
+    const changed = applyPut(record, put)
+    const isSame = serializeConfiguration(changed) === serializeConfiguration(record)
     return {
       records: isSame ? [] : [changed],
-      reply: { kind: 'put', isNew: false, view: { ...queue.view, settings: changed.settings } },
+      reply: { kind: 'put', isNew: false, isPushNew, view: { ...queue.view, settings: changed.settings } },
     }
   }
   if (!isValidResourceName(name)) return rejectQueueCommand({ kind: 'invalid-name', field: 'queue', name })
@@ -36,13 +38,14 @@ export function decidePutQueue(
     return rejectQueueCommand({ kind: 'too-many-queues', queuesMax: limits.QUEUES_MAX })
   // An earlier queue with this name is only partly deleted, so finish that first.
   if (queue.partitions.size > 0) return decideDeleteQueue(queue)
-  const created: QueueSettingsRecord = {
+  const defaults: QueueSettingsRecord = {
     kind: 'queue',
     topicId,
     queue: name,
-    settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, ...settings },
+    settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter },
     createdAt: now,
   }
+  const created = applyPut(defaults, put)
   const positions = starts.map(({ partition, nextOffset }) => {
     return { kind: 'place', topicId, queue: name, partition, nextOffset } as const
   })
@@ -53,7 +56,41 @@ export function decidePutQueue(
     createdAt: now,
     places: starts.map((start) => ({ ...start, firstHeld: null, firstLive: null, held: counts })),
   }
-  return { records: [created, ...positions], reply: { kind: 'put', isNew: true, view } }
+  return { records: [created, ...positions], reply: { kind: 'put', isNew: true, isPushNew, view } }
+}
+
+/** Returns the record with the settings of the command applied. */
+function applyPut(record: QueueSettingsRecord, { settings, push: update }: PutQueueCommand): QueueSettingsRecord {
+  if (update === undefined) return { ...record, settings: { ...record.settings, ...settings } }
+  const { pushCredentials = null, ...rest } = record
+  if (update === null) return { ...rest, settings: { ...record.settings, ...settings, push: null } }
+  const { attemptsMax, backoffMs, push: current } = record.settings
+  // The default retries of a queue last minutes, which is too short for the outage of an endpoint.
+  const usesPushRetries =
+    current === null &&
+    attemptsMax === DEFAULT_QUEUE_SETTINGS.attemptsMax &&
+    backoffMs.join() === DEFAULT_QUEUE_SETTINGS.backoffMs.join()
+  const { push, credentials } = mergePushUpdate(current, pushCredentials, update)
+  const retries = usesPushRetries ? DEFAULT_PUSH_RETRIES : null
+  return { ...rest, settings: { ...record.settings, ...retries, ...settings, push }, pushCredentials: credentials }
+}
+
+function serializeConfiguration({ settings, pushCredentials }: QueueSettingsRecord): string {
+  return JSON.stringify([settings, pushCredentials])
+}
+
+export function decideRotatePushSecret(
+  record: QueueSettingsRecord,
+  { secret, graceMs }: RotatePushSecretCommand,
+  now: number,
+): QueueDecision {
+  const { pushCredentials } = record
+  if (pushCredentials === undefined) return rejectQueueCommand({ kind: 'not-pushing', queue: record.queue })
+  const previous = graceMs === 0 ? null : { secret: pushCredentials.secret, expiresAt: now + graceMs }
+  return {
+    records: [{ ...record, pushCredentials: { ...pushCredentials, secret, previous } }],
+    reply: { kind: 'push-secret-rotated', previousExpiresAt: previous?.expiresAt ?? null },
+  }
 }
 
 /** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */

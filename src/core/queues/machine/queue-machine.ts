@@ -5,7 +5,7 @@ import { type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
-import { decidePutQueue, decideDeleteQueue, queuePartitionTombstones } from './lifecycle.ts'
+import { decidePutQueue, decideDeleteQueue, decideRotatePushSecret, queuePartitionTombstones } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
 import type { QueueRecord } from './records.ts'
 import {
@@ -47,6 +47,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   /** The `deleteDone` queues that have changed since the last call to `takeProgressed`, by queue key. */
   readonly #progressed = new Map<string, QueueId>()
+  /** Queues whose settings were written or removed since the last call to `takeReconfigured`, by queue key. */
+  readonly #reconfigured = new Map<string, QueueId>()
 
   constructor(options: QueueMachineOptions) {
     this.#options = options
@@ -90,6 +92,14 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     return progressed
   }
 
+  /** Returns the queues whose settings were written or removed since the last call. */
+  takeReconfigured(): readonly QueueId[] {
+    if (this.#reconfigured.size === 0) return []
+    const reconfigured = [...this.#reconfigured.values()]
+    this.#reconfigured.clear()
+    return reconfigured
+  }
+
   decide(command: QueueCommand, now: number): QueueDecision {
     if (command.kind === 'refresh') return this.#decideRefresh()
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
@@ -106,6 +116,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return decideLeaseRecords(queue, command)
       case 'settle':
         return decideSettleReceipts(queue, command)
+      case 'rotate-push-secret':
+        return decideRotatePushSecret(queue.record, command, now)
       case 'time-up':
         return decideQueueTimerExpiry(queue, command.timer)
       case 'dead-copied':
@@ -127,6 +139,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     let queue = this.#queues.get(key)
     if (queue === undefined) this.#queues.set(key, (queue = new QueueState(record)))
     const changes = this.#applyTo(queue, record)
+    if (record.kind === 'queue' || record.kind === 'queue-removed') this.#reconfigured.set(key, queue.name)
     if (queue.record?.settings.deleteDone === true) this.#progressed.set(key, queue.name)
     if (queue.hasNoState) this.#queues.delete(key)
     return changes

@@ -1,7 +1,7 @@
 // The records of `__queues`, stored as JSON under readable keys. Each record holds the full state of its key and is
 // independent of the order of other keys, so the topic can be compacted.
 //
-//   queue/<topic id>/<queue>                     the settings
+//   queue/<topic id>/<queue>                     the settings, and the credentials for push requests
 //   place/<topic id>/<queue>/<partition>         the queue's position in the partition
 //   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
 //
@@ -11,6 +11,7 @@
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../machine/index.ts'
 import type { QueueId } from './commands.ts'
+import { PUSH_FORMATS, type PushCredentials } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
 
 const { isBoolean, isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
@@ -43,6 +44,20 @@ const RUN_SCHEMA = { offset: isCount, count: isCount, ...UNACKNOWLEDGED_SCHEMA }
 /** A range of consecutive offsets with the same state. */
 export type UnacknowledgedOffsetRange = Infer<typeof RUN_SCHEMA>
 
+const PUSH_SCHEMA = {
+  url: isString,
+  concurrency: isCount,
+  timeoutMs: isCount,
+  format: oneOf(...PUSH_FORMATS),
+  headerNames: listOf(isString),
+}
+
+const PUSH_CREDENTIALS_SCHEMA = {
+  secret: isString,
+  previous: nullable(strictObject({ secret: isString, expiresAt: isCount })),
+  headers: listOf(strictObject({ name: isString, value: isString })),
+}
+
 /** The stored form of a queue. `storedSettings` omits the optional settings that have their default values. */
 const QUEUE_SCHEMA = {
   settings: strictObject({
@@ -54,14 +69,18 @@ const QUEUE_SCHEMA = {
     deleteDone: optional(isBoolean),
     deadLetter: nullable(isString),
     deadLetterExpired: optional(isBoolean),
+    push: optional(strictObject(PUSH_SCHEMA)),
   }),
   createdAt: isCount,
+  pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
 
 export interface QueueSettingsRecord extends QueueId {
   readonly kind: 'queue'
   readonly settings: QueueSettings
   readonly createdAt: number
+  /** Present if and only if `settings.push` is not null. */
+  readonly pushCredentials?: PushCredentials
 }
 
 const POSITION_SCHEMA = { nextOffset: isCount }
@@ -111,10 +130,12 @@ export const queueRecordCodec = {
     const [partition, block] = numbers.map(Number)
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
-      const { settings, createdAt } = parseStoredJson(kind, value, QUEUE_SCHEMA)
+      const { settings, createdAt, pushCredentials } = parseStoredJson(kind, value, QUEUE_SCHEMA)
       // Parsed JSON contains no undefined values, so every omitted setting takes its default.
       const complete = { ...OPTIONAL_SETTING_DEFAULTS, ...settings } as QueueSettings
-      return { kind, topicId, queue, settings: complete, createdAt }
+      if ((complete.push === null) !== (pushCredentials === undefined))
+        throw new UnreadableRecordError('the push settings and their credentials are not stored together')
+      return { kind, topicId, queue, settings: complete, createdAt, ...(pushCredentials && { pushCredentials }) }
     }
     if (kind === 'place' && numbers.length === 1) {
       if (value === null) return { kind: 'place-removed', topicId, queue, partition }
@@ -151,8 +172,10 @@ function valueOf(record: QueueRecord): Uint8Array | null {
     case 'place-removed':
     case 'block-removed':
       return null
-    case 'queue':
-      return encoder.encode(JSON.stringify({ settings: storedSettings(record.settings), createdAt: record.createdAt }))
+    case 'queue': {
+      const { settings, createdAt, pushCredentials } = record
+      return encoder.encode(JSON.stringify({ settings: storedSettings(settings), createdAt, pushCredentials }))
+    }
     case 'place':
       return encoder.encode(JSON.stringify({ nextOffset: record.nextOffset }))
     case 'block':
@@ -160,17 +183,18 @@ function valueOf(record: QueueRecord): Uint8Array | null {
   }
 }
 
-const OPTIONAL_SETTING_DEFAULTS = { order: 'none', deleteDone: false, deadLetterExpired: false } as const
+const OPTIONAL_SETTING_DEFAULTS = { order: 'none', deleteDone: false, deadLetterExpired: false, push: null } as const
 
 /**
  * Omits newer settings that have their default values, so that brokers at an earlier feature level can read the record.
  */
-function storedSettings({ order, deleteDone, deadLetterExpired, ...settings }: QueueSettings): object {
+function storedSettings({ order, deleteDone, deadLetterExpired, push, ...settings }: QueueSettings): object {
   return {
     ...settings,
     ...(order === 'none' ? null : { order }),
     ...(deleteDone ? { deleteDone } : null),
     ...(deadLetterExpired ? { deadLetterExpired } : null),
+    ...(push === null ? null : { push }),
   }
 }
 

@@ -1,6 +1,7 @@
 // The settings of a queue. Changes apply to subsequent deliveries and failures.
 
 import { limits } from '../../base/index.ts'
+import type { PushSettings } from './push-settings.ts'
 
 export type QueueOrder = 'none' | 'key'
 
@@ -29,6 +30,8 @@ export interface QueueSettings {
   readonly deadLetter: string | null
   /** Whether a record whose TTL expires before it is acknowledged becomes dead. Otherwise it is skipped. */
   readonly deadLetterExpired: boolean
+  /** The endpoint to which the broker sends the records, or null if the queue does not push. */
+  readonly push: PushSettings | null
 }
 
 export const DEFAULT_QUEUE_SETTINGS: QueueSettings = {
@@ -40,6 +43,7 @@ export const DEFAULT_QUEUE_SETTINGS: QueueSettings = {
   deleteDone: false,
   deadLetter: null,
   deadLetterExpired: false,
+  push: null,
 }
 
 /**

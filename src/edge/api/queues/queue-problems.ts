@@ -35,6 +35,13 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
         },
       )
     }
+    case 'not-pushing': {
+      const { queue } = refusal
+      return new Problem('queue-differs', `Queue "${queue}" does not push to a URL. Set "push" on the queue first.`, {
+        queue,
+        setting: 'push',
+      })
+    }
     case 'too-many-queues': {
       const { queuesMax } = refusal
       return new Problem('limit-reached', `The limit of ${queuesMax} queues has been reached. Delete unused queues.`, {

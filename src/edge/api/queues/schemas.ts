@@ -352,7 +352,7 @@ export function queueView(
     sums.waiting += waiting
     sums.dead += dead
   }
-  const { tags, backoffMs, deadLetter, ...rest } = given
+  const { tags, backoffMs, deadLetter, push: _push, ...rest } = given
   const isVisible = deadLetter === null || isTopicVisible(deadLetter)
   const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isVisible && { deadLetter }) }
   return { topic, queue, ...about, createdAt, oldestAt, ...sums, partitions }

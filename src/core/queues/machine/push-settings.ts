@@ -1,0 +1,68 @@
+// The settings of a queue that pushes its records to a URL. The signing secret and the header values are kept apart
+// from `QueueSettings`, so that no view or reply of the state machine contains them.
+
+export const PUSH_FORMATS = ['value', 'record', 'cloudevents'] as const
+export type PushFormat = (typeof PUSH_FORMATS)[number]
+
+export interface PushSettings {
+  /** An absolute, normalized `http` or `https` URL without user information. */
+  readonly url: string
+  /** Maximum number of concurrent requests. */
+  readonly concurrency: number
+  /** Time allowed for one request, from name resolution to the response status. */
+  readonly timeoutMs: number
+  readonly format: PushFormat
+  /** The names of the additional request headers. Their values are in `PushCredentials`. */
+  readonly headerNames: readonly string[]
+}
+
+export interface PushHeader {
+  readonly name: string
+  readonly value: string
+}
+
+export interface PushCredentials {
+  /** The signing secret, in the `whsec_` format of Standard Webhooks. */
+  readonly secret: string
+  /** The secret before the last rotation. Requests carry a second signature with it until `expiresAt`. */
+  readonly previous: { readonly secret: string; readonly expiresAt: number } | null
+  readonly headers: readonly PushHeader[]
+}
+
+/** A change to the push settings. Omitted fields keep their value, or take the default if push is being enabled. */
+export interface PushUpdate extends Pick<PushSettings, 'url'>, Partial<Omit<PushSettings, 'url' | 'headerNames'>> {
+  readonly headers?: readonly PushHeader[]
+  /** The signing secret to use if the queue does not push yet. */
+  readonly secretIfNew: string
+}
+
+const DEFAULT_PUSH_SETTINGS = { concurrency: 8, timeoutMs: 15_000, format: 'value' } as const
+
+/** The default retry schedule of a queue that pushes. The nine attempts span almost 24 hours. */
+export const DEFAULT_PUSH_RETRIES = {
+  attemptsMax: 9,
+  backoffMs: [5_000, 30_000, 300_000, 1_800_000, 7_200_000, 18_000_000, 28_800_000, 28_800_000],
+} as const
+
+/** Returns the scheme, host and port of a normalized URL. Unlike the path and query, they never contain a token. */
+export function pushOrigin(url: string): string {
+  return url.slice(0, url.indexOf('/', 'https://'.length))
+}
+
+/**
+ * Applies an update to the current push settings, which are null if the queue does not push yet. The stored headers
+ * are dropped if the origin changes, because a caller could otherwise obtain their values by changing the URL.
+ */
+export function mergePushUpdate(
+  current: PushSettings | null,
+  credentials: PushCredentials | null,
+  { secretIfNew, headers: givenHeaders, ...given }: PushUpdate,
+): { readonly push: PushSettings; readonly credentials: PushCredentials } {
+  const isSameOrigin = current !== null && pushOrigin(current.url) === pushOrigin(given.url)
+  const headers = givenHeaders ?? (isSameOrigin ? (credentials?.headers ?? []) : [])
+  const { url, concurrency, timeoutMs, format } = { ...DEFAULT_PUSH_SETTINGS, ...current, ...given }
+  return {
+    push: { url, concurrency, timeoutMs, format, headerNames: headers.map(({ name }) => name) },
+    credentials: { secret: credentials?.secret ?? secretIfNew, previous: credentials?.previous ?? null, headers },
+  }
+}
