@@ -3,10 +3,11 @@
 //   testRequiring('jq')('title', async () => { … })                    // one test
 //   const { test, beforeAll, afterAll } = suiteRequiring('chromium')   // a whole file, including its hooks
 
+import type * as runner from 'bun:test'
 import { afterAll, afterEach, beforeAll, beforeEach, test } from 'bun:test'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from './host.ts'
 
-type Suite = Pick<typeof import('bun:test'), 'test' | 'beforeAll' | 'afterAll' | 'beforeEach' | 'afterEach'>
+type Suite = Pick<typeof runner, 'test' | 'beforeAll' | 'afterAll' | 'beforeEach' | 'afterEach'>
 
 /**
  * Returns `test` if the host meets all `requirements`, and otherwise a `test` that skips. A requirement is the name of

@@ -183,8 +183,11 @@ test('topic retire marks the partition as retiring', async () => {
 
 test('text logs contain no colour codes if stderr is not a terminal', async () => {
   const run = new ShellRun('exec $naru serve --data colours --port 0 --log-format text', folder, { naru: binaryPath() })
-  const listening = pollUntilTrue(Date.now() + 30_000, async () => run.errSoFar.includes('listening'))
-  await listening.finally(() => run.end())
+  try {
+    await pollUntilTrue(Date.now() + 30_000, async () => run.errSoFar.includes('listening'))
+  } finally {
+    await run.end()
+  }
   const { err } = await run.result
   expect(err).toContain('listening')
   expect(err).not.toContain('\u001b')
