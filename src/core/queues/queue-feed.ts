@@ -1,6 +1,6 @@
 // Delivers the records of one queue to its receivers in arrival order. In each round, it reads records for the waiting
 // receivers, proposes the leases to the state machine, and responds once they are committed. Receivers that arrive
-// during a round share the commit of the next one. The feed parks while no records are available.
+// during a round share the commit of the next one. The dispatcher parks while no records are available.
 
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Random } from '../ports/index.ts'
@@ -55,7 +55,7 @@ export class QueueDispatcher {
     this.#context = context
   }
 
-  /** Whether the feed has no receivers. */
+  /** Whether the dispatcher has no receivers. */
   get isIdle(): boolean {
     return !this.#isRunning
   }
@@ -73,7 +73,7 @@ export class QueueDispatcher {
     })
   }
 
-  /** Wakes the feed because records may have become ready or the queue was deleted. */
+  /** Wakes the dispatcher because records may have become ready or the queue was deleted. */
   wake(): void {
     this.#context.fetchPath.waiting.wake(this.#waitList)
   }
@@ -123,7 +123,7 @@ export class QueueDispatcher {
       return known.kind === 'described' ? null : (known as QueueServiceRefusal)
     }
     const { settings } = queue.record!
-    // A recreated or reloaded queue may have different positions, so reopen the source.
+    // A recreated or reloaded queue may have different positions, so reopen the prefetcher.
     if (this.#source?.queue !== queue) this.close()
     const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
     if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
@@ -183,7 +183,7 @@ export class QueueDispatcher {
       const leasedUntil = this.#context.clock.now() + leaseMs
       const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next }
       const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
-      // The source's position no longer matches the state machine, so it must be reopened.
+      // The prefetcher's position no longer matches the state machine, so it must be reopened.
       if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
       if (reply.kind !== 'taken') {
         if (reply.kind !== 'moved') refusal ??= reply as QueueServiceRefusal

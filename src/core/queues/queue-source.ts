@@ -1,5 +1,5 @@
 // Finds the records that a queue can deliver next: first those ready for redelivery, then unread ones. The state
-// machine makes the final decision. If it leases fewer than proposed, the source is reopened at the state machine's
+// machine makes the final decision. If it leases fewer than proposed, the prefetcher is reopened at the state machine's
 // positions.
 //
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
@@ -52,7 +52,7 @@ export interface QueueRecordPrefetcherContext {
 }
 
 export class QueueRecordPrefetcher {
-  /** The queue state from whose positions this source was opened. */
+  /** The queue state from whose positions this prefetcher was opened. */
   readonly queue: QueueState
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
@@ -84,7 +84,7 @@ export class QueueRecordPrefetcher {
     this.#expectedOffsets = expectedOffsets
   }
 
-  /** Opens a source at the queue's positions. The caller wakes `waitList` for events other than new records. */
+  /** Opens a prefetcher at the queue's positions. The caller wakes `waitList` for events other than new records. */
   static async open(
     queue: QueueState,
     context: QueueRecordPrefetcherContext,
@@ -112,8 +112,8 @@ export class QueueRecordPrefetcher {
   }
 
   /**
-   * Updates this source from the queue's current state and settings. Call it only after the state machine has decided
-   * all leases proposed earlier.
+   * Updates this prefetcher from the queue's current state and settings. Call it only after the state machine has
+   * decided all leases proposed earlier.
    */
   syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
     this.#isOrdered = order === 'key'
