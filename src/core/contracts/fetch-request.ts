@@ -99,7 +99,7 @@ export interface FetchPosition extends ReadMode {
  * record must therefore return the epoch from the incoming cursor, never its own latest epoch.
  */
 export function lastReadEpoch({
-  reader: reader,
+  reader,
   offset,
   readBefore,
 }: Pick<FetchPosition, 'reader' | 'offset' | 'readBefore'>): number | null {
