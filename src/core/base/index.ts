@@ -1,5 +1,5 @@
 export { assert, InvariantViolationError, unreachable } from './assert.ts'
-export { WeightedSemaphore } from './budget.ts'
+export { WeightedSemaphore } from './weighted-semaphore.ts'
 export {
   concatBytes,
   equalBytes,
@@ -23,7 +23,7 @@ export {
   type TopicId,
   topicIdFromRandomBytes,
 } from './ids.ts'
-export type { Borrowed, BorrowedBytesCallback } from './lent.ts'
+export type { Borrowed, BorrowedBytesCallback } from './borrowed.ts'
 export * as limits from './limits.ts'
 export { type PersistentMapVisitCounter, PersistentMap } from './persistent-map.ts'
 export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'

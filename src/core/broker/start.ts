@@ -59,7 +59,7 @@ import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
 import { BrokerLifecycle } from './status.ts'
-import { JumpResistantClock } from './steady-clock.ts'
+import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {
   TransactionMarkerWriter,

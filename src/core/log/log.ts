@@ -1,4 +1,4 @@
-// An append-only log stored in one folder. `append/log-tail.ts` makes appends durable, `read/log-reader.ts` serves
+// An append-only log stored in one folder. `append/log-appender.ts` makes appends durable, `read/log-reader.ts` serves
 // reads, and `recover/recovery.ts` opens the log.
 //
 // A leader appends batches with headers that it assigned. A follower appends the leader's bytes unchanged
@@ -9,7 +9,7 @@
 import { assert, SerialExecutor, type BorrowedBytesCallback, yieldToEventLoop } from '../base/index.ts'
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
-import { LogAppender } from './append/log-tail.ts'
+import { LogAppender } from './append/log-appender.ts'
 import { appendReplicated, type ReplicatedAppendResult } from './append/replicated.ts'
 import { type CompactableLog, Compactor } from './compact/compactor.ts'
 import { computeRetentionStartOffset } from './compact/retention.ts'
@@ -17,7 +17,7 @@ import { swapSegments } from './compact/segment-swap.ts'
 import { type LogCorruption, LogCorruptionList } from './corruption.ts'
 import type { RecoveryCheckpoint, RecoveryCheckpointFields } from './recovery-checkpoint.ts'
 import type { LeaderEpochCache } from './epochs.ts'
-import { AppendTimeClock } from './log-clock.ts'
+import { AppendTimeClock } from './append-time-clock.ts'
 import type { LogConfig } from './log-config.ts'
 import { moveLogEndToNewSegment, emptyLogEndPosition, type LogEndPosition, buildCheckpointFields } from './log-point.ts'
 import type { LogContext, LogListener } from './log-context.ts'

@@ -24,7 +24,7 @@ import {
   type RaftSoftState,
 } from '../raft/index.ts'
 import { BatchBuilder, RecordReader } from '../record/index.ts'
-import { DiskRaftStore } from './raft-folder.ts'
+import { DiskRaftStore } from './disk-raft-store.ts'
 import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
 import { DiskRollbackEvidenceStore } from './rollback-files.ts'
 import { unusableFolderError, StartupRefusedError } from './startup-checks.ts'

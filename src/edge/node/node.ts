@@ -44,7 +44,7 @@ import {
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import { PushServer, type PushServerOptions } from '../push/index.ts'
-import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-link.ts'
+import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
   loadAdminKey,
   openAuditLog,

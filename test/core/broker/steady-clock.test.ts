@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
-import { JumpResistantClock } from '../../../src/core/broker/steady-clock.ts'
+import { JumpResistantClock } from '../../../src/core/broker/jump-resistant-clock.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { EventRecorder } from '../log/log-rig.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'

@@ -5,7 +5,7 @@
 import { expect, test } from 'bun:test'
 import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
 import { createGroupTopicLookup } from '../../../src/core/groups/group-topics.ts'
-import type { TopicRouter } from '../../../src/core/replicas/topic-routes.ts'
+import type { TopicRouter } from '../../../src/core/replicas/topic-router.ts'
 
 const TOPIC = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
 

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'bun:test'
 import type { LogContext } from '../../../src/core/log/index.ts'
 import type { StoredRecord } from '../../../src/core/machine/index.ts'
 import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
-import { DiskRaftStore } from '../../../src/core/quorum/raft-folder.ts'
+import { DiskRaftStore } from '../../../src/core/quorum/disk-raft-store.ts'
 import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import {
   encodeControlBatch,

@@ -14,7 +14,7 @@ import { RemotePartitionAdmin } from '../../../src/core/remote/remote-partition-
 import { FetchWaitManager } from '../../../src/core/contracts/waiting.ts'
 import { FetchService } from '../../../src/core/fetch/fetch-path.ts'
 import { TopicRoutingTable } from '../../../src/core/replicas/routing.ts'
-import type { TopicRouter } from '../../../src/core/replicas/topic-routes.ts'
+import type { TopicRouter } from '../../../src/core/replicas/topic-router.ts'
 import { type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { ClusterImage, TopicImage } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'

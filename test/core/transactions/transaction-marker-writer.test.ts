@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import type { RemoteAppendStreamContext } from '../../../src/core/remote/append-pipe.ts'
 import { TransactionMarkerWriter } from '../../../src/core/transactions/marker-writer.ts'
-import type { TopicRouter } from '../../../src/core/replicas/topic-routes.ts'
+import type { TopicRouter } from '../../../src/core/replicas/topic-router.ts'
 import { createTransactionMarker } from '../../../src/core/record/index.ts'
 import type { TransactionStateRecord } from '../../../src/core/transactions/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'

@@ -4,7 +4,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { DiskRaftStore } from '../../../src/core/quorum/raft-folder.ts'
+import { DiskRaftStore } from '../../../src/core/quorum/disk-raft-store.ts'
 import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'

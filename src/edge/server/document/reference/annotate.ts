@@ -2,7 +2,9 @@
 // table, so that the broker does not build them at startup.
 
 import { operationDescriptions } from './descriptions.ts'
-import { clusterExamples, type OperationExample, standaloneExamples } from './examples/index.ts'
+import { clusterExamples } from './examples/cluster.ts'
+import type { OperationExample } from './examples/operation-example.ts'
+import { standaloneExamples } from './examples/index.ts'
 import { pathParameterDescriptions, responseHeaderDescriptions } from './parameters.ts'
 
 interface Body {
