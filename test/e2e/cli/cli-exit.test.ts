@@ -165,12 +165,13 @@ test.each([
 })
 
 test('the CLI accepts a loopback --server without a scheme and bypasses HTTP_PROXY for it', async () => {
+  await ensureTopicWithRecords('proxied', 0)
   const proxy = { HTTP_PROXY: 'http://127.0.0.1:9', http_proxy: 'http://127.0.0.1:9' }
   const { code, out } = await runShell(
-    '$naru topic list --server 127.0.0.1:$port; echo 7 | $naru produce many --server localhost:$port',
+    '$naru topic list --server 127.0.0.1:$port; echo 7 | $naru produce proxied --server localhost:$port',
     proxy,
   )
-  expect(out).toContain('many')
+  expect(out).toContain('proxied')
   expect(code).toBe(0)
 })
 
