@@ -7,6 +7,8 @@ export { type RecordParameterInput, RecordParameters } from './bodies/record-par
 export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'
 export { RecordSizeCheckSink } from './bodies/size-check.ts'
 export { scanMultiTopicBody, readMultiTopicRecords } from './bodies/topics-body.ts'
+export { decodeRecordHeaders } from './json/stored-headers.ts'
+export { CLOUD_EVENT_BATCH_MEDIA_TYPE, CLOUD_EVENT_MEDIA_TYPE } from './json/cloud-event-attributes.ts'
 export { type CursorPosition, readCursor, writeCursor } from './cursor.ts'
 export { parseDurationMs, invalidDurationProblem, invalidSizeProblem, parseSizeBytes } from './duration-size.ts'
 export { type ResourceOwner, notOwnerProblem, OWNERSHIP_PROOF_PATTERN } from './holder.ts'

@@ -4,6 +4,7 @@
 //                    separated by commas
 //   ndjson-records   the same objects, one per line
 //   ndjson-values    only the value, one JSON text per line; a tombstone is null
+//   cloudevents      CloudEvents in the JSON event format, separated by commas; requires `topic`
 //
 // JSON values are copied as stored, so numbers keep all their digits. Other values become strings if they are UTF-8,
 // and otherwise base64 (`valueBase64`, `keyBase64`, or the line `{"valueBase64":"…"}`). Control batches, and batches
@@ -34,6 +35,7 @@ import {
   TagReader,
   ttlMsOf,
 } from '../../../core/record/index.ts'
+import { writeCloudEvent } from './cloud-event-writer.ts'
 import { type ByteWriter, copyBytes } from './byte-writer.ts'
 import { skipPlainAscii, writeJsonStringContent } from './json-string.ts'
 import type { RecordMatcher } from './record-match.ts'
@@ -41,7 +43,7 @@ import { RecordJsonPrefixCache } from './record-prefix.ts'
 import { TagFieldEncoder } from './tag-field-encoder.ts'
 
 export interface RecordsWriteOptions {
-  form: 'records' | 'ndjson-records' | 'ndjson-values'
+  form: 'records' | 'ndjson-records' | 'ndjson-values' | 'cloudevents'
   /** The topic to include in each record, or null to omit the field. */
   topic: string | null
   partition: number
@@ -232,6 +234,7 @@ export class RecordsJsonWriter {
         const before = this.#out.length
         if (record.value !== this.#bytes) this.#useBytes(record.value)
         if (form === 'ndjson-values') this.#writeValueLine(record)
+        else if (form === 'cloudevents') this.#writeEvent(record, appendedAt)
         else this.#writeRecord(record, appendedAt, tags === null ? null : this.#tagFields.of(tags, reader.ordinal))
         if (this.#out.length > this.#lengthMax && this.#recordCount + this.#options.recordsBefore > 0) {
           this.#out.length = before
@@ -374,6 +377,12 @@ export class RecordsJsonWriter {
       if (!writeJsonStringContent(out, headers, start, at, words, this.#codec)) this.#isCorrupt = true
     }
     out.byte(CLOSE_OBJECT)
+  }
+
+  #writeEvent(record: RecordFieldSpans, appendedAt: number): void {
+    const { topic, partition, recordsBefore } = this.#options
+    if (this.#recordCount + recordsBefore > 0) this.#out.byte(COMMA)
+    writeCloudEvent(this.#out, record, { topic: topic ?? '', partition, appendedAt })
   }
 
   // --- values ---
