@@ -7,7 +7,7 @@
 import { Command, CommanderError } from 'commander'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
 import { addAccessCommand } from './access.ts'
-import { useCustomCa } from './custom-ca.ts'
+import { useCustomCa } from './tls-options.ts'
 import { addBenchCommand } from './bench/bench.ts'
 import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
