@@ -118,6 +118,15 @@ export const SETTINGS = {
     default: '',
     about: 'Private key (PEM) for the certificate in --tls-cert.',
   },
+  tlsCa: {
+    schema: z.string(),
+    argument: 'file',
+    default: '',
+    about:
+      'CA certificates (PEM) that signed the certificates of the other brokers. Requires --tls-cert. Without this ' +
+      "setting, the broker trusts the system's CAs and NODE_EXTRA_CA_CERTS. It always trusts its own certificate " +
+      'chain. The file is reloaded together with --tls-cert.',
+  },
   tlsClientCa: {
     schema: z.string(),
     argument: 'file',
@@ -516,6 +525,7 @@ export function resolveConfig(
   if ((values['tlsCert'] === '') !== (values['tlsKey'] === '')) {
     problems.push('--tls-cert and --tls-key must be set together')
   }
+  if (values['tlsCert'] === '' && values['tlsCa'] !== '') problems.push('--tls-ca requires --tls-cert')
   if (values['tlsCert'] === '' && values['tlsClientCa'] !== '') problems.push('--tls-client-ca requires --tls-cert')
   if (Array.isArray(values['join']) && values['join'].length > 0 && values['clusterSecretFile'] === '') {
     problems.push('--join requires --cluster-secret-file')

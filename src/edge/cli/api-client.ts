@@ -6,7 +6,7 @@
 // response may have been applied.
 
 import { readSecretFile } from '../host/index.ts'
-import { describeCertificateError } from './certificate-error.ts'
+import { explainTlsError } from './certificate-error.ts'
 import { CommandError, EXIT_CODES, UsageError } from './output.ts'
 import { loadActiveProfile } from './profile.ts'
 
@@ -147,8 +147,8 @@ export class ApiClient {
       if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
         throw new CommandError(`the server at ${base} does not support HTTP/2`)
       }
-      const validationError = await describeCertificateError(base, error)
-      if (validationError !== null) throw new CommandError(validationError)
+      const tlsError = await explainTlsError(base, error)
+      if (tlsError !== null) throw tlsError
       const hint =
         'check that the broker is running (naru serve) and that --server is correct (https:// if the broker uses TLS)'
       throw new CommandError(`cannot connect to a broker at ${target}: ${hint}`, EXIT_CODES.tryAgain)

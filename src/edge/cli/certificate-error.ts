@@ -1,6 +1,9 @@
-// Turns OpenSSL certificate verification errors into messages that explain the problem and how to fix it.
+// Turns TLS errors into messages that explain the problem and how to fix it.
 
 import { connect, type PeerCertificate } from 'node:tls'
+import { CLIENT_CERTIFICATE_REJECTED, classifyTlsError, type TlsFailure } from '../host/index.ts'
+import { CommandError, EXIT_CODES } from './output.ts'
+import { activeTlsOptions } from './tls-options.ts'
 
 const SKIP_VERIFICATION_HINT =
   'To skip verification (insecure: an impostor could receive your API key), run NODE_TLS_REJECT_UNAUTHORIZED=0 ' +
@@ -27,14 +30,42 @@ const CERTIFICATE_ERRORS: Readonly<Record<string, (certificate: Partial<PeerCert
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: describeUnknownCa,
 }
 
-/**
- * Explains why a request to `base` failed certificate verification. Returns null if `error` is not a certificate error.
- */
-export async function describeCertificateError(base: string, error: unknown): Promise<string | null> {
+/** Explains why a request to `base` failed in the TLS handshake. Returns null if `error` is not a TLS error. */
+export async function explainTlsError(base: string, error: unknown): Promise<CommandError | null> {
   const code = error instanceof Error && 'code' in error ? String(error.code) : ''
-  if (!Object.hasOwn(CERTIFICATE_ERRORS, code)) return null
-  const validationError = CERTIFICATE_ERRORS[code](await fetchCertificate(new URL(base)))
-  return `the TLS certificate of ${base} ${validationError}\n${SKIP_VERIFICATION_HINT}`
+  if (Object.hasOwn(CERTIFICATE_ERRORS, code)) {
+    const validationError = CERTIFICATE_ERRORS[code](await fetchCertificate(new URL(base)))
+    return new CommandError(`the TLS certificate of ${base} ${validationError}. ${SKIP_VERIFICATION_HINT}`)
+  }
+  // `fetch` reports every TLS alert as EPROTO, and a rejected client certificate as ECONNRESET. A second handshake
+  // finds the cause.
+  const mayBeRejected = code === 'ECONNRESET' && /^https:/i.test(base) && activeTlsOptions().cert !== undefined
+  const failure =
+    (code === 'EPROTO' || mayBeRejected ? await probeHandshake(new URL(base)) : null) ?? classifyTlsError(error)
+  if (failure === null) return null
+  const hint = failure.kind === 'client-certificate' ? '. Set --client-cert and --client-key.' : ''
+  return new CommandError(`cannot connect to a broker at ${base}: ${failure.cause}${hint}`, EXIT_CODES.tryAgain)
+}
+
+/**
+ * Repeats the TLS handshake without sending a request, and resolves to its failure or null. In TLS 1.3, the server
+ * checks a client certificate after the client has completed the handshake. It then sends an alert or just closes the
+ * connection.
+ */
+function probeHandshake({ hostname, port }: URL): Promise<TlsFailure | null> {
+  return new Promise((resolve) => {
+    const host = hostname.replaceAll(/^\[|\]$/g, '')
+    let isSecure = false
+    const socket = connect({ ...activeTlsOptions(), host, port: Number(port || 443) }, () => (isSecure = true))
+    const end = (failure: TlsFailure | null): void => {
+      resolve(failure)
+      socket.destroy()
+    }
+    const onClosed = (error: unknown): void =>
+      end(classifyTlsError(error) ?? (isSecure ? CLIENT_CERTIFICATE_REJECTED : null))
+    socket.setTimeout(HANDSHAKE_TIMEOUT_MS, () => end(null))
+    socket.on('error', onClosed).on('close', onClosed).resume()
+  })
 }
 
 /**

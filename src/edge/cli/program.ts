@@ -7,7 +7,7 @@
 import { Command, CommanderError } from 'commander'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
 import { addAccessCommand } from './access.ts'
-import { useCustomCa } from './tls-options.ts'
+import { addTlsOptions, applyTlsFlags, type TlsFlags } from './tls-options.ts'
 import { addBenchCommand } from './bench/bench.ts'
 import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
@@ -95,8 +95,8 @@ Exit codes:
   addCompletionCommand(program)
   addSharedOptions(program)
   program.hook('preAction', (_, command) => {
-    const { ca, quiet } = command.opts<{ ca?: string; quiet?: boolean }>()
-    if (ca !== undefined) useCustomCa(ca)
+    const { quiet, ...tlsFlags } = command.opts<TlsFlags & { quiet?: boolean }>()
+    applyTlsFlags(tlsFlags)
     if (quiet === true) setQuiet()
   })
   overrideExit(program)
@@ -165,11 +165,11 @@ function formatErrorSuffix({ code, requestId }: BrokerResponseError): string {
 /** Commands that run indefinitely or have their own time limit. */
 const LONG_RUNNING_COMMANDS = new Set(['produce', 'consume', 'work', 'bench'])
 
-/** Adds `--ca` to every command that contacts a broker, and `--timeout` to those that are not long-running. */
+/** Adds the TLS options to every command that contacts a broker, and `--timeout` unless it is long-running. */
 function addSharedOptions(command: Command, isLongRunning = false): void {
   if (command.name() === 'profile') return
   if (command.options.some(({ long }) => long === '--server')) {
-    command.option('--ca <file>', 'CA certificates (PEM) to trust instead of the system CAs')
+    addTlsOptions(command)
     if (!isLongRunning)
       command.option('--timeout <duration>', 'timeout for each request, such as 10s', parseDurationOption)
   }

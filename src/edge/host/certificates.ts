@@ -4,10 +4,13 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
+import { getCACertificates } from 'node:tls'
 
 export interface CertificateFiles {
   readonly certPath: string
   readonly keyPath: string
+  /** The path of the CA certificates that signed the other brokers' certificates. If empty, the system's CAs apply. */
+  readonly caPath: string
   /** The path of the CA certificates that must have signed client certificates. Empty if mutual TLS is off. */
   readonly clientCaPath: string
 }
@@ -24,6 +27,7 @@ export interface TlsSettings {
 interface LoadedCertificate {
   readonly cert: string
   readonly key: string
+  readonly ca: string | null
   readonly clientCa: string | null
   readonly notBeforeMs: number
   readonly notAfterMs: number
@@ -39,6 +43,7 @@ export class TlsCertificateStore {
    * The previous certificate chain. It stays trusted because brokers renew independently and others may still serve it.
    */
   #previousChain = ''
+  #clientTls: TlsSettings | null = null
 
   /**
    * Loads the files, and throws an error for the operator if they are invalid. An expired certificate is still served,
@@ -59,11 +64,18 @@ export class TlsCertificateStore {
   }
 
   /**
-   * TLS options for connections to other brokers. This broker presents its own certificate and trusts its own chain.
+   * TLS options for connections to other brokers. This broker presents its own certificate, and trusts its own chain in
+   * addition to the configured CAs.
    */
   get clientTls(): TlsSettings {
-    const { cert, key } = this.#loaded
-    return { cert, key, ca: cert + this.#previousChain }
+    const { cert, key, ca } = this.#loaded
+    this.#clientTls ??= { cert, key, ca: [cert, this.#previousChain, ca ?? readSystemCas()].join('\n') }
+    return this.#clientTls
+  }
+
+  /** Returns the reason why the certificate in use is outside its validity period, or null if it is valid. */
+  checkValidity(nowMs: number): string | null {
+    return checkValidity(this.#files.certPath, this.#loaded, nowMs)
   }
 
   renew(nowMs: number): CertificateReloadResult {
@@ -73,37 +85,52 @@ export class TlsCertificateStore {
     } catch (error) {
       return { kind: 'unusable', why: error instanceof Error ? error.message : String(error) }
     }
-    const { cert, key, clientCa, notBeforeMs, notAfterMs } = loaded
     const before = this.#loaded
-    if (cert === before.cert && key === before.key && clientCa === before.clientCa) return { kind: 'same' }
-    const { certPath } = this.#files
-    if (notAfterMs <= nowMs)
-      return {
-        kind: 'unusable',
-        why: `the certificate in ${certPath} expired at ${new Date(notAfterMs).toISOString()}`,
-      }
-    if (notBeforeMs > nowMs) {
-      return {
-        kind: 'unusable',
-        why: `the certificate in ${certPath} is not valid before ${new Date(notBeforeMs).toISOString()}`,
-      }
-    }
-    if (cert !== before.cert) this.#previousChain = `\n${before.cert}`
+    if (Bun.deepEquals(loaded, before)) return { kind: 'same' }
+    const why = checkValidity(this.#files.certPath, loaded, nowMs)
+    if (why !== null) return { kind: 'unusable', why }
+    if (loaded.cert !== before.cert) this.#previousChain = before.cert
     this.#loaded = loaded
+    this.#clientTls = null
     return { kind: 'changed' }
   }
 }
 
-function load({ certPath, keyPath, clientCaPath }: CertificateFiles): LoadedCertificate {
+/** Reads a certificate chain and its private key. Throws an error for the user if they are invalid or do not match. */
+export function readKeyPair(certPath: string, keyPath: string): { cert: string; key: string } {
   const cert = readFileSync(certPath, 'utf8')
   const key = readFileSync(keyPath, 'utf8')
-  const first = parseCertificates(certPath, cert)[0]
-  if (!first.checkPrivateKey(parseOrThrow(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
+  const [leaf] = parseCertificates(certPath, cert)
+  if (!leaf.checkPrivateKey(parseOrThrow(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
     throw new Error(`the private key in ${keyPath} does not match the certificate in ${certPath}`)
   }
-  const clientCa = clientCaPath === '' ? null : readFileSync(clientCaPath, 'utf8')
-  if (clientCa !== null) parseCertificates(clientCaPath, clientCa)
-  return { cert, key, clientCa, notBeforeMs: Date.parse(first.validFrom), notAfterMs: Date.parse(first.validTo) }
+  return { cert, key }
+}
+
+function load({ certPath, keyPath, caPath, clientCaPath }: CertificateFiles): LoadedCertificate {
+  const { cert, key } = readKeyPair(certPath, keyPath)
+  const [{ validFrom, validTo }] = parseCertificates(certPath, cert)
+  const authorities = { ca: readCaFile(caPath), clientCa: readCaFile(clientCaPath) }
+  return { cert, key, ...authorities, notBeforeMs: Date.parse(validFrom), notAfterMs: Date.parse(validTo) }
+}
+
+function readCaFile(path: string): string | null {
+  if (path === '') return null
+  const text = readFileSync(path, 'utf8')
+  parseCertificates(path, text)
+  return text
+}
+
+/** Returns the CAs that are bundled with Bun, installed in the operating system or listed in `NODE_EXTRA_CA_CERTS`. */
+function readSystemCas(): string {
+  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])].join('\n')
+}
+
+function checkValidity(path: string, { notBeforeMs, notAfterMs }: LoadedCertificate, nowMs: number): string | null {
+  if (notAfterMs <= nowMs) return `the certificate in ${path} expired at ${new Date(notAfterMs).toISOString()}`
+  if (notBeforeMs > nowMs)
+    return `the certificate in ${path} is not valid before ${new Date(notBeforeMs).toISOString()}`
+  return null
 }
 
 function parseCertificates(path: string, text: string): X509Certificate[] {

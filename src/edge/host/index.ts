@@ -1,4 +1,10 @@
-export { TlsCertificateStore, type CertificateFiles, type CertificateReloadResult } from './certificates.ts'
+export { CLIENT_CERTIFICATE_REJECTED, classifyTlsError, type TlsFailure } from './tls-errors.ts'
+export {
+  readKeyPair,
+  TlsCertificateStore,
+  type CertificateFiles,
+  type CertificateReloadResult,
+} from './certificates.ts'
 export { type AcceptedSocketInspector, inspectAcceptedSockets, preferNewestListener } from './accepted-sockets.ts'
 export { openArchive } from './archive/archive.ts'
 export { readBootId } from './boot-id.ts'

@@ -12,10 +12,19 @@ import { StartupError, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-err
 const RELOAD_INTERVAL_MS = 60_000
 
 /** Loads the TLS certificates. Returns null if TLS is not configured. Throws `StartupError` if they are unusable. */
-export function loadCertificates({ tlsCert, tlsKey, tlsClientCa }: Config): TlsCertificateStore | null {
+export function loadCertificates({ tlsCert, tlsKey, tlsCa, tlsClientCa }: Config): TlsCertificateStore | null {
   if (tlsCert === '') return null
   try {
-    return new TlsCertificateStore({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
+    const store = new TlsCertificateStore({
+      certPath: tlsCert,
+      keyPath: tlsKey,
+      caPath: tlsCa,
+      clientCaPath: tlsClientCa,
+    })
+    // With `--tls-ca`, other brokers verify this certificate, so the broker cannot work outside its validity period.
+    const why = tlsCa === '' ? null : store.checkValidity(Date.now())
+    if (why !== null) throw new Error(why)
+    return store
   } catch (error) {
     throw new StartupError(
       `TLS: ${error instanceof Error ? error.message : String(error)}`,

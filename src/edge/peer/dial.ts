@@ -2,6 +2,7 @@
 
 import { connect } from 'node:net'
 import type { Clock, Random } from '../../core/ports/index.ts'
+import { classifyTlsError } from '../host/index.ts'
 import { DialerHandshake } from './trust/handshake.ts'
 import { type RequestedChannel, isTlsOrLoopback, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
@@ -11,6 +12,7 @@ import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.t
 export const PEER_PATH = '/v1/peer'
 export const PEER_PROTOCOL = 'naru.peer'
 
+const CONNECTION_FAILED = 'the connection failed or was lost'
 const INTRODUCTION_TIMEOUT_MS = 5_000
 /** Timeout for a TCP probe. It can be short, because a refused connection takes only one round trip. */
 const PROBE_TIMEOUT_MS = 500
@@ -44,10 +46,25 @@ export function dialPeer(
     if (typeof data === 'string') socket.onText(data, clock.monotonic())
     else socket.onBinary(new Uint8Array(data), clock.monotonic())
   })
+  let failure = CONNECTION_FAILED
+  raw.addEventListener('error', (event) => {
+    failure = describeDialError(address, (event as ErrorEvent).error)
+  })
   raw.addEventListener('close', ({ code, reason }) => {
-    socket.markClosed({ code, reason: reason === '' ? 'the connection failed or was lost' : reason })
+    socket.markClosed({ code, reason: reason === '' ? failure : reason })
   })
   return socket
+}
+
+/** Explains for the operator why a connection to the broker at `address` failed. */
+function describeDialError(address: string, error: unknown): string {
+  const tls = classifyTlsError(error)
+  if (tls !== null) return `TLS: ${tls.cause}${tls.kind === 'unknown-ca' ? '. Add that CA to --tls-ca.' : ''}`
+  const isReset = error instanceof Error && 'code' in error && error.code === 'ECONNRESET'
+  if (!isReset) return CONNECTION_FAILED
+  return address.startsWith('https:')
+    ? `${CONNECTION_FAILED}. If that broker has --tls-client-ca, it may have rejected the certificate of this broker.`
+    : `${CONNECTION_FAILED}. If that broker uses TLS, use its https:// address.`
 }
 
 export type PeerIntroductionResult =

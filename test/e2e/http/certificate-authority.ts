@@ -19,6 +19,14 @@ export class TestCertificateAuthority {
     return new TestCertificateAuthority(folder, name)
   }
 
+  /** Creates an intermediate CA that this one has signed. */
+  async makeIntermediate(name: string): Promise<TestCertificateAuthority> {
+    const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${name}.key`
+    const by = `-CA ${this.#name}.pem -CAkey ${this.#name}.key -addext basicConstraints=critical,CA:TRUE`
+    await runShellScript(`openssl req -x509 ${key} ${by} -out ${name}.pem -subj "/CN=${name}" 2>&1`, this.#folder)
+    return new TestCertificateAuthority(this.#folder, name)
+  }
+
   get path(): string {
     return join(this.#folder, `${this.#name}.pem`)
   }

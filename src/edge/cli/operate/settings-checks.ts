@@ -51,12 +51,12 @@ function secretCheck(name: (typeof SECRET_FILES)[number], path: string): DoctorC
   return { state: name === 'tlsKey' ? 'warn' : 'fail', ...about, found: 'world-readable or missing', fix: read.why }
 }
 
-function certificateCheck({ tlsCert, tlsKey, tlsClientCa }: Config): DoctorCheck {
+function certificateCheck({ tlsCert, tlsKey, tlsCa, tlsClientCa }: Config): DoctorCheck {
   const about = { check: 'certificate', want: `${DAYS_LEFT_MIN} days or more` }
   let served: X509Certificate
   try {
-    const { cert } = new TlsCertificateStore({ certPath: tlsCert, keyPath: tlsKey, clientCaPath: tlsClientCa })
-      .serverTls
+    const files = { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, clientCaPath: tlsClientCa }
+    const { cert } = new TlsCertificateStore(files).serverTls
     served = new X509Certificate(cert)
   } catch (error) {
     const fix = error instanceof Error ? error.message : String(error)
