@@ -7812,7 +7812,12 @@ export type GetHealthResponse = GetHealthResponses[keyof GetHealthResponses];
 export type GetReadinessData = {
     body?: never;
     path?: never;
-    query?: never;
+    query?: {
+        /**
+         * If true, the broker is ready only after it has rejoined the in-sync replicas of its partitions once since it started. Offline partitions and corrupt replicas are ignored. Use this to pace a rolling restart.
+         */
+        inSync?: boolean;
+    };
     url: '/readyz';
 };
 
@@ -7842,7 +7847,7 @@ export type GetReadinessErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `shutting-down`: Broker is shutting down.
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
 };

@@ -29,6 +29,7 @@ import {
 } from '../replicas/index.ts'
 import type { ReplicationStatus } from '../replication/index.ts'
 import type { ReplicaRepairManager } from '../repair/index.ts'
+import { type InitialSyncBlocker, InitialSyncTracker } from './initial-sync.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
 import { type BrokerStatus, collectBrokerStatus } from './status.ts'
 import type { TransactionService } from '../transactions/index.ts'
@@ -67,6 +68,7 @@ export class Broker {
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
   readonly #parts: BrokerComponents
+  readonly #initialSync: InitialSyncTracker
 
   private constructor({ codec, cluster, settings }: BrokerOptions, parts: BrokerComponents) {
     this.codec = codec
@@ -86,6 +88,12 @@ export class Broker {
     this.isStandalone = cluster === undefined
     this.autoCreates = settings.autoCreateTopics
     this.#parts = parts
+    this.#initialSync = new InitialSyncTracker({
+      nodeId: parts.identity.nodeId,
+      clock: parts.clock,
+      isCorrupt: (topicId, partition) =>
+        (parts.replicas.localPartition(topicId, partition)?.live.damage ?? null) !== null,
+    })
   }
 
   static async start(options: BrokerOptions): Promise<Broker> {
@@ -103,6 +111,11 @@ export class Broker {
 
   get status(): BrokerStatus {
     return collectBrokerStatus(this.#parts)
+  }
+
+  /** Resolves to null if this broker has rejoined the ISR of its partitions since it started. */
+  checkInitialSync(): Promise<InitialSyncBlocker | null> {
+    return this.#initialSync.check(this.image)
   }
 
   /** Returns the topic's statistics for the partitions that this broker leads and serves. */

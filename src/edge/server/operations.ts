@@ -8,9 +8,26 @@ import {
   refusalToProblem,
   ReadinessResponseSchema,
 } from '../wire/index.ts'
-import { bodyResponse, jsonResponse, problemResponse, type ControlOperation } from '../http/index.ts'
+import {
+  bodyResponse,
+  flagParameter,
+  jsonResponse,
+  problemResponse,
+  withQuery,
+  type ControlOperation,
+  type ControlPathDeps,
+  type ControlRequestContext,
+  type QueryValues,
+} from '../http/index.ts'
 
 const encoder = new TextEncoder()
+
+const READINESS_QUERY = {
+  inSync: flagParameter(
+    'If true, the broker is ready only after it has rejoined the in-sync replicas of its partitions once since it ' +
+      'started. Offline partitions and corrupt replicas are ignored. Use this to pace a rolling restart.',
+  ),
+}
 
 export const monitoringOperations: readonly ControlOperation[] = [
   {
@@ -34,15 +51,8 @@ export const monitoringOperations: readonly ControlOperation[] = [
     tag: 'operations',
     summary: 'Check that the broker is ready for requests',
     responses: { 200: { about: 'The broker is ready.', shape: ReadinessResponseSchema } },
-    problems: ['shutting-down', 'no-leader'],
-    run: ({ broker }) => {
-      const { phase } = broker.status
-      if (phase === 'ready' && broker.member.controller === null)
-        return problemResponse(refusalToProblem({ kind: 'no-controller' }))
-      if (phase === 'ready') return jsonResponse({ status: 'ready' })
-      if (phase === 'closing') return problemResponse(refusalToProblem({ kind: 'closing' }))
-      return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
-    },
+    problems: ['malformed', 'shutting-down', 'no-leader', 'loading'],
+    ...withQuery(READINESS_QUERY, getReadiness),
   },
   {
     id: 'getMetrics',
@@ -78,3 +88,21 @@ export const monitoringOperations: readonly ControlOperation[] = [
     run: (path) => jsonResponse(path.limits),
   },
 ]
+
+async function getReadiness(
+  { broker }: ControlPathDeps,
+  { query }: ControlRequestContext<QueryValues<typeof READINESS_QUERY>>,
+): Promise<Response> {
+  const { phase } = broker.status
+  if (phase === 'closing') return problemResponse(refusalToProblem({ kind: 'closing' }))
+  if (phase === 'starting')
+    return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
+  if (broker.member.controller === null) return problemResponse(refusalToProblem({ kind: 'no-controller' }))
+  const blocker = query.inSync ? await broker.checkInitialSync() : null
+  if (blocker === null) return jsonResponse({ status: 'ready' })
+  const reason =
+    blocker.kind === 'fenced'
+      ? 'the controller has not unfenced it yet'
+      : `replicas still catching up: ${blocker.count}`
+  return problemResponse(new Problem('loading', `The broker is not in sync yet (${reason})`))
+}

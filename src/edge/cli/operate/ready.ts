@@ -10,6 +10,7 @@ import { parseDurationOption } from '../duration.ts'
 interface ReadyOptions extends ApiClientOptions {
   /** How long to keep retrying, in milliseconds. */
   wait: number
+  inSync?: boolean
 }
 
 const RETRY_INTERVAL_MS = 200
@@ -24,12 +25,16 @@ export function addReadyCommand(program: Command): void {
       parseDurationOption,
       0,
     )
-  addConnectionOptions(command).action(async ({ wait, ...options }: ReadyOptions) => {
+    .option(
+      '--in-sync',
+      'also require that the broker has rejoined the in-sync replicas of its partitions since it started',
+    )
+  addConnectionOptions(command).action(async ({ wait, inSync = false, ...options }: ReadyOptions) => {
     const remote = new ApiClient(options)
     const untilMs = performance.now() + wait
     for (;;) {
       try {
-        await remote.send('/readyz', { method: 'GET' })
+        await remote.send(inSync ? '/readyz?inSync=true' : '/readyz', { method: 'GET' })
         return
       } catch (error) {
         const isRetryable = error instanceof CommandError && error.exitCode === EXIT_CODES.tryAgain
