@@ -156,6 +156,13 @@ export const COMMIT_METADATA_BYTES_MAX = 4 * KIB
 /** Combined metadata size of one commit, or of one transaction's offsets in a group. */
 export const COMMIT_METADATA_BYTES_TOTAL_MAX = 128 * KIB
 
+// --- Record counts ---
+
+/** Offsets per partition that are read to count records exactly. A longer range is counted by offset, as an estimate. */
+export const COUNT_SCAN_OFFSETS_MAX = 20_000
+/** Stored bytes that one request or measurement reads to count records exactly. Further counts are estimates. */
+export const COUNT_SCAN_BYTES_MAX = 8 << 20
+
 // --- Queues ---
 
 /** Queues in each of the 16 queue coordinators. */
@@ -180,7 +187,15 @@ export const QUEUE_HELD_MAX = 10_000
 export const QUEUE_RECORDS_MAX = 1_000
 /** Memory for records that the queues of a broker have read ahead. Evicted records are read again. */
 export const QUEUE_AHEAD_BYTES_MAX = 64 << 20
-/** Length of the `reason` of a nack. */
+/** Largest `ratePerS` of a queue, in deliveries per second. */
+export const QUEUE_RATE_PER_S_MAX = 1_000_000
+/** Largest `inFlightMax` of a queue. */
+export const QUEUE_IN_FLIGHT_MAX = 1_000_000
+/** Records of one key that a key-ordered queue tracks per partition. Later ones stay in the topic until their turn. */
+export const QUEUE_RECORDS_PER_KEY_MAX = 100
+/** Keys per queue and partition whose later records stay in the topic. Further keys count toward `QUEUE_HELD_MAX`. */
+export const QUEUE_DEFERRED_KEYS_MAX = 64
+/** Stored length of the `reason` of a nack. A longer reason is truncated. */
 export const QUEUE_REASON_CHARS_MAX = 200
 /** Concurrent push requests of one queue. */
 export const QUEUE_PUSH_CONCURRENCY_MAX = 256

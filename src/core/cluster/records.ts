@@ -39,6 +39,9 @@ export const NEWEST_FEATURE_LEVEL = 6
  */
 export const RECOVERY_FEATURE_LEVEL = 6
 
+/** The feature level that enables pausing a queue, its rate and in-flight limits, its totals and its deferred keys. */
+export const QUEUE_CONTROLS_FEATURE_LEVEL = 6
+
 /** The feature level that enables queues that push to a URL, and grants with the `push` action. */
 export const PUSH_FEATURE_LEVEL = 6
 

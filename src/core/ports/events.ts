@@ -474,6 +474,12 @@ export const LOG_EVENT_CATALOGUE = {
       'Increase the retention of the source topic.',
     'topic partition offset count',
   ),
+  'queue-records-lost': warn(
+    'Retention or a trim deleted records before a queue processed them. The count is the number of deleted ' +
+      'offsets, which can include records that the queue would have skipped. Increase the retention of the topic, ' +
+      'or add workers.',
+    'topic queue partition count',
+  ),
   'delivery-failed': error(
     'Delivery of delayed records failed because of an internal error. Include this log line in a bug report.',
     'topicId why',
