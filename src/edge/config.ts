@@ -489,6 +489,21 @@ export const settingEnvVarName = (name: string): string =>
   `NARU_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`
 
 /**
+ * Matches the value of a service link variable. Kubernetes sets `NARU_PORT=tcp://10.0.0.1:7070` in every pod of a
+ * namespace that has a Service named `naru`.
+ */
+const SERVICE_LINK = /^(?:tcp|udp|sctp):\/\//
+
+/** Returns the value of a setting's environment variable, or undefined if it is unset or is a service link. */
+function readSettingVariable(
+  environment: Readonly<Record<string, string | undefined>>,
+  name: string,
+): string | undefined {
+  const value = environment[settingEnvVarName(name)]
+  return name === 'port' && SERVICE_LINK.test(value ?? '') ? undefined : value
+}
+
+/**
  * Resolves and validates all settings. Reports all errors together, each under the flag, variable or file key that
  * supplied the value. An unknown key in the file is an error, because it is probably a typo.
  */
@@ -506,7 +521,7 @@ export function resolveConfig(
   for (const [name, setting] of Object.entries(SETTINGS)) {
     const given = {
       flag: flags[name],
-      variable: environment[settingEnvVarName(name)],
+      variable: readSettingVariable(environment, name),
       file: file[name],
       default: setting.default,
     }

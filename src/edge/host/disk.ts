@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { assert, WeightedSemaphore } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
 import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCache } from './open-files.ts'
+import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume.ts'
 
 /**
  * Maximum concurrent file syncs. With a two-thread pool, syncing 256 files took 43 ms sequentially, 24 ms with 2 at
@@ -50,7 +51,8 @@ export class HostDisk implements Disk {
 
   list(folder: string): string[] {
     try {
-      return this.openFiles.withFreeDescriptor(() => fs.readdirSync(join(this.#root, folder))).sort()
+      const names = this.openFiles.withFreeDescriptor(() => fs.readdirSync(join(this.#root, folder))).sort()
+      return folder === '' ? names.filter((name) => !VOLUME_SYSTEM_ENTRIES.has(name)) : names
     } catch (error) {
       // If the path is a regular file, list it as empty. Creating a file under it will report the error.
       if (codeOf(error) === 'ENOENT' || codeOf(error) === 'ENOTDIR') return []
@@ -178,9 +180,8 @@ export class HostDisk implements Disk {
     await this.openFiles.withTemporaryDescriptor(number, sync)
   }
 
-  space(): { freeBytes: number; totalBytes: number } {
-    const volume = withDiskErrors('measure', this.#root, () => fs.statfsSync(this.#root))
-    return { freeBytes: volume.bavail * volume.bsize, totalBytes: volume.blocks * volume.bsize }
+  space(): VolumeSpace {
+    return withDiskErrors('measure', this.#root, () => measureVolume(this.#root))
   }
 }
 
@@ -341,17 +342,23 @@ function syncOne(file: DiskFile): Promise<void> {
   return file.sync()
 }
 
-/** Combines the inode number and creation time, because inode numbers of removed files are quickly reused. */
+/**
+ * Combines the inode number and creation time, because inode numbers of removed files are quickly reused. Returns only
+ * the inode number if creation times are unavailable.
+ */
 function identityOf({ ino, birthtimeMs }: fs.Stats): string {
-  return `${ino} ${birthtimeMs}`
+  return hasCreationTimes() ? `${ino} ${birthtimeMs}` : `${ino}`
 }
+
+/** The cached result of `hasCreationTimes`. */
+let areCreationTimesReal: boolean | undefined
 
 /** Whether real creation times are available. Without `statx`, the change time is reported as the creation time. */
 function hasCreationTimes(): boolean {
-  return ['/proc', '/'].some((path) => {
+  return (areCreationTimesReal ??= ['/proc', '/'].some((path) => {
     const stat = fs.statSync(path, { bigint: true, throwIfNoEntry: false })
     return stat !== undefined && stat.birthtimeNs !== stat.ctimeNs
-  })
+  }))
 }
 
 function withDiskErrors<T>(what: string, path: string, run: () => T): T {

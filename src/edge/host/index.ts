@@ -19,3 +19,5 @@ export { descriptorLimit, maxOpenFilesFor, type FileDescriptorCache, maxPartitio
 export { hostRandom } from './random.ts'
 export { isWorldAccessible, readSecretFile, type SecretFileResult } from './secret-file.ts'
 export { type OutputPipeStatus, inspectOutputPipe } from './output-pipe.ts'
+export { availableMemoryBytes } from './memory-limit.ts'
+export { measureVolume } from './volume.ts'

@@ -46,7 +46,6 @@ export interface ClusterConnection {
   readonly marks: ForwardingSigner
   /** Forwards client requests over the peer link if HTTP between the brokers is not encrypted. */
   readonly requests: ForwardedRequestChannel
-  readonly secrets: ClusterSecrets
 }
 
 /** The parts of the starting broker that the link uses. */
@@ -55,6 +54,8 @@ export interface ClusterConnectionHooks extends Pick<PeerTransportOptions, 'dire
   acceptPeers(acceptor: PeerAcceptor): void
   /** Sets the explanation that clients receive while the broker cannot join a cluster. Null clears it. */
   setStartBlocker(explanation: string | null): void
+  /** Called with the cluster secrets before the search for a cluster, so that they can be reloaded during it. */
+  onSecretsLoaded(secrets: ClusterSecrets): void
 }
 
 const RETRY_INTERVAL_MS = 500
@@ -92,6 +93,7 @@ export async function connectToCluster(
   const isExposed = config.tlsCert === '' && ![url, address, ...seeds].every(isTlsOrLoopback)
   const secrets = readSecrets(config.clusterSecretFile, isExposed)
   if (secrets.isWorldAccessible) events.warn('cluster-secret-exposed', { file: config.clusterSecretFile })
+  hooks.onSecretsLoaded(secrets)
   const world: PeerDialDeps = { clock: hostClock, random: hostRandom, currentSecrets: () => secrets.current, tls }
   const book = new PeerAddressBook(config.data, events)
   const isEmpty = !disk.exists('identity') && !disk.exists('identity.copy')
@@ -132,7 +134,6 @@ export async function connectToCluster(
     transport,
     marks: new ForwardingSigner(() => secrets.current),
     requests: new ForwardedRequestChannel(transport),
-    secrets,
   }
 }
 

@@ -109,16 +109,32 @@ function createFileReloader(
 }
 
 /**
- * Calls each function periodically and on SIGHUP, and returns a function that stops the calls. On a terminal, SIGHUP
- * means that the terminal has closed, so it still terminates the process.
+ * Calls reload functions periodically and on SIGHUP. On a terminal, SIGHUP means that the terminal has closed, so it
+ * still terminates the process.
  */
-export function scheduleReloads(renewals: readonly (() => void)[]): () => void {
-  const reloadAll = (): void => renewals.forEach((renew) => renew())
-  const timer = setInterval(reloadAll, RELOAD_INTERVAL_MS)
-  timer.unref()
-  if (!process.stderr.isTTY) process.on('SIGHUP', reloadAll)
-  return () => {
-    clearInterval(timer)
-    process.off('SIGHUP', reloadAll)
+export class ReloadSchedule {
+  readonly #reloads: (() => void)[] = []
+  readonly #timer: Timer
+  #hasRun = false
+
+  constructor() {
+    const reloadAll = (): void => {
+      this.#hasRun = true
+      for (const reload of this.#reloads) reload()
+    }
+    this.#timer = setInterval(reloadAll, RELOAD_INTERVAL_MS).unref()
+    if (!process.stderr.isTTY) process.on('SIGHUP', reloadAll)
+  }
+
+  /** Adds reload functions. Calls them immediately if they missed a reload earlier in the broker's startup. */
+  add(...reloads: (() => void)[]): void {
+    this.#reloads.push(...reloads)
+    if (this.#hasRun) for (const reload of reloads) reload()
+  }
+
+  /** Stops the reloads. SIGHUP is ignored afterwards, so that it cannot interrupt the shutdown. */
+  stop(): void {
+    clearInterval(this.#timer)
+    this.#reloads.length = 0
   }
 }

@@ -59,12 +59,13 @@ import {
   createAdminKeyReloader,
   createCertificateReloader,
   loadCertificates,
-  scheduleReloads,
+  ReloadSchedule,
   createClusterSecretReloader,
   createIssuerReloader,
 } from './credential-reload.ts'
 import { StartupError, wrapStartupErrors, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
+import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
 import { parseTopicDefaults } from './topic-defaults.ts'
 
@@ -134,6 +135,13 @@ export async function serve(config: Config): Promise<void> {
   process.removeAllListeners('unhandledRejection')
   process.on('uncaughtException', (error) => halt('uncaught exception', error.stack ?? error))
   process.on('unhandledRejection', (error) => halt('unhandled rejection', error instanceof Error ? error.stack : error))
+  // Every startup step is crash-safe and no request has been accepted yet, so a starting broker can exit at once.
+  const signals = new StopSignals((signal) => {
+    events.info('stopping', { signal })
+    lock.release()
+    process.exit(0)
+  })
+  const reloads = new ReloadSchedule()
   events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config) })
   const { tightened, refused } = restrictFolderPermissions(config.data)
   if (tightened > 0) events.info('data-folder-tightened', { tightened })
@@ -149,12 +157,14 @@ export async function serve(config: Config): Promise<void> {
   let startBlocker: string | null = null
   const server = openListener(config, sockets, connections, certificates, () => startBlocker)
   connections.start(server.port)
+  if (certificates !== null) reloads.add(createCertificateReloader(certificates, server, events))
   let broker: Broker | null = null
   const hooks: ClusterConnectionHooks = {
     acceptPeers: (acceptor) => sockets.openToPeers(acceptor, clock),
     setStartBlocker(explanation) {
       startBlocker = explanation
     },
+    onSecretsLoaded: (secrets) => reloads.add(createClusterSecretReloader(secrets, events)),
     directoryOf(nodeId) {
       const registered = broker?.image.broker(nodeId) ?? null
       return registered === null || isBrokerAwaitingReplacement(registered) ? null : registered.directoryId
@@ -199,22 +209,20 @@ export async function serve(config: Config): Promise<void> {
     tracer: spans && new Tracer(spans, config.traceRatio),
   })
   link?.requests.open((request) => server.handleRequest(request))
-  const renewals = [
-    ...(certificates === null ? [] : [createCertificateReloader(certificates, server, events)]),
+  reloads.add(
     ...(tokens === null ? [] : [createIssuerReloader(tokens, gate, events)]),
     ...(adminKey === null ? [] : [createAdminKeyReloader(config.adminKeyFile, adminKey, gate, events)]),
-    ...(link === null ? [] : [createClusterSecretReloader(link.secrets, events)]),
     () => audit?.reopen(),
-  ]
+  )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
-  const endRenewal = scheduleReloads(renewals)
   const unwatch = loop.start()
   events.info('listening', { url: server.url, port: server.port })
-  await shutDownOnSignal(server, connections, push, broker, link, config, events)
+  events.info('stopping', { signal: await signals.next() })
+  await shutDown(server, connections, push, broker, link, config)
   monitor.end()
   await spans?.close()
   unwatch()
-  endRenewal()
+  reloads.stop()
   connections.stop()
   await disk.close()
   events.info('stopped')
@@ -340,26 +348,15 @@ function startPush(
   })
 }
 
-/**
- * Waits for SIGTERM or SIGINT, and resolves when the broker has shut down gracefully. A second signal exits
- * immediately.
- */
-async function shutDownOnSignal(
+/** Shuts the broker down gracefully. */
+async function shutDown(
   server: HttpServer,
   connections: ConnectionLimiter,
   push: PushServer,
   broker: Broker,
   link: ClusterConnection | null,
   config: Config,
-  events: EventLogger,
 ): Promise<void> {
-  const signal = await new Promise<string>((resolve) => {
-    process.once('SIGTERM', () => resolve('SIGTERM'))
-    process.once('SIGINT', () => resolve('SIGINT'))
-  })
-  process.once('SIGTERM', () => process.exit(130))
-  process.once('SIGINT', () => process.exit(130))
-  events.info('stopping', { signal })
   // Transfer leadership before the port closes, so that rejected clients can find a leader on another broker.
   await broker.transferLeaderships()
   broker.stopTakingWork()

@@ -3,9 +3,8 @@
 import { numberOfDFGCompiles } from 'bun:jsc'
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
-import * as os from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { descriptorLimit, checkFolderAccess } from '../../host/index.ts'
+import { availableMemoryBytes, descriptorLimit, checkFolderAccess, measureVolume } from '../../host/index.ts'
 import { formatBytes } from '../output.ts'
 
 export interface DoctorCheck {
@@ -35,10 +34,18 @@ const FILE_SYSTEMS: Readonly<Record<number, { name: string; state: DoctorCheck['
   0x4d44: { name: 'FAT', state: 'fail' },
 }
 
+const MACOS_SYNC_CHECK: DoctorCheck = {
+  state: 'warn',
+  check: 'durable sync',
+  found: 'macOS',
+  want: 'Linux',
+  fix: "on macOS, a sync does not flush the drive's cache, so a power loss can lose acknowledged records. Use Linux in production.",
+}
+
 export function runHostChecks(): DoctorCheck[] {
   const descriptors = descriptorLimit()
   const isCompiled = numberOfDFGCompiles(runHostChecks) !== NO_JIT
-  const memory = Math.min(os.totalmem(), memoryLimit())
+  const memory = availableMemoryBytes()
   return [
     {
       state: descriptors < 4_096 ? 'fail' : descriptors < 65_536 ? 'warn' : 'ok',
@@ -65,6 +72,7 @@ export function runHostChecks(): DoctorCheck[] {
     },
     ...swapChecks(),
     ...timeChecks(),
+    ...(process.platform === 'darwin' ? [MACOS_SYNC_CHECK] : []),
   ]
 }
 
@@ -102,15 +110,6 @@ function timeChecks(): DoctorCheck[] {
   return [{ state: found === 'yes' ? 'ok' : 'warn', check: 'clock synchronised', found, want: 'yes', fix }]
 }
 
-/** Returns the cgroup memory limit in bytes, or Infinity if there is none. */
-function memoryLimit(): number {
-  try {
-    return Number(fs.readFileSync('/sys/fs/cgroup/memory.max', 'utf8')) || Infinity
-  } catch {
-    return Infinity
-  }
-}
-
 /**
  * Checks the data directory. Directories created for the check are removed afterwards, because a broker that runs as
  * another user could not use them.
@@ -131,8 +130,8 @@ function checkDataDirectory(folder: string): DoctorCheck[] {
   if (error !== null) {
     return [{ state: 'fail', check, found: error, want: 'writable', fix: `sudo chown "$(id -u)" ${folder}` }]
   }
-  const { type, bavail, bsize } = fs.statfsSync(folder)
-  const freeBytes = bavail * bsize
+  const { type } = fs.statfsSync(folder)
+  const { freeBytes } = measureVolume(folder)
   const kind = FILE_SYSTEMS[type] ?? { name: `0x${type.toString(16)}`, state: 'ok' }
   const { uid, mode: bits } = fs.statSync(folder)
   const mode = bits & 0o777

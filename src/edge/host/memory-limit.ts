@@ -1,0 +1,39 @@
+// Finds the memory that this process may use, from the host's memory and the limits of its Linux control group.
+
+import { readFileSync } from 'node:fs'
+import { totalmem } from 'node:os'
+import { posix } from 'node:path'
+
+/** Returns the host's memory in bytes, or the cgroup limit if that is lower. */
+export function availableMemoryBytes(): number {
+  return Math.min(totalmem(), cgroupMemoryLimit(readTextOrEmpty))
+}
+
+/**
+ * Returns the lowest memory limit of this process's cgroup and its ancestors, or Infinity if there is none. Supports
+ * cgroup v1 and v2. `read` returns the contents of a file, or an empty string if the file cannot be read.
+ */
+export function cgroupMemoryLimit(read: (path: string) => string): number {
+  let lowest = Number.POSITIVE_INFINITY
+  for (const [, controllers, group] of read('/proc/self/cgroup').matchAll(/^\d+:([^:\n]*):(\/.*)$/gm)) {
+    const isV2 = controllers === ''
+    if (!isV2 && !controllers.split(',').includes('memory')) continue
+    const mount = isV2 ? '/sys/fs/cgroup' : '/sys/fs/cgroup/memory'
+    // Above `memory.high`, the kernel throttles the process so heavily that it is a limit in practice.
+    const files = isV2 ? ['memory.max', 'memory.high'] : ['memory.limit_in_bytes']
+    // A container may have its own group mounted as the root, in which case only the last iteration finds a file.
+    for (let path = posix.normalize(group); ; path = posix.dirname(path)) {
+      for (const file of files) lowest = Math.min(lowest, Number(read(posix.join(mount, path, file))) || lowest)
+      if (path === '/') break
+    }
+  }
+  return lowest
+}
+
+function readTextOrEmpty(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch {
+    return ''
+  }
+}

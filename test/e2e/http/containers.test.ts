@@ -1,0 +1,85 @@
+// Runs the executable under the conditions of a container: a mounted volume, variables that Kubernetes injects, signals
+// during startup and a restricted set of system calls.
+
+import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { findFreePort } from '../../support/free-port.ts'
+import { testRequiring } from '../../support/requirements.ts'
+
+let scratch: ReturnType<typeof createScratchFolder>
+let data: string
+const running: BrokerProcess[] = []
+
+beforeEach(() => {
+  scratch = createScratchFolder('container')
+  data = join(scratch.folder, 'data')
+})
+
+afterEach(async () => {
+  for (const broker of running.splice(0)) await broker.kill()
+  scratch.remove()
+})
+
+function spawn(options: Partial<Parameters<typeof BrokerProcess.spawn>[0]>): BrokerProcess {
+  const broker = BrokerProcess.spawn({ data, ...options })
+  running.push(broker)
+  return broker
+}
+
+function writeScratchFile(name: string, text: string, mode = 0o600): string {
+  const path = join(scratch.folder, name)
+  writeFileSync(path, text, { mode })
+  return path
+}
+
+function waitForLog(broker: BrokerProcess, text: string): Promise<void> {
+  return pollUntilTrue(Date.now() + 30_000, async () => broker.output.includes(text))
+}
+
+test('a broker starts on a new volume that contains lost+found', async () => {
+  mkdirSync(join(data, 'lost+found'), { recursive: true })
+  const broker = spawn({})
+  await broker.ready()
+  await broker.call('POST', '/v1/topics/t/records', [{ value: 1 }])
+})
+
+test('a broker ignores the NARU_PORT variable that Kubernetes sets for a Service named naru', async () => {
+  const config = writeScratchFile('config.json', '{"port":0}')
+  const binary = writeScratchFile(
+    'naru',
+    `#!/bin/sh\nexec '${binaryPath()}' serve --data '${data}' --config '${config}'\n`,
+    0o755,
+  )
+  const broker = spawn({ binary, environment: { NARU_PORT: 'tcp://10.0.0.1:7070' } })
+  await broker.ready()
+  const { settings } = await broker.call<{ settings: { name: string; source: string }[] }>('GET', '/v1/settings')
+  expect(settings.find(({ name }) => name === 'port')?.source).toBe('file')
+})
+
+test('a broker that waits to join reloads its secret on SIGHUP and exits with code 0 on SIGTERM', async () => {
+  const secret = writeScratchFile('secret', 'the-first-cluster-secret')
+  const broker = spawn({ flags: ['--cluster-secret-file', secret, '--join', `127.0.0.1:${findFreePort()}`] })
+  await waitForLog(broker, 'join-waiting')
+  writeScratchFile('secret', 'the-second-cluster-secret')
+  process.kill(broker.pid, 'SIGHUP')
+  await waitForLog(broker, 'cluster-secret-reloaded')
+  expect(await broker.stop()).toBe(0)
+})
+
+testRequiring('strace')('a broker without statx reopens the files that it closed to save descriptors', async () => {
+  const withoutStatx = 'strace -D -f -qq --seccomp-bpf -o /dev/null -e trace=statx -e inject=statx:error=ENOSYS'
+  const binary = writeScratchFile(
+    'naru',
+    `#!/bin/sh\nulimit -n 256\nexec ${withoutStatx} '${binaryPath()}' "$@"\n`,
+    0o755,
+  )
+  const broker = spawn({ binary })
+  await broker.ready()
+  await broker.call('PUT', '/v1/topics/t', { partitions: 150 })
+  const records = Array.from({ length: 1_000 }, (_, i) => ({ key: `k${i}`, value: i }))
+  for (let round = 0; round < 2; round++) await broker.call('POST', '/v1/topics/t/records', records)
+  expect(await broker.stop()).toBe(0)
+  expect(broker.output).not.toContain('log-damaged')
+})
