@@ -7,12 +7,12 @@
 
 import { isInternalName, isValidResourceName } from '../base/index.ts'
 
-export const TOPIC_ACTIONS = ['describe', 'read', 'write', 'create', 'alter', 'delete'] as const
+export const TOPIC_ACTIONS = ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push'] as const
 export const GROUP_ACTIONS = ['describe', 'consume', 'alter', 'delete'] as const
 export const CLUSTER_ACTIONS = ['monitor', 'operate', 'access'] as const
 export const ACTIONS = [
   ...(['describe', 'read', 'write', 'create', 'alter', 'delete'] as const),
-  ...(['consume', 'monitor', 'operate', 'access'] as const),
+  ...(['consume', 'monitor', 'operate', 'access', 'push'] as const),
 ]
 
 export type Action = (typeof ACTIONS)[number]

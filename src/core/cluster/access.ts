@@ -4,7 +4,7 @@
 import { type Grant, validateGrants, isClusterActionAllowed, type Quota } from '../access/index.ts'
 import { isBugInjected } from '../base/index.ts'
 import type { StateMachineDecision } from '../machine/index.ts'
-import type { ClusterRecord } from './records.ts'
+import { type ClusterRecord, PUSH_FEATURE_LEVEL } from './records.ts'
 import {
   applyAccessRecord,
   type AccessImage,
@@ -105,6 +105,9 @@ export function decideAccessCommand(
   const hasQuota = 'quota' in command && command.quota !== undefined
   if (featureLevel < (hasQuota ? API_KEY_QUOTAS_FEATURE_LEVEL : ACCESS_CONTROL_FEATURE_LEVEL))
     return refused('level-too-low')
+  // Older brokers cannot read a grant with the `push` action.
+  if (featureLevel < PUSH_FEATURE_LEVEL && grantsIn(command).some(({ actions }) => actions.includes('push')))
+    return refused('level-too-low')
   if (!canChangeAccess(access, command.by, now)) return refused('not-allowed')
   if ('grants' in command && command.grants !== undefined && validateGrants(command.grants).length > 0) {
     return refused('bad-grants')
@@ -148,6 +151,11 @@ export function decideAccessCommand(
     case 'set-access':
       return decideMode(access, command, now)
   }
+}
+
+function grantsIn(command: AccessCommand): readonly Grant[] {
+  if (command.kind === 'set-access') return command.anonymous ?? []
+  return 'grants' in command ? (command.grants ?? []) : []
 }
 
 function decideMode(access: AccessImage, command: SetAccessPolicyCommand, now: number): AccessDecision {

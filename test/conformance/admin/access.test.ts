@@ -24,7 +24,7 @@ const as: AuthenticatedTarget['as'] = (...asked) => keyed.as(...asked)
 const keyFor: AuthenticatedTarget['keyFor'] = (grants) => keyed.keyFor(grants)
 
 const grantAllActions = (...names: string[]): Grant[] => [
-  { actions: ['read', 'write', 'create', 'alter', 'delete', 'consume'], topics: names, groups: names },
+  { actions: ['read', 'write', 'create', 'alter', 'delete', 'consume', 'push'], topics: names, groups: names },
 ]
 const grantAction = (action: string, names: readonly string[]): Grant[] => [
   {
@@ -33,7 +33,7 @@ const grantAction = (action: string, names: readonly string[]): Grant[] => [
       ? { cluster: true as const }
       : {
           ...(action !== 'consume' && { topics: names }),
-          ...(!/read|write|create/.test(action) && { groups: names }),
+          ...(!/read|write|create|push/.test(action) && { groups: names }),
         }),
   },
 ]
@@ -48,6 +48,7 @@ const SINGLE_ACTIONS = [
   'monitor',
   'operate',
   'access',
+  'push',
 ]
 /**
  * Names to request: `orders`, a prefix of it, a name that starts with it, a missing topic, an internal topic, and

@@ -10,7 +10,7 @@ export interface RequestedPermission {
 }
 
 const ACTIONS_BY_RESOURCE = {
-  topic: ['describe', 'read', 'write', 'create', 'alter', 'delete'],
+  topic: ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push'],
   group: ['describe', 'consume', 'alter', 'delete'],
   cluster: ['monitor', 'operate', 'access'],
 }

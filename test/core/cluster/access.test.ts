@@ -3,7 +3,8 @@ import { ACTIONS, type Grant } from '../../../src/core/access/index.ts'
 import { ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL, type AccessCommand } from '../../../src/core/cluster/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-const ADMIN_GRANTS: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
+const LEVEL_3_ACTIONS = ACTIONS.filter((action) => action !== 'push')
+const ADMIN_GRANTS: readonly Grant[] = [{ actions: LEVEL_3_ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
 const READER_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['orders'] }]
 const hash = (letter: string): string => letter.repeat(64)
 const id = (letter: string): string => letter.repeat(12)
@@ -31,6 +32,21 @@ test('creating an API key is rejected and writes no metadata if the cluster feat
     why: 'level-too-low',
   })
   expect(bench.writes).toBe(0)
+})
+
+test('a grant with the push action is rejected below feature level 6', () => {
+  const bench = createBenchAtLevel3()
+  const grants: readonly Grant[] = [{ actions: ['push'], topics: ['orders'] }]
+  const by = ANONYMOUS_PRINCIPAL
+  bench.submit(createKeyCommand('a', READER_GRANTS, by))
+  const commands: AccessCommand[] = [
+    createKeyCommand('b', grants, by),
+    { kind: 'alter-key', by, id: id('a'), grants },
+    { kind: 'set-access', by, anonymous: grants },
+  ]
+  for (const command of commands) expect(bench.submit(command)).toEqual({ kind: 'access-refused', why: 'level-too-low' })
+  bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })
+  expect(commands.map((command) => bench.submit(command).kind)).toEqual(['key', 'key', 'access'])
 })
 
 test('only a key with the access permission can make authentication required', () => {

@@ -18,9 +18,9 @@ const GrantSchema = z
       .min(1)
       .max(ACTIONS.length)
       .describe(
-        'Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter` and ' +
-          '`delete`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is `consume`. ' +
-          'Cluster actions are `monitor`, `operate` and `access`.',
+        'Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, ' +
+          '`delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is ' +
+          '`consume`. Cluster actions are `monitor`, `operate` and `access`.',
       ),
     topics: Patterns.optional(),
     groups: Patterns.optional().describe(
