@@ -424,6 +424,11 @@ const LAYERS: readonly Layer[] = [
       imports: ['core/base', 'core/ports', 'core/access', 'core/cluster', 'edge/host', 'edge/wire'],
       packages: ['jose', 'node', 'zod'],
     },
+    'edge/outbound': {
+      summary: 'The requests of queues that push to a URL: signatures, address policy and connections',
+      imports: ['core/base', 'core/ports', 'core/record', 'edge/wire'],
+      packages: ['node'],
+    },
     'edge/peer': {
       summary: 'Authenticated connections between brokers',
       imports: ['core/base', 'core/ports', 'edge/host'],
@@ -467,7 +472,7 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/api/queues': {
       summary: 'Routes for queues',
-      imports: ['core/base', 'core/queues', 'edge/wire', 'edge/auth', 'edge/http'],
+      imports: ['core/base', 'core/queues', 'edge/wire', 'edge/auth', 'edge/outbound', 'edge/http'],
       packages: ['@hono/zod-openapi'],
     },
     'edge/api/archive': {
@@ -631,6 +636,7 @@ const LAYERS: readonly Layer[] = [
         'edge/wire',
         'edge/auth',
         'edge/http',
+        'edge/outbound',
         'edge/push',
         'edge/server',
         'edge/peer',

@@ -211,6 +211,10 @@ export const QUEUE_PUSH_HEADERS_MAX = 16
 export const QUEUE_PUSH_HEADER_CHARS_MAX = 4_096
 /** Record bytes that one queue has leased for push requests. A queue can always lease one record. */
 export const QUEUE_PUSH_BYTES_MAX = 16 << 20
+/** Concurrent push requests of all queues on one broker. Above it, each queue sends one request at a time. */
+export const BROKER_PUSH_REQUESTS_MAX = 4_096
+/** Record bytes in the push requests of one broker. Above it, each queue sends one request at a time. */
+export const BROKER_PUSH_BYTES_MAX = 128 << 20
 /** Bytes of a push response that the broker reads. It closes the connection if the response is longer. */
 export const QUEUE_PUSH_RESPONSE_BYTES_MAX = 64 << 10
 /** Longest time for which the previous signing secret of a queue stays in use after a rotation. */

@@ -23,4 +23,5 @@ export {
   type PeerMessageSubject,
   PEER_MESSAGE_SUBJECTS,
 } from './peers.ts'
+export { NO_PUSH_SENDER, type PushRequest, type PushResult, type PushSender } from './push-sender.ts'
 export type { Random } from './random.ts'

@@ -13,7 +13,7 @@ import {
   RecordReader,
   type RecordFieldSpans,
 } from '../../../../core/record/index.ts'
-import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../wire/index.ts'
+import { COMMON_RESPONSE_HEADERS, encodeKeyHeader, Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   problemResponse,
   type HttpRequestContext,
@@ -23,8 +23,6 @@ import {
   type RouteParams,
 } from '../../../http/index.ts'
 import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
-
-const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 export async function fetchRecordValue(
   path: DataPathDeps,
@@ -113,19 +111,6 @@ function recordValueResponse(record: RecordFieldSpans, appendedAt: number, share
   const isJson = (record.attributes & RecordAttribute.json) !== 0
   const value = record.value.subarray(record.valueStart, record.valueEnd)
   return share.send(value, isJson ? 'application/json' : 'application/octet-stream', headers)
-}
-
-/**
- * Percent-encodes the record key, because a header cannot contain arbitrary text. A key that is not valid UTF-8 is
- * encoded as `base64:<data>`.
- */
-function encodeKeyHeader(record: RecordFieldSpans): string {
-  const bytes = record.key.subarray(record.keyStart, record.keyEnd)
-  try {
-    return encodeURIComponent(decoder.decode(bytes))
-  } catch {
-    return `base64:${bytes.toBase64()}`
-  }
 }
 
 function transactionPendingProblem(topic: string, partition: number, offset: number): Problem {

@@ -1,0 +1,202 @@
+// Sends HTTP/1.1 requests to a given IP address over persistent connections, one request per connection at a time.
+//
+// Bun's `fetch` is unsuitable for push requests. It runs at most 256 requests per process and queues the others, so one
+// slow endpoint would delay all queues, and also the broker's own requests to other brokers and to the archive.
+
+import type { Buffer } from 'node:buffer'
+import { connect as connectTcp, isIP, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import { type HttpResponseHead, HttpResponseParser } from './response-parser.ts'
+
+export interface HttpDestination {
+  /** The IP address to connect to. */
+  readonly address: string
+  readonly port: number
+  /** The host that the server's certificate must be valid for, or null to connect without TLS. */
+  readonly tlsHost: string | null
+}
+
+export type HttpExchangeResult =
+  | ({ readonly kind: 'response' } & HttpResponseHead)
+  /** `unreachable` means that the request was not sent. */
+  | { readonly kind: 'no-response' | 'unreachable'; readonly reason: string }
+
+export interface HttpTransport {
+  /**
+   * Sends an encoded request. Resolves within `timeoutMs` and never rejects. A new connection must be established within
+   * `connectTimeoutMs`.
+   */
+  exchange(
+    destination: HttpDestination,
+    request: Uint8Array,
+    timeoutMs: number,
+    connectTimeoutMs: number,
+  ): Promise<HttpExchangeResult>
+}
+
+/** An idle connection is closed after this time. It is below the 5 s after which Node.js and Apache close theirs. */
+const IDLE_TIMEOUT_MS = 4_000
+const IDLE_CONNECTIONS_MAX = 1_024
+/** After the response head, the body must end within this time. Otherwise the connection is closed. */
+const BODY_TIMEOUT_MS = 250
+const CLOSED_WHILE_IDLE = 'closed-while-idle'
+
+export class HttpConnectionPool implements HttpTransport {
+  /** The idle connections of each destination. The most recently used one is last. */
+  readonly #idle = new Map<string, HttpConnection[]>()
+  #idleCount = 0
+  #sweepTimer: ReturnType<typeof setTimeout> | null = null
+
+  async exchange(
+    destination: HttpDestination,
+    request: Uint8Array,
+    timeoutMs: number,
+    connectTimeoutMs: number,
+  ): Promise<HttpExchangeResult> {
+    const key = `${destination.address} ${destination.port} ${destination.tlsHost ?? ''}`
+    const deadlineMs = performance.now() + timeoutMs
+    // If the server closes an idle connection just as it is reused, the request is repeated on a new connection.
+    for (let connection = this.#takeIdle(key); ; connection = null) {
+      if (connection === null) {
+        const opened = await openConnection(destination, Math.min(connectTimeoutMs, deadlineMs - performance.now()))
+        if (typeof opened === 'string') return { kind: 'unreachable', reason: opened }
+        connection = opened
+      }
+      const result = await connection.exchange(request, deadlineMs - performance.now())
+      if (result === CLOSED_WHILE_IDLE) continue
+      if (connection.isOpen) this.#putIdle(key, connection)
+      return result
+    }
+  }
+
+  #takeIdle(key: string): HttpConnection | null {
+    const idle = this.#idle.get(key)
+    for (let connection = idle?.pop(); connection !== undefined; connection = idle?.pop()) {
+      this.#idleCount--
+      if (connection.isOpen) return connection
+    }
+    return null
+  }
+
+  #putIdle(key: string, connection: HttpConnection): void {
+    if (this.#idleCount >= IDLE_CONNECTIONS_MAX) return connection.close()
+    connection.idleSinceMs = performance.now()
+    const idle = this.#idle.get(key)
+    if (idle === undefined) this.#idle.set(key, [connection])
+    else idle.push(connection)
+    this.#idleCount++
+    this.#scheduleSweep()
+  }
+
+  #scheduleSweep(): void {
+    this.#sweepTimer ??= setTimeout(() => this.#closeExpired(), IDLE_TIMEOUT_MS / 8).unref()
+  }
+
+  #closeExpired(): void {
+    this.#sweepTimer = null
+    const limitMs = performance.now() - IDLE_TIMEOUT_MS
+    for (const [key, idle] of this.#idle) {
+      for (; idle.length > 0 && idle[0].idleSinceMs <= limitMs; this.#idleCount--) idle.shift()!.close()
+      if (idle.length === 0) this.#idle.delete(key)
+    }
+    if (this.#idle.size > 0) this.#scheduleSweep()
+  }
+}
+
+/** Connects and, with TLS, verifies the server's certificate. Resolves to the reason if that fails. */
+function openConnection({ address, port, tlsHost }: HttpDestination, timeoutMs: number): Promise<HttpConnection | string> {
+  return new Promise((resolve) => {
+    const socket =
+      tlsHost === null
+        ? connectTcp({ host: address, port })
+        : connectTls({ host: address, port, rejectUnauthorized: true, ...(isIP(tlsHost) === 0 && { servername: tlsHost }) })
+    const fail = (why: string): void => {
+      clearTimeout(timer)
+      socket.destroy()
+      resolve(`the connection failed (${why})`)
+    }
+    const timer = setTimeout(() => fail('timeout'), timeoutMs)
+    socket.on('error', (error: NodeJS.ErrnoException) => fail(error.code ?? error.name))
+    socket.once(tlsHost === null ? 'connect' : 'secureConnect', () => {
+      clearTimeout(timer)
+      resolve(new HttpConnection(socket))
+    })
+  })
+}
+
+interface PendingExchange {
+  readonly parser: HttpResponseParser
+  readonly resolve: (result: HttpExchangeResult | typeof CLOSED_WHILE_IDLE) => void
+  readonly deadlineMs: number
+  timer: ReturnType<typeof setTimeout>
+}
+
+class HttpConnection {
+  isOpen = true
+  /** The time at which the connection last became idle, or 0 if it has not completed a request yet. */
+  idleSinceMs = 0
+  readonly #socket: Socket
+  #pending: PendingExchange | null = null
+
+  constructor(socket: Socket) {
+    this.#socket = socket
+    socket.setNoDelay(true).unref()
+    socket.on('data', (bytes: Buffer) => this.#receive(bytes))
+    socket.on('end', () => this.#handleClose())
+    socket.on('close', () => this.#handleClose())
+  }
+
+  exchange(request: Uint8Array, timeoutMs: number): Promise<HttpExchangeResult | typeof CLOSED_WHILE_IDLE> {
+    return new Promise((resolve) => {
+      const deadlineMs = performance.now() + timeoutMs
+      this.#pending = { parser: new HttpResponseParser(), resolve, deadlineMs, timer: this.#startTimer(timeoutMs) }
+      this.#socket.write(request)
+    })
+  }
+
+  close(): void {
+    this.isOpen = false
+    this.#socket.destroy()
+  }
+
+  #startTimer(timeoutMs: number): ReturnType<typeof setTimeout> {
+    return setTimeout(() => this.#abort('the endpoint did not respond before the timeout'), timeoutMs)
+  }
+
+  #receive(bytes: Buffer): void {
+    const pending = this.#pending
+    if (pending === null) return this.close()
+    const { parser } = pending
+    const hadHead = parser.head !== null
+    const progress = parser.push(bytes)
+    if (progress === 'unusable') return this.#abort('the response is not valid HTTP/1.1, or its headers are too large')
+    if (progress === 'reusable') {
+      // A server can respond before it has read the entire request.
+      if (this.#socket.writableLength > 0) this.close()
+      this.#finish({ kind: 'response', ...parser.head! })
+    } else if (!hadHead && parser.head !== null) {
+      clearTimeout(pending.timer)
+      pending.timer = this.#startTimer(Math.min(BODY_TIMEOUT_MS, pending.deadlineMs - performance.now()))
+    }
+  }
+
+  #handleClose(): void {
+    if (this.idleSinceMs > 0 && this.#pending?.parser.receivedBytes === 0) this.#finish(CLOSED_WHILE_IDLE)
+    this.#abort('the endpoint closed the connection without a response')
+  }
+
+  /** Closes the connection. If the response head has arrived, its status is the result, and `reason` is not used. */
+  #abort(reason: string): void {
+    this.close()
+    const head = this.#pending?.parser.head ?? null
+    this.#finish(head === null ? { kind: 'no-response', reason } : { kind: 'response', ...head })
+  }
+
+  #finish(result: HttpExchangeResult | typeof CLOSED_WHILE_IDLE): void {
+    const pending = this.#pending
+    if (pending === null) return
+    this.#pending = null
+    clearTimeout(pending.timer)
+    pending.resolve(result)
+  }
+}
