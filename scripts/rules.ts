@@ -82,6 +82,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
     expr: 'sum by (topic, queue) (naru_queue_records{state!="backlog"}) >= 10000',
   },
   'queue-dead': { for: '0m', expr: 'sum by (topic, queue) (naru_queue_records{state="dead"}) > 0' },
+  'push-endpoint-down': { for: '1m', expr: 'max by (topic, queue) (naru_queue_push_down) > 0' },
   'transaction-hangs': { for: '1m', expr: 'max(naru_transactions_oldest_seconds) > 300' },
   'schedule-late': { for: '5m', expr: `${p99('naru_schedule_lateness_seconds')} > 10` },
 }

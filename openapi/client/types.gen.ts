@@ -2095,7 +2095,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -2159,7 +2159,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -2962,9 +2962,9 @@ export type WhoAmI = {
  */
 export type Grant = {
     /**
-     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter` and `delete`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is `consume`. Cluster actions are `monitor`, `operate` and `access`.
+     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, `delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. The queue action is `consume`. Cluster actions are `monitor`, `operate` and `access`.
      */
-    actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access'>;
+    actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push'>;
     /**
      * Topics that the grant applies to: exact names, prefixes followed by `*`, or `*` for all.
      */
@@ -3020,7 +3020,7 @@ export type AccessAsk = {
     /**
      * The action to check.
      */
-    action: 'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access';
+    action: 'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push';
     /**
      * Topic to check the action on.
      */

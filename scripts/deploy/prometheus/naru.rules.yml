@@ -251,6 +251,14 @@ groups:
           summary: 'A queue has dead records: records that used all of their delivery attempts or that a worker rejected permanently. They are retained, but not redelivered automatically.'
           action: 'Inspect the dead records with `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state dead`. Fix the cause of the failures, then retry the records with `naru queue redrive {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/queue-dead
+      - alert: NaruPushEndpointDown
+        expr: 'max by (topic, queue) (naru_queue_push_down) > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The endpoint to which a queue pushes has failed for several records in a row. The broker sends one probe at a time, at intervals of up to a minute. The other records wait in the topic and keep their attempts, but the retention of the topic still applies to them.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the URL and the last failure. Repair the endpoint or correct the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.'
+          runbook: /docs/runbooks/push-endpoint-down
       - alert: NaruTransactionHangs
         expr: 'max(naru_transactions_oldest_seconds) > 300'
         for: 1m

@@ -283,6 +283,18 @@ export const HEALTH_FINDING_CATALOGUE = {
       'records are redelivered when their leases expire.',
     prevent: 'Acknowledge each record as soon as it is processed, and give the queue a dead-letter topic.',
   },
+  'push-endpoint-down': {
+    severity: 'warning',
+    scope: 'queue',
+    means:
+      'The endpoint to which a queue pushes has failed for several records in a row. The broker sends one probe at ' +
+      'a time, at intervals of up to a minute. The other records wait in the topic and keep their attempts, but ' +
+      'the retention of the topic still applies to them.',
+    doNext:
+      'Run `naru queue describe TOPIC QUEUE` to see the URL and the last failure. Repair the endpoint or correct ' +
+      'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.',
+    prevent: 'Run several instances of the endpoint, and keep the retention of the topic longer than an outage.',
+  },
   'queue-dead': {
     severity: 'warning',
     scope: 'queue',

@@ -251,6 +251,14 @@ export const METRIC_CATALOGUE = {
     'queue',
     'state',
   ),
+  naru_queue_push_requests_total: counter(
+    'Push requests, by outcome: delivered (2xx), rejected (3xx and most 4xx), failed (server errors and timeouts), ' +
+      'unavailable (429, 502 to 504 and connection errors) or denied (by --push-allow).',
+    'outcome',
+  ),
+  naru_queue_push_seconds: histogram('Duration of push requests in seconds.', REQUEST_BUCKETS_SECONDS),
+  naru_queue_push_in_flight: gauge('Push requests in flight.'),
+  naru_queue_push_down: gauge('1 if the push endpoint of a queue is down, and otherwise 0.', 'topic', 'queue'),
   naru_queue_oldest_seconds: gauge(
     'Age in seconds of the oldest record in each queue that is neither acknowledged nor dead-lettered. 0 ' +
       'if there is none.',

@@ -48,7 +48,10 @@ export class AddressPolicy {
       .map((url) => hostAndPortOf(new URL(url)))
       .flatMap((broker) => (broker.port === port ? [broker.host] : []))
     if (brokerHosts.includes(host)) return { kind: 'denied', reason: CLUSTER_PORT_REASON }
-    const [resolved, isClusterAddress] = await Promise.all([this.#lookUp(host), this.#clusterMatcher(port, brokerHosts)])
+    const [resolved, isClusterAddress] = await Promise.all([
+      this.#lookUp(host),
+      this.#clusterMatcher(port, brokerHosts),
+    ])
     if (resolved.length === 0) return { kind: 'unreachable', reason: `the host name ${host} could not be resolved` }
     const reasons = resolved.map((given) => {
       const address = normalizeAddress(given)

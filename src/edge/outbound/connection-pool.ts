@@ -104,12 +104,20 @@ export class HttpConnectionPool implements HttpTransport {
 }
 
 /** Connects and, with TLS, verifies the server's certificate. Resolves to the reason if that fails. */
-function openConnection({ address, port, tlsHost }: HttpDestination, timeoutMs: number): Promise<HttpConnection | string> {
+function openConnection(
+  { address, port, tlsHost }: HttpDestination,
+  timeoutMs: number,
+): Promise<HttpConnection | string> {
   return new Promise((resolve) => {
     const socket =
       tlsHost === null
         ? connectTcp({ host: address, port })
-        : connectTls({ host: address, port, rejectUnauthorized: true, ...(isIP(tlsHost) === 0 && { servername: tlsHost }) })
+        : connectTls({
+            host: address,
+            port,
+            rejectUnauthorized: true,
+            ...(isIP(tlsHost) === 0 && { servername: tlsHost }),
+          })
     const fail = (why: string): void => {
       clearTimeout(timer)
       socket.destroy()

@@ -44,7 +44,8 @@ test('a grant with the push action is rejected below feature level 6', () => {
     { kind: 'alter-key', by, id: id('a'), grants },
     { kind: 'set-access', by, anonymous: grants },
   ]
-  for (const command of commands) expect(bench.submit(command)).toEqual({ kind: 'access-refused', why: 'level-too-low' })
+  for (const command of commands)
+    expect(bench.submit(command)).toEqual({ kind: 'access-refused', why: 'level-too-low' })
   bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })
   expect(commands.map((command) => bench.submit(command).kind)).toEqual(['key', 'key', 'access'])
 })
