@@ -8,6 +8,8 @@ import { dirname, join } from 'node:path'
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 const OTHERS = 0o077
+/** The entries of a data directory that the broker cannot run without. Operators may keep other files beside them. */
+const REQUIRED_ENTRIES = ['lock', 'identity', 'identity.copy', 'journal', 'partitions', 'peers', 'running', 'starts', 'high-watermarks', 'metadata', 'topics']
 
 /** Returns the path of the first of `names` that is a symbolic link, or null if there is none. */
 export function findSymlink(folder: string, names: readonly string[]): string | null {
@@ -26,17 +28,43 @@ export function checkFolderAccess(folder: string): string | null {
   try {
     fs.mkdirSync(folder, { recursive: true, mode: FOLDER_MODE })
     fs.accessSync(folder, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK)
-    return null
+    return checkEntryOwners(folder)
   } catch (error) {
     const code = (error as { code?: string }).code ?? String(error)
     if (code === 'EROFS') return 'the file system is mounted read-only'
     while (!fs.existsSync(path) && dirname(path) !== path) path = dirname(path)
-    const { uid, gid, mode } = fs.statSync(path)
     if (!fs.statSync(path).isDirectory()) return `${path} is not a directory`
-    const rights = (mode & 0o777).toString(8).padStart(4, '0')
-    const user = `this process runs as uid ${process.getuid?.() ?? '?'}, gid ${process.getgid?.() ?? '?'}`
-    return `${path} is owned by uid ${uid}, gid ${gid} with mode ${rights}, but ${user} (${code})`
+    return `${describeOwnership(path)} (${code})`
   }
+}
+
+/**
+ * Describes the first of the broker's files that another user owns and this process cannot use, or returns null. A
+ * broker that was started once as root leaves such files, and they must not be mistaken for corrupt data.
+ */
+function checkEntryOwners(folder: string): string | null {
+  const uid = process.getuid?.() ?? 0
+  if (uid === 0) return null
+  const pending = REQUIRED_ENTRIES.map((name) => join(folder, name))
+  for (const path of pending) {
+    try {
+      const stat = fs.lstatSync(path)
+      if (stat.uid !== uid && !stat.isSymbolicLink()) fs.accessSync(path, fs.constants.R_OK | fs.constants.W_OK)
+      if (stat.isDirectory()) for (const name of fs.readdirSync(path)) pending.push(join(path, name))
+    } catch (error) {
+      // Recovery handles missing and unreadable files.
+      if ((error as { code?: string }).code !== 'EACCES' || fs.lstatSync(path).uid === uid) continue
+      return `${describeOwnership(path)}. Run chown -R ${uid} on the data directory.`
+    }
+  }
+  return null
+}
+
+function describeOwnership(path: string): string {
+  const { uid, gid, mode } = fs.statSync(path)
+  const rights = (mode & 0o777).toString(8).padStart(4, '0')
+  const user = `this process runs as uid ${process.getuid?.() ?? '?'}, gid ${process.getgid?.() ?? '?'}`
+  return `${path} is owned by uid ${uid}, gid ${gid} with mode ${rights}, but ${user}`
 }
 
 /**
