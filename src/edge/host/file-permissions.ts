@@ -9,7 +9,19 @@ const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 const OTHERS = 0o077
 /** The entries of a data directory that the broker cannot run without. Operators may keep other files beside them. */
-const REQUIRED_ENTRIES = ['lock', 'identity', 'identity.copy', 'journal', 'partitions', 'peers', 'running', 'starts', 'high-watermarks', 'metadata', 'topics']
+const REQUIRED_ENTRIES = [
+  'lock',
+  'identity',
+  'identity.copy',
+  'journal',
+  'partitions',
+  'peers',
+  'running',
+  'starts',
+  'high-watermarks',
+  'metadata',
+  'topics',
+]
 
 /** Returns the path of the first of `names` that is a symbolic link, or null if there is none. */
 export function findSymlink(folder: string, names: readonly string[]): string | null {

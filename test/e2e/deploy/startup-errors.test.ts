@@ -32,7 +32,10 @@ async function readFailure(command: readonly string[], ...flags: string[]): Prom
   })
   const output = (await Promise.all([child.stdout.text(), child.stderr.text()])).join('')
   expect(await child.exited, output).toBe(78)
-  return output.trimEnd().split('\n').filter((line) => !line.includes('"event":"starting"'))
+  return output
+    .trimEnd()
+    .split('\n')
+    .filter((line) => !line.includes('"event":"starting"'))
 }
 
 function readFailureAsServiceUser(): Promise<string[]> {
@@ -62,19 +65,24 @@ testAsServiceUser('a data directory of another user is reported with both user i
   ])
 })
 
-testAsServiceUser('a file of another user in the data directory is reported by name, and nothing is moved', async () => {
-  await runBrokerAsRoot()
-  const listFiles = (): string[] => readdirSync(data, { recursive: true, encoding: 'utf8' }).toSorted()
-  const files = listFiles()
-  const segment = files.find((file) => file.startsWith('topics/') && file.endsWith('.log'))!
-  for (const name of ['lock', 'identity', 'topics', segment]) {
-    await $`chown -R ${SERVICE_UID}:${SERVICE_UID} ${data} && chown 0:0 ${join(data, name)}`
-    expect(await readFailureAsServiceUser()).toEqual([
-      expect.stringContaining(`naru: cannot write to the data directory ${data}: ${join(data, name)} is owned by uid 0`),
-    ])
-  }
-  expect(listFiles()).toEqual(files)
-})
+testAsServiceUser(
+  'a file of another user in the data directory is reported by name, and nothing is moved',
+  async () => {
+    await runBrokerAsRoot()
+    const listFiles = (): string[] => readdirSync(data, { recursive: true, encoding: 'utf8' }).toSorted()
+    const files = listFiles()
+    const segment = files.find((file) => file.startsWith('topics/') && file.endsWith('.log'))!
+    for (const name of ['lock', 'identity', 'topics', segment]) {
+      await $`chown -R ${SERVICE_UID}:${SERVICE_UID} ${data} && chown 0:0 ${join(data, name)}`
+      expect(await readFailureAsServiceUser()).toEqual([
+        expect.stringContaining(
+          `naru: cannot write to the data directory ${data}: ${join(data, name)} is owned by uid 0`,
+        ),
+      ])
+    }
+    expect(listFiles()).toEqual(files)
+  },
+)
 
 test.each(['--cluster-secret-file', '--admin-key-file'])('a missing %s is reported by name', async (flag) => {
   const missing = join(scratch.folder, 'missing')
