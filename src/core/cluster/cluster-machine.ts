@@ -25,10 +25,11 @@ import {
 } from './placement/reassignment.ts'
 import { decideBalanceReplicas } from './placement/replica-balance.ts'
 import { clearReplicaCountOverride } from './placement/replication-factor.ts'
+import { decideRestoreMetadata } from './portable-metadata.ts'
 import type { ClusterRecord } from './records.ts'
 import { clusterSnapshotRecords } from './snapshot.ts'
 import { decideCreateInternalTopic } from './topics/internal-topics.ts'
-import { decideRestoreTopic } from './topics/restoring.ts'
+import { decideFinishRestore, decideRestoreTopic } from './topics/restoring.ts'
 import {
   decideRemovePartition,
   decideRetirePartition,
@@ -85,6 +86,10 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return decideCreateTopic(image, command, now, this.#options.defaults, this.#options.newTopicId)
       case 'restore-topic':
         return decideRestoreTopic(image, command)
+      case 'finish-restore':
+        return decideFinishRestore(image, command)
+      case 'restore-metadata':
+        return decideRestoreMetadata(image, command)
       case 'create-internal-topic':
         return decideCreateInternalTopic(image, command, now, this.#options.newTopicId)
       case 'alter-topic':
@@ -155,6 +160,9 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
     switch (record.kind) {
       case 'topic-created':
         state.createTopic(topicImageFromRecord(record))
+        return NO_TIMERS
+      case 'topic-restored':
+        state.changeTopic(record.id, ({ restoreId: _, ...topic }) => topic)
         return NO_TIMERS
       case 'topic-altered':
         state.reconfigureTopic(record.id, record.config)

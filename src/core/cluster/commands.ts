@@ -23,8 +23,8 @@ export interface CreateTopicCommand {
 }
 
 /**
- * Recreates a topic of a lost cluster from its archive, with the same id and with logs that continue after the archived
- * offsets. Idempotent.
+ * Recreates a topic of a lost cluster with the same id, from its archive or, if `restoreId` is set, from a backup.
+ * Idempotent.
  */
 export interface RestoreTopicCommand extends Omit<TopicCreatedRecord, 'kind' | 'begins'> {
   kind: 'restore-topic'
@@ -35,6 +35,19 @@ export interface RestoreTopicCommand extends Omit<TopicCreatedRecord, 'kind' | '
   retiring: readonly Omit<PartitionRetiringRecord, 'kind' | 'id'>[]
   /** Lower bound for new epochs. All leader epochs of the lost cluster were below it. */
   epochAtLeast: number
+}
+
+/** Opens topics for writes after their records were restored from a backup (feature level 6). Idempotent. */
+export interface FinishRestoreCommand {
+  kind: 'finish-restore'
+  ids: readonly TopicId[]
+}
+
+/** Restores metadata other than topics from a backup, such as API keys (feature level 6). Idempotent. */
+export interface RestoreMetadataCommand {
+  kind: 'restore-metadata'
+  /** Encoded metadata records, as `exportPortableMetadata` yields them. */
+  records: readonly string[]
 }
 
 export interface CreateInternalTopicCommand {
@@ -89,6 +102,8 @@ export interface AllocateProducerIdsCommand {
 export type TopicCommand =
   | CreateTopicCommand
   | RestoreTopicCommand
+  | FinishRestoreCommand
+  | RestoreMetadataCommand
   | CreateInternalTopicCommand
   | AlterTopicCommand
   | DeleteTopicCommand

@@ -13,7 +13,7 @@ import type { StateMachineDecision } from '../machine/index.ts'
 import type { BrokerFeatureLevel, BrokerReply, ClusterCommand, RaiseFeatureLevelCommand } from './commands.ts'
 import type { ClusterImage } from './image.ts'
 import { ACCESS_CONTROL_FEATURE_LEVEL } from './access/access-records.ts'
-import { type ClusterRecord, NEWEST_FEATURE_LEVEL } from './records.ts'
+import { type ClusterRecord, NEWEST_FEATURE_LEVEL, RECOVERY_FEATURE_LEVEL } from './records.ts'
 
 /**
  * The minimum feature level of each record kind. Unlisted kinds have level 0, including the record that raises the
@@ -26,6 +26,7 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'replicas-lost': 2,
   'broker-draining': 2,
   'broker-forgotten': 2,
+  'topic-restored': RECOVERY_FEATURE_LEVEL,
   'key-put': ACCESS_CONTROL_FEATURE_LEVEL,
   'key-removed': ACCESS_CONTROL_FEATURE_LEVEL,
   'access-set': ACCESS_CONTROL_FEATURE_LEVEL,

@@ -91,6 +91,8 @@ export interface TopicImage {
   readonly createdAt: number
   /** The initial offset of each partition's log, indexed by partition. If absent, all logs began at 0. */
   readonly begins?: readonly number[]
+  /** The id of the backup from which the topic is being restored. While it is set, the topic rejects writes. */
+  readonly restoreId?: string
   /** Fields written by a newer version, preserved unchanged. */
   readonly extra?: UnknownRecordFields
 }

@@ -120,3 +120,4 @@ export {
   type TopicConfigPatch,
 } from './topic-config.ts'
 export type { TopicDefaults } from './topics/topics.ts'
+export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'

@@ -127,7 +127,11 @@ const RECORD_SCHEMAS = {
      * 0.
      */
     begins: optional(listOf(isCount)),
+    /** The id of the backup from which the topic is being restored (level 6). `topic-restored` removes it. */
+    restoreId: optional(isString),
   },
+  /** Completes the restore of a topic from a backup, so that the topic accepts writes (level 6). */
+  'topic-restored': { id: isTopicIdField },
   'topic-altered': {
     id: isTopicIdField,
     /** All of the topic's own settings. They replace the previous ones. */

@@ -27,9 +27,10 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
 }
 
 function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<ClusterRecord> {
-  const { id, name, partitions, nextPartition, replicationFactor, config, createdAt, begins, extra } = topic
+  const { id, name, partitions, nextPartition, replicationFactor, config, createdAt, begins, restoreId, extra } = topic
   const created = { id, name, partitionCount: nextPartition, replicationFactor, config, createdAt }
-  yield { kind: 'topic-created', ...created, ...(begins && { begins }), ...extra }
+  const restored = { ...(begins && { begins }), ...(restoreId === undefined ? null : { restoreId }) }
+  yield { kind: 'topic-created', ...created, ...restored, ...extra }
   const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {
     if (!existing.has(partition)) yield { kind: 'partition-removed', id, partition }

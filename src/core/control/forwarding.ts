@@ -69,6 +69,8 @@ const voterRefusal = (nodeId: number): ControllerResponse => ({
 const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> = {
   'create-topic': true,
   'restore-topic': true,
+  'finish-restore': true,
+  'restore-metadata': true,
   'create-internal-topic': true,
   'alter-topic': true,
   'delete-topic': true,

@@ -74,7 +74,8 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   syncWithMetadata(): void {
     if (!this.#hasStarted || this.#isClosing) return
     const found = this.#context.routes.routeOf(this.#topic)
-    const route = found instanceof TopicRoutingTable ? found : null
+    // While a backup is being restored, the logs are incomplete and no state machine may run on them.
+    const route = found instanceof TopicRoutingTable && found.topic.restoreId === undefined ? found : null
     for (const [partition, { replica, coordinator }] of this.#localCoordinators) {
       if (route?.replica(partition) === replica) continue
       this.#localCoordinators.delete(partition)

@@ -1,3 +1,4 @@
+export { CommandGate } from './command-gate.ts'
 export type { CoordinatedService } from './coordinated-service.ts'
 export {
   type RemoteCoordinatorCall,

@@ -45,6 +45,11 @@ export abstract class ReadablePartition {
   archivedEnd = 0
   /** On a leader, returns whether readers can get records from the archive that are no longer in the log. */
   hasOlderArchived: () => boolean = () => false
+  /**
+   * The lowest offset that a running backup still has to copy, or infinity if there is none. While it is finite, the
+   * log is not compacted and retention stops at this offset.
+   */
+  backupOffset = Number.POSITIVE_INFINITY
   /** Called by the log when a read detects corruption. */
   readonly onDamaged: () => void
 
@@ -100,6 +105,16 @@ export abstract class ReadablePartition {
     return this.keeper.transactions.open
   }
 
+  /** Whether the batch at `at` belongs to a transaction that has been aborted. */
+  isAborted(bytes: Uint8Array, at: number): boolean {
+    return this.keeper.transactions.isAborted(bytes, at)
+  }
+
+  /** Compaction has processed the records below this offset. 0 if the log has never been compacted. */
+  get compactedEnd(): number {
+    return this.log.compactor.cleanEnd
+  }
+
   get damage(): LogCorruption | null {
     return this.log.damage
   }
@@ -140,7 +155,9 @@ export abstract class ReadablePartition {
   protected get retainedEnd(): number {
     const { archive, cleanup } = this.config
     const isArchived = archive === 'copy' && cleanup === 'delete'
-    return isArchived ? Math.min(this.archivedEnd, this.highWatermark) : this.highWatermark
+    const end = isArchived ? Math.min(this.archivedEnd, this.highWatermark) : this.highWatermark
+    // A slow backup must not fill the disk.
+    return this.context.space?.isSoftLow === true ? end : Math.min(end, this.backupOffset)
   }
 
   /** All offsets below this are synced to this replica's disk. */

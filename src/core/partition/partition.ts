@@ -396,6 +396,20 @@ export class Partition extends ReadablePartition implements LogListener {
     return { kind: 'appended', baseOffset, lastOffset, count: recordCountOf(batch, 0), appendedAt }
   }
 
+  /**
+   * Appends one valid batch from a backup with its original offsets, timestamp and leader epoch. The log takes
+   * ownership of the bytes. Returns `misplaced` if the batch does not continue the log.
+   */
+  appendRestored(batch: Uint8Array): 'appended' | 'misplaced' | 'unavailable' {
+    const { inSync } = this
+    if (this.keeper.state === null || inSync === null) return 'unavailable'
+    const { kind } = this.log.appendReplicated(batch)
+    if (kind !== 'appended') return kind === 'unavailable' ? kind : 'misplaced'
+    this.keeper.apply(batch, 0, batch.length)
+    if (inSync.hasFollowers) this.#onChange('appended')
+    return kind
+  }
+
   /** Resolves when the batch that ends at `lastOffset` is committed, or can no longer commit under this leader. */
   whenCommitted(lastOffset: number): 'committed' | Promise<CommitOutcome> {
     if (lastOffset >= this.highWatermark && this.#isClosed && !this.#isSoleReplica) return Promise.resolve('lead-ended')
@@ -450,7 +464,8 @@ export class Partition extends ReadablePartition implements LogListener {
   }
 
   get isCompactionDue(): boolean {
-    return !this.#isClosed && this.log.compactor.isDue(this.lastStableOffset, this.stableEnd)
+    if (this.#isClosed || this.backupOffset !== Number.POSITIVE_INFINITY) return false
+    return this.log.compactor.isDue(this.lastStableOffset, this.stableEnd)
   }
 
   /** Compacts the log if it is due. Runs concurrently with appends and reads, and stops if the partition is closed. */

@@ -46,6 +46,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   readonly #context: ReplicaContext
   /** True while the partition is retiring and accepts no new records. */
   isRetiring = false
+  /** True while the topic is being restored from a backup and accepts no other writes. */
+  isRestoring = false
   /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
   archive: ArchiveTier | null = null
   readonly isInternal: boolean
@@ -62,6 +64,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   append(batch: Uint8Array, expectOffset: number | null): AppendSuccess | AppendRefusal | ReplicaUnavailableRefusal {
     if (this.endReason !== null) return { kind: this.endReason }
     if (!this.#context.hasLease()) return { kind: 'lead-ended' }
+    if (this.isRestoring) return { kind: 'loading' }
     // A retiring partition still accepts transaction markers.
     const isRetiring = this.isRetiring && !isControlBatch(batch, 0)
     const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
@@ -211,6 +214,16 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   /** Marks all offsets below `endOffset` as archived, which allows retention to delete them locally. */
   markArchived(endOffset: number): void {
     this.live.archivedEnd = endOffset
+  }
+
+  // --- Backup and restore ---
+
+  /** The members of the partition that a backup or restore uses. */
+  get backupAccess(): Pick<
+    Partition,
+    'backupOffset' | 'compactedEnd' | 'openTransactions' | 'isAborted' | 'appendRestored'
+  > {
+    return this.live
   }
 
   // --- Partition writer interface ---

@@ -312,7 +312,10 @@ export class ReplicaManager {
     const isAll = partitions.length === topic.partitions.length
     const seen = isAll ? topic : { ...topic, partitions, nextPartition }
     const route = new TopicRoutingTable(seen, this.#options.topicDefaults, replicas)
-    for (const [i, replica] of replicas.entries()) replica.isRetiring = partitions[i].state === 'retiring'
+    for (const [i, replica] of replicas.entries()) {
+      replica.isRetiring = partitions[i].state === 'retiring'
+      replica.isRestoring = topic.restoreId !== undefined
+    }
     this.#routes.set(topic.id, route)
     for (const replica of replicas) this.#options.onAdvance(replica)
     this.#options.onRouted(seen)

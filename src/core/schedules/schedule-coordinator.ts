@@ -9,6 +9,7 @@ import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
+  CommandGate,
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -36,6 +37,7 @@ export class ScheduleCoordinator {
   /** The most recent state machine, which may still be loading. */
   #machine: ScheduleMachine
   #deliveries: ScheduledDeliveries | null = null
+  readonly #bindGate = new CommandGate()
 
   constructor(replica: Replica, context: ScheduleCoordinatorContext) {
     this.#context = context
@@ -63,7 +65,17 @@ export class ScheduleCoordinator {
 
   /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal> {
-    return this.#coordinator.submit(command)
+    if (command.kind !== 'hand-over') return this.#coordinator.submit(command)
+    return this.#bindGate.pass(() => this.#coordinator.submit(command))
+  }
+
+  /**
+   * Binds no new batch to a target partition until `released` resolves. Every batch that is delivered meanwhile is then
+   * already described in the log. Resolves to whether the earlier bindings are committed.
+   */
+  async pauseDeliveries(released: Promise<void>): Promise<boolean> {
+    this.#bindGate.closeUntil(released)
+    return (await this.#coordinator.confirmLeadership()) === null
   }
 
   /** The state machine with all applied records, including uncommitted ones. */

@@ -112,6 +112,12 @@ export class ScheduleService implements CoordinatedService {
     return this.#coordinators.close()
   }
 
+  /** Pauses the deliveries of one local coordinator for a backup. See `ScheduleCoordinator.pauseDeliveries`. */
+  async pauseDeliveries(partition: number, released: Promise<void>): Promise<boolean> {
+    const coordinator = await this.#coordinators.at(partition)
+    return coordinator instanceof ScheduleCoordinator && coordinator.pauseDeliveries(released)
+  }
+
   /** Creates `__schedules` if it does not exist. Resolves to null on success. */
   async ensureTopic(): Promise<ScheduleServiceRefusal | null> {
     const { featureLevel } = this.#options.routes.image

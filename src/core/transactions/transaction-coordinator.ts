@@ -22,6 +22,7 @@ import {
   type TransactionsRecord,
 } from './machine/records.ts'
 import {
+  CommandGate,
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -83,6 +84,7 @@ export class TransactionCoordinator {
   /** Notification progress by producer id, tracked until the transaction is complete. */
   readonly #notifications = new Map<number, NotificationProgress>()
   readonly #waiters = new Map<number, Set<Waiter>>()
+  readonly #commitGate = new CommandGate()
 
   constructor(replica: Replica, context: TransactionCoordinatorContext) {
     this.#context = context
@@ -198,11 +200,24 @@ export class TransactionCoordinator {
     waitMs,
   }: EndTransactionRequest): Promise<TransactionEndResult | TransactionServiceRefusal> {
     if (NARU_INJECT_BUGS && isBugInjected('mark-undecided')) this.#notifyBeforeDecision(id, isCommitted)
-    const reply = await this.#submit({ kind: 'end', id, by, isCommitted, result })
+    const submit = (): Promise<TransactionReply | CoordinatorRefusal> =>
+      this.#submit({ kind: 'end', id, by, isCommitted, result })
+    const reply = await (isCommitted ? this.#commitGate.pass(submit) : submit())
     if (reply.kind !== 'ended') return reply as TransactionServiceRefusal
     const isVisible = reply.isComplete || (await this.#waitUntilNotified(id, waitMs))
     if (!isVisible && this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
     return { kind: 'ended', isCommitted, isVisible }
+  }
+
+  /**
+   * Delays new commits until `released` resolves. Resolves to true once every earlier commit has reached all of its
+   * partitions and groups, or to false if that takes longer than `waitMs`.
+   */
+  async pauseCommits(released: Promise<void>, waitMs: number): Promise<boolean> {
+    this.#commitGate.closeUntil(released)
+    if ((await this.#coordinator.confirmLeadership()) !== null) return false
+    const committing = [...(this.#view?.values() ?? [])].filter(({ state }) => state === 'committing')
+    return (await Promise.all(committing.map(async (one) => this.#waitUntilNotified(one, waitMs)))).every(Boolean)
   }
 
   #notifyBeforeDecision({ producerId, producerEpoch }: EndTransactionRequest['id'], isCommitted: boolean): void {

@@ -204,6 +204,12 @@ export class TransactionService implements CoordinatedService {
     for (const coordinator of this.#coordinators.all()) yield* coordinator.described()
   }
 
+  /** Pauses the commits of one local coordinator for a backup. See `TransactionCoordinator.pauseCommits`. */
+  async pauseCommits(partition: number, released: Promise<void>, waitMs: number): Promise<boolean> {
+    const coordinator = await this.#coordinators.at(partition)
+    return coordinator instanceof TransactionCoordinator && coordinator.pauseCommits(released, waitMs)
+  }
+
   // --- coordinators --------------------------------------------------------------------------------------------------
 
   /** Chooses the coordinator partition by name or key. Without either, prefers a local coordinator that can commit. */

@@ -3,7 +3,7 @@
 
 import { isInternalName, type TopicId } from '../../base/index.ts'
 import type { StateMachineDecision } from '../../machine/index.ts'
-import type { RestoreTopicCommand, TopicReply } from '../commands.ts'
+import type { ClusterReply, FinishRestoreCommand, RestoreTopicCommand, TopicReply } from '../commands.ts'
 import type { ClusterImage } from '../image.ts'
 import { type ClusterRecord, clusterRecordCodec } from '../records.ts'
 import { clusterSnapshotRecords } from '../snapshot.ts'
@@ -28,7 +28,7 @@ export interface ClusterMetadataBackup {
   readonly nextEpoch: number
 }
 
-export type BackedUpTopic = Omit<RestoreTopicCommand, 'kind' | 'begins' | 'epochAtLeast'>
+export type BackedUpTopic = Omit<RestoreTopicCommand, 'kind' | 'begins' | 'epochAtLeast' | 'restoreId'>
 
 /** Parses the encoded records of `topicBackupRecords`. Throws `UnreadableRecord` if one is invalid. */
 export function parseTopicBackup(records: Iterable<Uint8Array>): ClusterMetadataBackup {
@@ -62,7 +62,8 @@ export function decideRestoreTopic(
 ): StateMachineDecision<ClusterRecord, TopicReply> {
   const { kind: _, removed, retiring, epochAtLeast, ...topic } = command
   const { id, name } = topic
-  if (isInternalName(name)) return { records: [], reply: { kind: 'internal-name', name } }
+  if (isInternalName(name) && topic.restoreId === undefined)
+    return { records: [], reply: { kind: 'internal-name', name } }
   const existing = image.topicById(id) ?? image.topicNamed(name)
   if (existing !== null) return { records: [], reply: { kind: 'exists', topic: existing } }
   const { records, reply } = topicCreationDecision(image, { kind: 'topic-created', ...topic })
@@ -75,4 +76,13 @@ export function decideRestoreTopic(
     ],
     reply,
   }
+}
+
+/** Opens the listed topics for writes. Skips those that are already open or no longer exist. */
+export function decideFinishRestore(
+  image: ClusterImage,
+  { ids }: FinishRestoreCommand,
+): StateMachineDecision<ClusterRecord, ClusterReply> {
+  const restoring = ids.filter((id) => image.topicById(id)?.restoreId !== undefined)
+  return { records: restoring.map((id) => ({ kind: 'topic-restored', id })), reply: { kind: 'done' } }
 }

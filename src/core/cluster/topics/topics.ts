@@ -190,7 +190,7 @@ function activeCount({ partitions }: TopicImage): number {
 }
 
 export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
-  const { id, name, replicationFactor, config, createdAt, begins } = record
+  const { id, name, replicationFactor, config, createdAt, begins, restoreId } = record
   const extra = unknownRecordFields(record)
   const topic = {
     id,
@@ -201,6 +201,7 @@ export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
     config,
     createdAt,
     ...(begins && { begins }),
+    ...(restoreId === undefined ? null : { restoreId }),
     ...(extra && { extra }),
   }
   return withAddedPartitions(topic, record.partitionCount)
