@@ -66,3 +66,20 @@ test('cron validation distinguishes an invalid expression from an unknown time z
   expect(hostCronEvaluator.validate('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
   expect(hostCronEvaluator.validate('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
 })
+
+test.each([
+  ['0 9:30 * * *', 'cannot contain ":"'],
+  ['0 12 * * ? *', 'use "0 12 * * ?"'],
+  ['0 12 ? * MON *', 'use "0 12 ? * MON"'],
+])('cron validation rejects %s with the reason', (expression, reason) => {
+  expect(hostCronEvaluator.validate(expression, 'UTC')?.message).toContain(reason)
+})
+
+test.each(['0 0 12 * * ?', '0 0 12 ? * MON', '0 12 * * ?', '5/15 * * * *', '@daily', '2027-01-01T09:00:00'])(
+  'cron validation accepts %s',
+  (expression) => expect(hostCronEvaluator.validate(expression, 'UTC')).toBeNull(),
+)
+
+test('a stored six-field expression that is no longer accepted keeps its meaning', () => {
+  expect(formatNextTimes({ cron: '0 12 * * ? *' }, '2026-05-01T00:00:00Z', 2)).toEqual(['05-01T00:12', '05-01T01:12'])
+})

@@ -20,6 +20,8 @@ export const hostCronEvaluator: CronEvaluator = {
     } catch {
       return { of: 'timeZone', message: 'must be an IANA time zone name, such as Europe/Berlin' }
     }
+    const mistake = findDialectMistake(expression)
+    if (mistake !== null) return { of: 'cron', message: `must be a cron expression such as 0 9 * * MON-FRI: ${mistake}` }
     try {
       // An expression that matches only past dates is still valid.
       if (parseCached(expression, timeZone).nextRun(new Date(0)) !== null) return null
@@ -31,11 +33,28 @@ export const hostCronEvaluator: CronEvaluator = {
   },
 }
 
+/** Describes a mistake that croner would accept with an unintended meaning. Returns null if there is none. */
+function findDialectMistake(expression: string): string | null {
+  // croner reads any text with a colon as the date and time of a single occurrence.
+  if (expression.includes(':') && !/^\s*\d{4}-\d\d-\d\d/.test(expression)) {
+    return 'a field cannot contain ":". The minute comes before the hour, so 9:30 every day is "30 9 * * *"'
+  }
+  // In Amazon EventBridge, the sixth field is the year, and the third or fifth field is always "?".
+  const fields = expression.trim().split(/\s+/)
+  if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?')) {
+    return (
+      'six fields start with the second and have no year. For this EventBridge expression, use ' +
+      `"${fields.slice(0, 5).join(' ')}", and write days of the week as names, because Sunday is 0 and not 1`
+    )
+  }
+  return null
+}
+
 function parseCached(expression: string, timezone: string): Cron {
   const key = `${timezone} ${expression}`
   let cron = parsedCache.get(key)
   if (cron !== undefined) return cron
-  cron = new Cron(expression, { timezone, paused: true, mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' })
+  cron = new Cron(expression, { timezone, paused: true, mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard', sloppyRanges: true })
   if (parsedCache.size >= CACHE_ENTRIES_MAX) parsedCache.clear()
   parsedCache.set(key, cron)
   return cron
