@@ -59,6 +59,12 @@ export {
   skipJsonValue,
   skipUnescapedJsonText,
 } from './record/json.ts'
+export {
+  encodeRecordHeader,
+  readRecordHeader,
+  type RecordHeaderChanges,
+  setRecordHeaders,
+} from './record/record-headers.ts'
 export { RecordReader } from './record-reader.ts'
 export {
   TIMESTAMP_IN_SECONDS_MAX,

@@ -2,7 +2,7 @@
 // failed copy is retried under the same key, which is retained for a day. A delayed copy is stored as a scheduled
 // record instead of being produced in the transaction.
 
-import { limits, readVarint, varintBytes, varintEnd, writeVarint, type TopicId } from '../base/index.ts'
+import { limits, type TopicId } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
   type ScheduledRecordBuffer,
@@ -10,7 +10,14 @@ import {
   type ScheduleServiceRefusal,
   type ScheduleService,
 } from '../schedules/index.ts'
-import { appendedAtOf, RecordReader, type RecordFieldSpans, ttlMsOf } from '../record/index.ts'
+import {
+  appendedAtOf,
+  type RecordHeaderChanges,
+  RecordReader,
+  type RecordFieldSpans,
+  setRecordHeaders,
+  ttlMsOf,
+} from '../record/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { type ProduceService, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
@@ -27,7 +34,8 @@ export interface RecordCopierContext {
   readonly createTopic: (name: string) => Promise<unknown>
 }
 
-export type RecordCopyHeaders = readonly (readonly [name: string, value: string])[]
+/** The headers to set on a copy. They replace the headers of earlier copies. */
+export type RecordCopyHeaders = RecordHeaderChanges
 
 export interface RecordCopyRequest {
   readonly topicId: TopicId
@@ -37,8 +45,8 @@ export interface RecordCopyRequest {
   /** The idempotency key. Repeating a copy with the same key has no effect, even with different parameters. */
   readonly key: string
   /**
-   * If true, expired records are copied too and the copies have no TTL. Otherwise a copy expires together with its
-   * original.
+   * If true, expired records are copied too and the copies have no TTL. Otherwise a copy gets the remaining TTL of
+   * its original. The delay of a delayed copy does not count against that TTL.
    */
   readonly isKept: boolean
   /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
@@ -82,7 +90,6 @@ const DIGEST = '0'
 const COPY_ID_PREFIX = '~copy-'
 const RETRY_LATER = { kind: 'later' } as const
 const encoder = new TextEncoder()
-const decoder = new TextDecoder()
 
 export class RecordCopier {
   readonly #context: RecordCopierContext
@@ -107,12 +114,12 @@ export class RecordCopier {
     }
     const keyHash = codec.sha256(encoder.encode(request.key)).subarray(0, 16).toHex()
     const nowMs = fetchPath.nowMs()
-    const copiedAtMs = request.isKept ? null : nowMs + delayMs
+    const copiedAtMs = request.isKept ? null : nowMs
     const refused: RejectedRecordCopy[] = []
     const writer = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = writer.written
     for (const record of recordsIn(batches, codec, copiedAtMs)) {
-      putHeaders(record, request.copyOf(record).headers)
+      setRecordHeaders(record, request.copyOf(record).headers)
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
@@ -209,71 +216,4 @@ function* recordsIn(
 function remainingTtlMs(batch: Uint8Array, atMs: number): number {
   const ttlMs = ttlMsOf(batch, 0)
   return ttlMs === 0 ? 0 : Math.max(1, appendedAtOf(batch, 0) + ttlMs - atMs)
-}
-
-/** Returns the value of a record header, or null if the record has no such header. */
-export function readRecordHeader(record: RecordFieldSpans, name: string): string | null {
-  for (const header of headersIn(record)) if (header.name === name) return decoder.decode(header.value)
-  return null
-}
-
-interface StoredHeader {
-  readonly name: string
-  readonly value: Uint8Array
-  /** The encoded name and value. */
-  readonly bytes: Uint8Array
-}
-
-function* headersIn({ headers, headersStart, headersEnd, headerCount }: RecordFieldSpans): Iterable<StoredHeader> {
-  let at = headersStart
-  for (let i = 0; i < headerCount; i++) {
-    const start = at
-    const nameBytes = readVarint(headers, at, headersEnd)
-    const nameStart = varintEnd
-    const valueBytes = readVarint(headers, nameStart + nameBytes, headersEnd)
-    const valueStart = varintEnd
-    at = valueStart + valueBytes
-    yield {
-      name: decoder.decode(headers.subarray(nameStart, nameStart + nameBytes)),
-      value: headers.subarray(valueStart, at),
-      bytes: headers.subarray(start, at),
-    }
-  }
-}
-
-/**
- * Sets headers on a record, replacing any with the same names, so that a copy of a copy has the latest values. Header
- * limits apply only to clients. A copy may exceed them by the broker's headers, but does not grow further when it is
- * copied again.
- */
-function putHeaders(record: RecordFieldSpans, headers: RecordCopyHeaders): void {
-  const names = new Set(headers.map(([name]) => name))
-  const own = [...headersIn(record)].filter(({ name }) => !names.has(name)).map(({ bytes }) => bytes)
-  const stored = [...own, ...headers.map(storedHeader)]
-  const bytes = stored.reduce((sum, { length }) => sum + length, 0)
-  const all = new Uint8Array(bytes)
-  let at = 0
-  for (const part of stored) {
-    all.set(part, at)
-    at += part.length
-  }
-  record.headers = all
-  record.headersStart = 0
-  record.headersEnd = bytes
-  record.headerCount = stored.length
-}
-
-function storedHeader([name, value]: RecordCopyHeaders[number]): Uint8Array {
-  const [first, second] = [storedText(name), storedText(value)]
-  const both = new Uint8Array(first.length + second.length)
-  both.set(first)
-  both.set(second, first.length)
-  return both
-}
-
-function storedText(text: string): Uint8Array {
-  const bytes = encoder.encode(text)
-  const stored = new Uint8Array(varintBytes(bytes.length) + bytes.length)
-  stored.set(bytes, writeVarint(stored, 0, bytes.length))
-  return stored
 }

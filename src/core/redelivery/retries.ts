@@ -4,10 +4,9 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { RecordFieldSpans } from '../record/index.ts'
+import { readRecordHeader, type RecordFieldSpans } from '../record/index.ts'
 import {
   type RecordCopyRequest,
-  readRecordHeader,
   type RecordCopyHeaders,
   RecordCopier,
   type RecordCopierContext,

@@ -3,7 +3,7 @@
 
 import type { TopicId } from '../base/index.ts'
 import type { TimerHandle } from '../timers/index.ts'
-import { RecordFieldSpans } from '../record/index.ts'
+import { RecordFieldSpans, setRecordHeaders } from '../record/index.ts'
 import type { CronScheduleRecord } from './machine/records.ts'
 import type { ScheduledRecordBuffer } from './machine/scheduled-record-buffer.ts'
 import {
@@ -93,7 +93,7 @@ export async function fireCron(
   const refusal = route === null ? null : validateCronRecord(route, stored, routes.image.featureLevel)
   if (refusal !== null) events.warn('schedule-refused', { schedule: name, topic: cron.topic, why: refusal.kind })
   const isTaken = topic !== null && refusal === null
-  const { parts } = buildCronRecords(stored, topicId, isTaken ? due : [], host)
+  const { parts } = buildCronRecords(name, stored, topicId, isTaken ? due : [], host)
   const lastAt = parts.length === 0 ? null : due.at(-1)!
   const reply = await host.submit({ kind: 'fire-cron', name, dueAt, topicId, parts, lastAt, nextAt })
   return reply.kind === 'done' || reply.kind === 'nothing' ? null : (reply as ScheduleServiceRefusal)
@@ -114,10 +114,11 @@ export function validateCronRecord(
 }
 
 /**
- * Builds one scheduled record for each of `times`. It uses `topicId`, because the topic may have been recreated under
- * the same name.
+ * Builds one scheduled record for each of `times`, with the schedule's name and the due time in its headers. It uses
+ * `topicId`, because the topic may have been recreated under the same name.
  */
 export function buildCronRecords(
+  name: string,
   stored: Uint8Array,
   topicId: TopicId,
   times: readonly number[],
@@ -128,6 +129,12 @@ export function buildCronRecords(
   const scheduledAt = clock.now()
   if (record.timestamp === 0) record.timestamp = scheduledAt
   const writer = new ScheduledRecordWriter(codec, { scheduledAt, topicId, partition: null })
-  for (const deliverAt of times) writer.add(record, null, deliverAt)
+  for (const deliverAt of times) {
+    setRecordHeaders(record, [
+      ['naru-schedule', name],
+      ['naru-due-at', String(deliverAt)],
+    ])
+    writer.add(record, null, deliverAt)
+  }
   return writer.written
 }

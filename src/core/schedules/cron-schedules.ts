@@ -2,6 +2,7 @@
 // the `__schedules` partition that its name hashes to, which also delivers its records.
 
 import type { TopicId } from '../base/index.ts'
+import { RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Clock, Codec, CronEvaluator, EventLogger } from '../ports/index.ts'
 import type { RecordFieldSpans } from '../record/index.ts'
 import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
@@ -50,6 +51,8 @@ export interface CronScheduleView extends Omit<CronScheduleRecord, 'record'> {
 }
 
 const LISTED_OCCURRENCES = 5
+/** Matches a step that does not follow `*` or a range, such as `0/15`. Earlier versions cannot evaluate it. */
+const OPEN_ENDED_STEP = /(^|[\s,])\w*\//
 const LOADING = { kind: 'loading' } as const
 
 export class CronSchedules {
@@ -74,6 +77,14 @@ export class CronSchedules {
 
   /** Validates the cron expression and time zone of a rule. Returns null if they are valid. */
   validateRule({ cron, timeZone }: CronRule): ReturnType<CronEvaluator['validate']> {
+    if (
+      cron !== null &&
+      OPEN_ENDED_STEP.test(cron) &&
+      this.#context.routes.image.featureLevel < RECOVERY_FEATURE_LEVEL
+    ) {
+      const message = `a step such as 0/15 requires feature level ${RECOVERY_FEATURE_LEVEL}. Write it as 0-59/15.`
+      return { of: 'cron', message }
+    }
     return this.#context.cronTimes.validate(cron ?? '* * * * *', timeZone)
   }
 
@@ -193,7 +204,7 @@ export class CronSchedules {
     const route = routes.dataRoute(image.id)
     const refusal = route === null ? LOADING : validateCronRecord(route, stored, routes.image.featureLevel)
     if (refusal !== null) return refusal
-    const { parts } = buildCronRecords(stored, image.id, [clock.now()], this.#context)
+    const { parts } = buildCronRecords(name, stored, image.id, [clock.now()], this.#context)
     const reply = await this.#submit(name, { kind: 'schedule', topicId: image.id, parts })
     return reply.kind === 'scheduled' ? { cron: this.#toView(found.cron) } : (reply as CronScheduleRefusal)
   }

@@ -1,9 +1,10 @@
-// Delivers scheduled records to one partition exactly once, one batch at a time. Each batch takes three steps:
+// Delivers scheduled records to one partition exactly once, in rounds of three steps:
 //
-// 1. Bind: commit the list of records, the target partition and the batch's sequence number to `__schedules`.
-// 2. Append: send the batch with that sequence number, and retry until the partition has committed it.
-// 3. Mark: store in `__schedules` that the batch was delivered. This write shares a disk sync with step 1 of the next
-//    batch.
+// 1. Bind: commit the list of records, the target partition and the first sequence number to `__schedules`.
+// 2. Append: send the records with those sequence numbers, and retry until the partition has committed them. They take
+//    several batches if their TTLs or tags do not fit in one.
+// 3. Mark: store in `__schedules` that the records were delivered. This write shares a disk sync with step 1 of the
+//    next round.
 //
 // The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
 // README.md.
@@ -17,19 +18,19 @@ import {
   readScheduledRecordTtlMs,
 } from './machine/scheduled-record.ts'
 import type { DeliveryPartitionRecord, DeliveryPartitionId } from './machine/records.ts'
-import type { PartitionWriter, PartitionAppendResult } from '../contracts/index.ts'
+import { RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
+import type { PartitionWriter } from '../contracts/index.ts'
 import { RemoteAppendStream } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
 import type { ScheduledDeliveryHost } from './delivery-host.ts'
 
-/**
- * Maximum number of records per batch. A batch also ends once it reaches the byte limit, which its last record may
- * exceed.
- */
-const BATCH_RECORDS = 1_000
-const BATCH_BYTES = limits.BATCH_BYTES_MAX / 4
+/** Limits of one round. The last record of a round may exceed the byte limit. */
+const ROUND_RECORDS = 1_000
+const ROUND_BYTES = limits.BATCH_BYTES_MAX / 4
+const ROUND_BATCHES = 250
+const SEQUENCE_MODULUS = 0x1_0000_0000
 /** Initial backoff after a failure. It doubles with each consecutive failure. */
 const BACKOFF_MS_MIN = 20
 const BACKOFF_MS_MAX = 1_000
@@ -39,6 +40,13 @@ export interface PartitionDeliveryListener {
   drained(): void
   /** Called with the undelivered positions when the partition no longer accepts records. */
   retired(positions: readonly number[]): void
+}
+
+interface SequencedBatch {
+  readonly bytes: Uint8Array
+  readonly sequence: number
+  /** Number of bound records that the batch covers. */
+  readonly count: number
 }
 
 type Reply = Awaited<ReturnType<ScheduledDeliveryHost['submit']>>
@@ -106,13 +114,15 @@ export class ScheduledPartitionDelivery {
       // This batch was already delivered, but the command that confirms the delivery was rejected. Back off before
       // resending it.
       if (this.#isMarked(target)) await this.#backOff()
-      const batch = await this.#buildBatch(target)
-      if (batch === null) {
+      const batches = await this.#buildBatches(target)
+      if (batches === null) {
         await this.#backOff()
         continue
       }
-      const outcome = await this.#append(target, batch)
-      if (outcome.kind === 'kept') this.#mark(target, outcome.baseOffset)
+      const outcomes = await this.#append(batches)
+      // If a later batch failed, its records stay bound and become the first batch of the next attempt.
+      const [outcome] = outcomes
+      if (outcome.kind === 'kept') this.#mark(target, deliveredOffsets(batches, outcomes))
       else if (outcome.kind === 'forgotten') await this.#renumber()
       else if (outcome.kind === 'retired') await this.#retire(target)
       else if (outcome.kind === 'gone') return
@@ -163,30 +173,40 @@ export class ScheduledPartitionDelivery {
     return target === undefined || target.places.length === 0 ? binding : { kind: 'handing-over', target }
   }
 
-  /** Returns the positions of as many queued records as fit in one batch. */
+  /** Returns the positions of as many queued records as fit in one round. */
   async #next(): Promise<number[]> {
     const positions: number[] = []
-    for (let i = 0; i < Math.min(this.#queue.count, BATCH_RECORDS); i++) positions.push(this.#queue.at(i))
+    for (let i = 0; i < Math.min(this.#queue.count, ROUND_RECORDS); i++) positions.push(this.#queue.at(i))
     await this.#load(positions)
     return positions.slice(0, this.#fittingCount(positions))
   }
 
+  /** Whether a round may have several batches. Earlier versions would send only the first one after a failover. */
+  get #allowsSeveralBatches(): boolean {
+    return this.#host.routes.image.featureLevel >= RECOVERY_FEATURE_LEVEL
+  }
+
   /**
-   * Counts the records that fit in one batch, which has a single TTL and a limited number of tags. An unreadable record
-   * gets its own batch, because its TTL and tags are unknown.
+   * Counts the records that fit in one round. Each batch has a single TTL and a limited number of tags. An unreadable
+   * record gets its own round, because its TTL and tags are unknown.
    */
   #fittingCount(positions: readonly number[]): number {
-    const tags = new Set<string>()
+    let batchesLeft = this.#allowsSeveralBatches ? ROUND_BATCHES : 1
+    let tags = new Set<string>()
     let bytes = 0
     let ttlMs = 0
     for (let count = 0; count < positions.length; count++) {
       const value = this.#values.get(positions[count])
       if (value === undefined) return Math.max(count, 1)
-      if (count === 0) ttlMs = readScheduledRecordTtlMs(value)
-      for (const tag of readScheduledRecordTags(value)) tags.add(tag)
-      const isFull =
-        bytes >= BATCH_BYTES || readScheduledRecordTtlMs(value) !== ttlMs || tags.size > limits.BATCH_TAGS_MAX
-      if (isFull && count > 0) return count
+      if (bytes >= ROUND_BYTES) return count
+      const recordTags = readScheduledRecordTags(value)
+      const recordTtlMs = readScheduledRecordTtlMs(value)
+      for (const tag of recordTags) tags.add(tag)
+      if (count > 0 && (recordTtlMs !== ttlMs || tags.size > limits.BATCH_TAGS_MAX)) {
+        if (--batchesLeft === 0) return count
+        tags = new Set(recordTags)
+      }
+      ttlMs = recordTtlMs
       bytes += value.length
     }
     return positions.length
@@ -215,15 +235,11 @@ export class ScheduledPartitionDelivery {
   // --- append --------------------------------------------------------------------------------------------------------
 
   /**
-   * Builds the batch from the records and sequence number stored in `__schedules`, so that every broker builds the same
-   * batch. Returns null if a record is currently unreadable.
+   * Builds the batches from the records and sequence number stored in `__schedules`, so that every broker builds the
+   * same batches. Returns null if a record is currently unreadable.
    */
-  async #buildBatch({
-    places: positions,
-    producerId,
-    producerEpoch,
-    sequence,
-  }: DeliveryPartitionRecord): Promise<Uint8Array | null> {
+  async #buildBatches(target: DeliveryPartitionRecord): Promise<SequencedBatch[] | null> {
+    const { places: positions, producerId, producerEpoch } = target
     const { producePath, events } = this.#host
     await this.#load(positions)
     const unread = positions.find((position) => !this.#values.has(position))
@@ -233,10 +249,23 @@ export class ScheduledPartitionDelivery {
     }
     const { builders } = producePath
     const builder = builders.take()
+    const batches: SequencedBatch[] = []
+    let start = 0
+    const finishBefore = (end: number): void => {
+      const sequence = (target.sequence + start) % SEQUENCE_MODULUS
+      const bytes = builder.finish({ producerId, producerEpoch, baseSequence: sequence })
+      batches.push({ bytes, sequence, count: end - start })
+      start = end
+    }
     try {
-      for (const position of positions) {
+      for (const [i, position] of positions.entries()) {
         decodeScheduledRecord(this.#values.get(position)!, this.#record)
         if (builder.add(this.#record, 0)) continue
+        if (this.#allowsSeveralBatches) {
+          finishBefore(i)
+          builder.add(this.#record, 0)
+          continue
+        }
         // An older broker version assigned a record that does not fit in the batch. Leave it out, because that version
         // may already have sent the batch without it.
         events.error('delivery-failed', {
@@ -244,29 +273,31 @@ export class ScheduledPartitionDelivery {
           why: `record ${position} did not fit its batch`,
         })
       }
-      return builder.finish({ producerId, producerEpoch, baseSequence: sequence })
+      finishBefore(positions.length)
+      return batches
     } finally {
       builder.clear()
       builders.release(builder)
     }
   }
 
-  async #append({ sequence }: DeliveryPartitionRecord, batch: Uint8Array): Promise<ScheduledBatchOutcome> {
+  /** Appends the batches without waiting between them, and returns their outcomes in order. */
+  async #append(batches: readonly SequencedBatch[]): Promise<ScheduledBatchOutcome[]> {
     const { routes } = this.#host
     const { topicId, partition } = this.#name
-    if (routes.image.isDeleted(topicId)) return { kind: 'gone' }
+    if (routes.image.isDeleted(topicId)) return [{ kind: 'gone' }]
     const route = routes.dataRoute(topicId)
-    if (route === null) return { kind: 'unknown' }
-    const position = this.#openWriter(route)
-    const refusal = route.acksRefusal('all', partition) ?? this.#host.producePath.appendRefusal(position)
+    if (route === null) return [{ kind: 'unknown' }]
+    const writer = this.#openWriter(route)
+    const refusal = route.acksRefusal('all', partition) ?? this.#host.producePath.appendRefusal(writer)
     try {
-      const offered: PartitionAppendResult =
-        refusal === null
-          ? await awaitCommittedAppend(position, position.append(batch, null))
-          : { kind: 'refused', refusal }
-      return classifyAppendResult(offered, sequence)
+      if (refusal !== null) return [classifyAppendResult({ kind: 'refused', refusal }, batches[0].sequence)]
+      const results = await Promise.all(
+        batches.map(({ bytes }) => awaitCommittedAppend(writer, writer.append(bytes, null))),
+      )
+      return results.map((result, i) => classifyAppendResult(result, batches[i].sequence))
     } finally {
-      position.end()
+      writer.end()
     }
   }
 
@@ -285,12 +316,12 @@ export class ScheduledPartitionDelivery {
    * batch is resent and the partition discards it as a duplicate. The command for the next batch follows this one in
    * the log.
    */
-  #mark(target: DeliveryPartitionRecord, baseOffset: number | null): void {
+  #mark(target: DeliveryPartitionRecord, offsets: readonly (number | null)[]): void {
     const { places, producerEpoch, sequence } = target
     const { clock, traffic } = this.#host
     const nowMs = clock.now()
     const isFirst = !this.#isMarked(target)
-    const ids = places.map((position) => {
+    const ids = places.slice(0, offsets.length).map((position) => {
       const { id, deliverAt } = decodeScheduledRecordMetadata(this.#values.get(position)!)
       if (isFirst) traffic.recordDelivery(nowMs - deliverAt)
       this.#values.delete(position)
@@ -298,7 +329,7 @@ export class ScheduledPartitionDelivery {
     })
     this.#failures = 0
     this.#marked = target
-    void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, baseOffset })
+    void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, offsets })
   }
 
   #isMarked({ producerEpoch, sequence }: DeliveryPartitionRecord): boolean {
@@ -348,4 +379,17 @@ export class ScheduledPartitionDelivery {
     this.#values.clear()
     return all
   }
+}
+
+/** Returns the offset of each record before the first batch that was not committed. An unknown offset is null. */
+function deliveredOffsets(
+  batches: readonly SequencedBatch[],
+  outcomes: readonly ScheduledBatchOutcome[],
+): (number | null)[] {
+  const offsets: (number | null)[] = []
+  for (const [i, outcome] of outcomes.entries()) {
+    if (outcome.kind !== 'kept') break
+    for (let n = 0; n < batches[i].count; n++) offsets.push(outcome.baseOffset === null ? null : outcome.baseOffset + n)
+  }
+  return offsets
 }

@@ -77,6 +77,34 @@ forEachTarget((target) => {
     expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
   })
 
+  test('a copy of a copy has only the latest retry headers, and the retry delay does not count against its TTL', async () => {
+    const topic = uniqueTopicName()
+    const group = `g-${topic}`
+    const retry = `${group}.retry`
+    const member = `/v1/groups/${group}/members/m`
+    await createTopic(target(), topic, 1)
+    await createTopic(target(), retry, 1)
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { value: 1, ttlMs: 600_000 })
+    await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
+    await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
+    const retryAt = async (source: string, offset: number, more: object): Promise<void> => {
+      const body = { records: [{ topic: source, partition: 0, offset }], ...more }
+      expect((await sendJson(target(), 'POST', `${member}/retry`, body)).status).toBe(200)
+    }
+    const copyAt = (offset: number): Promise<TestResponse> =>
+      sendGet(target(), `/v1/topics/${retry}/partitions/0/records?from=${offset}&wait=20s`)
+    await retryAt(topic, 0, { delayMs: 1, reason: 'first failure' })
+    await copyAt(0)
+    await retryAt(retry, 0, { delayMs: 1, reason: 'second failure' })
+    const { text } = await copyAt(1)
+    expect(text.match(/"naru-(scheduled-at|retry-reason)"/g)).toEqual(['"naru-retry-reason"', '"naru-scheduled-at"'])
+
+    await retryAt(retry, 1, { delayMs: 3_600_000 })
+    const [{ id }] = (await sendGet(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled'] as { id: string }[]
+    const waiting = await sendGet(target(), `/v1/topics/${retry}/scheduled/${id}`)
+    expect(waiting.json['ttlMs']).toBeWithin(500_000, 600_001)
+  })
+
   test('repeated retry requests with different delays copy a record only once, and clients cannot cancel or replace the delayed copy', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`

@@ -123,6 +123,19 @@ forEachTarget((target) => {
     expect([text.match(/"naru-scheduled-at"/g)?.length, text.match(/"h":"v"/g)?.length]).toEqual([3, 3])
   })
 
+  test('delayed records with alternating TTLs are delivered in order, and each keeps its TTL', async () => {
+    const topic = uniqueTopicName()
+    await createTopic(target(), topic, 1)
+    const ttlOf = (n: number): number => (n % 2 === 0 ? 3_600_000 : 7_200_000)
+    const records = Array.from({ length: 600 }, (_, n) => ({ value: n, ttlMs: ttlOf(n), scheduleId: `r${n}` }))
+    const path = `/v1/topics/${topic}`
+    expect((await sendJson(target(), 'POST', `${path}/records?delay=0s`, records)).status).toBe(202)
+    const fetched = (await delivered(topic, records.length)) as (Fetched & { ttlMs: number })[]
+    expect(fetched.map(({ value, ttlMs }) => [value, ttlMs])).toEqual(records.map(({ value, ttlMs }) => [value, ttlMs]))
+    const again = await sendPost(target(), `${path}/records?delay=1s&scheduleId=r17`, 'again')
+    expect(again.json).toMatchObject({ code: 'already-delivered', offset: 17 })
+  })
+
   test('if one record of a delayed produce request is rejected, none of its records is scheduled and no scheduled record is replaced', async () => {
     const topic = uniqueTopicName()
     const path = `/v1/topics/${topic}`
@@ -312,8 +325,12 @@ forEachTarget((target) => {
     expect([made.status, made.text]).toEqual([201, made.text])
     expect(made.text).toContain(`"record":${record}`)
     expect((await put()).status).toBe(200)
-    const times = (await delivered(topic, 2)).map(({ appendedAt }) => Math.floor(appendedAt / 1_000))
-    expect(new Set(times).size).toBe(times.length)
+    const [first, second] = await delivered(topic, 2)
+    expect([first.headers['naru-schedule'], second.headers['naru-schedule']]).toEqual([topic, topic])
+    const [firstDue, secondDue] = [first, second].map(({ headers }) => Number(headers['naru-due-at']))
+    expect([firstDue % 1_000, secondDue % 1_000]).toEqual([0, 0])
+    expect(secondDue).toBeGreaterThan(firstDue)
+    expect(second.appendedAt).toBeGreaterThanOrEqual(secondDue)
     expect((await sendRequest(target(), 'POST', `${path}/pause`)).json).toMatchObject({
       state: 'paused',
       nextTimes: [],
@@ -336,12 +353,22 @@ forEachTarget((target) => {
     expectProblem(await sendGet(target(), path), 404, 'unknown-schedule')
   })
 
+  test('a cron step may start at a number, as in 0/15', async () => {
+    const topic = uniqueTopicName()
+    const schedule = { cron: '0/15 * * * *', topic, record: { value: 1 } }
+    const { json } = await sendJson(target(), 'PUT', `/v1/schedules/${topic}`, schedule)
+    const times = (json['nextTimes'] as number[]).map((time) => time / 900_000)
+    expect(times).toEqual([0, 1, 2, 3, 4].map((n) => Math.floor(times[0]) + n))
+  })
+
   test('rejects a recurring schedule with an invalid rule or record and creates no topic', async () => {
     const topic = uniqueTopicName()
     const good = { cron: '0 9 * * *', topic, record: { value: 1 } }
     const bad: readonly object[] = [
       { cron: '0 25 * * *' },
       { cron: '0 0 31 2 *' },
+      { cron: '0 9:30 * * *' },
+      { cron: '0 12 * * ? *' },
       { cron: undefined },
       { every: '1m' },
       { cron: undefined, every: '10ms' },

@@ -5,7 +5,7 @@
 //   S3  A rejected, cancelled or replaced record is never delivered.
 //   S4  No record is delivered twice, whatever the responses were.
 
-import type { TopicId } from '../../../src/core/base/index.ts'
+import { limits, type TopicId } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
@@ -90,6 +90,8 @@ class Scheduler implements SimBrokerClient {
       const record = new RecordFieldSpans()
       record.value = encoder.encode(value)
       record.valueEnd = record.value.length
+      // Records with different TTLs are delivered in separate batches.
+      if (number % 2 === 0) record.ttlMs = limits.TTL_MS_MAX
       if (number % 3 === 0)
         record.tags = Array.from({ length: TAGS_PER_RECORD }, (_, i) => `${this.#name}${number}.${i}`)
       session.add(record, id, session.nowMs + delayMs, delayMs)

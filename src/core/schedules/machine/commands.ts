@@ -48,10 +48,10 @@ export interface AssignDeliveryPartitionCommand extends DeliveryPartitionId {
 export interface ConfirmDeliveryCommand
   extends DeliveryPartitionId, Pick<DeliveryPartitionRecord, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
-  /** The ids of the records in delivery order. */
+  /** The ids of the delivered records, which are the first bound records. Any further records stay bound. */
   readonly ids: readonly (string | null)[]
-  /** The offset of the first record, or null if the records were appended but the offset is no longer known. */
-  readonly baseOffset: number | null
+  /** The offset of each delivered record, or null if it is no longer known. */
+  readonly offsets: readonly (number | null)[]
 }
 
 /** Fires one or more due occurrences of a recurring schedule. */

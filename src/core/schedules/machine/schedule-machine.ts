@@ -324,14 +324,14 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   }
 
   #decideConfirmDelivery(command: ConfirmDeliveryCommand, endedAt: number): ScheduleDecision {
-    const { topicId, partition, ids, baseOffset } = command
+    const { topicId, partition, ids, offsets } = command
     const target = this.#boundTo(command)
     const isThis = target?.producerEpoch === command.producerEpoch && target.sequence === command.sequence
     if (target === null || !isThis) return replyOnly({ kind: 'nothing' })
     const records: ScheduleRecord[] = []
-    for (const [i, position] of target.places.entries()) {
+    for (const [i, position] of target.places.slice(0, ids.length).entries()) {
       const id = ids[i]
-      const offset = baseOffset === null ? null : baseOffset + i
+      const offset = offsets[i]
       const ended: ScheduledOutcomeRecord = {
         kind: 'ended',
         place: position,
@@ -344,8 +344,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       }
       records.push(id === null ? { kind: 'removed', place: position } : ended)
     }
-    const sequence = (target.sequence + target.places.length) % SEQUENCE_MODULUS
-    records.push({ ...target, sequence, places: [] })
+    const sequence = (target.sequence + ids.length) % SEQUENCE_MODULUS
+    records.push({ ...target, sequence, places: target.places.slice(ids.length) })
     const endedCount = ids.filter((id) => id !== null).length
     return { records: [...records, ...this.#evictOldestOutcomes(endedCount)], reply: { kind: 'done' } }
   }

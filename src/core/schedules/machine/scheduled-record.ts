@@ -9,21 +9,14 @@
 // All other values in `__schedules` are JSON objects, which start with a different byte. The `naru-scheduled-at` header
 // is added when the record is stored, so that delivery only has to copy it.
 
-import {
-  isTopicId,
-  limits,
-  readU32,
-  readU64,
-  type TopicId,
-  varintBytes,
-  writeU32,
-  writeU64,
-  writeVarint,
-} from '../../base/index.ts'
+import { isTopicId, limits, readU32, readU64, type TopicId, writeU32, writeU64 } from '../../base/index.ts'
 import { UnreadableRecordError } from '../../machine/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import {
   BatchBuilder,
+  encodeRecordHeader,
+  readRecordHeader,
+  setRecordHeaders,
   NO_TIMESTAMP,
   readRecord,
   maxEncodedRecordBytes,
@@ -81,7 +74,7 @@ export class ScheduledRecordWriter {
     this.written = new ScheduledRecordBuffer(spare)
     this.#codec = codec
     this.#scheduledAt = scheduledAt
-    this.#header = scheduledAt === 0 ? NO_HEADER : encodeHeader(HEADER, String(scheduledAt))
+    this.#header = scheduledAt === 0 ? NO_HEADER : encodeRecordHeader(HEADER, String(scheduledAt))
     this.#head = new Uint8Array(ID_AT)
     this.#head[0] = FORMAT_VERSION
     writeU64(this.#head, SCHEDULED_AT, scheduledAt)
@@ -129,8 +122,9 @@ export class ScheduledRecordWriter {
     return end + TTL_BYTES - start
   }
 
-  /** Adds the `naru-scheduled-at` header, unless that would exceed the header limits. */
+  /** Adds the `naru-scheduled-at` header or replaces an earlier one, unless that would exceed the header limits. */
   #addHeader(record: RecordFieldSpans): void {
+    if (readRecordHeader(record, HEADER) !== null) setRecordHeaders(record, [[HEADER, null]])
     const own = record.headersEnd - record.headersStart
     const header = this.#header
     if (header === NO_HEADER || record.headerCount >= limits.RECORD_HEADERS_MAX) return
@@ -214,16 +208,4 @@ export function buildScheduledRecordBatch(value: Uint8Array, codec: Codec): Uint
   const builder = new BatchBuilder(codec)
   builder.add(record, 0)
   return builder.finish()
-}
-
-function encodeHeader(name: string, text: string): Uint8Array {
-  const parts = [encoder.encode(name), encoder.encode(text)]
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
-  let at = 0
-  for (const part of parts) {
-    at = writeVarint(bytes, at, part.length)
-    bytes.set(part, at)
-    at += part.length
-  }
-  return bytes
 }

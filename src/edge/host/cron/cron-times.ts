@@ -21,7 +21,8 @@ export const hostCronEvaluator: CronEvaluator = {
       return { of: 'timeZone', message: 'must be an IANA time zone name, such as Europe/Berlin' }
     }
     const mistake = findDialectMistake(expression)
-    if (mistake !== null) return { of: 'cron', message: `must be a cron expression such as 0 9 * * MON-FRI: ${mistake}` }
+    if (mistake !== null)
+      return { of: 'cron', message: `must be a cron expression such as 0 9 * * MON-FRI: ${mistake}` }
     try {
       // An expression that matches only past dates is still valid.
       if (parseCached(expression, timeZone).nextRun(new Date(0)) !== null) return null
@@ -54,7 +55,13 @@ function parseCached(expression: string, timezone: string): Cron {
   const key = `${timezone} ${expression}`
   let cron = parsedCache.get(key)
   if (cron !== undefined) return cron
-  cron = new Cron(expression, { timezone, paused: true, mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard', sloppyRanges: true })
+  cron = new Cron(expression, {
+    timezone,
+    paused: true,
+    mode: '5-or-6-parts',
+    fixedTimeRule: 'no-wildcard',
+    sloppyRanges: true,
+  })
   if (parsedCache.size >= CACHE_ENTRIES_MAX) parsedCache.clear()
   parsedCache.set(key, cron)
   return cron

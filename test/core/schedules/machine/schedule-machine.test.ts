@@ -128,7 +128,7 @@ test('scheduling an existing id replaces a waiting record, but is rejected once 
   expect(rig.schedule(['new', 'b'])).toMatchObject({ kind: 'scheduled-ended', id: 'b', ended: null })
   expect(rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'b', place: 0 }).kind).toBe('scheduled-ended')
   const number = { producerEpoch: 1, sequence: 0 }
-  rig.ask({ kind: 'handed-over', topicId: TOPIC, partition: 0, ...number, ids: ['b'], baseOffset: 40 })
+  rig.ask({ kind: 'handed-over', topicId: TOPIC, partition: 0, ...number, ids: ['b'], offsets: [40] })
   expect(rig.schedule(['b'])).toMatchObject({ kind: 'scheduled-ended', ended: { partition: 0, offset: 40 } })
   for (let i = 0; i < 2; i++)
     expect(rig.ask({ kind: 'cancel', topicId: TOPIC, id: 'c', place: 0 }).kind).toBe('cancelled')
@@ -210,7 +210,7 @@ test('under random commands, each scheduled record is in at most one delivery ba
         } else if (kind === 'mark' && target !== undefined && target.places.length > 0) {
           const { producerEpoch, sequence, places } = target
           const ids = places.map((place) => decodeScheduledRecordMetadata(rig.log[place].value!).id)
-          const mark = { topicId: TOPIC, partition, producerEpoch, sequence, ids, baseOffset: 0 }
+          const mark = { topicId: TOPIC, partition, producerEpoch, sequence, ids, offsets: places.map((_, i) => i) }
           // A `handed-over` command with the wrong sequence number, or a duplicate, has no effect.
           rig.ask({ kind: 'handed-over', ...mark, sequence: sequence + 1 })
           rig.ask({ kind: 'handed-over', ...mark })
