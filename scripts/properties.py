@@ -48,7 +48,8 @@ def seed() -> None:
     requests.put(f"{URL}/v1/groups/billing/members/worker-1", json={"topics": ["orders"]})
     requests.put(f"{URL}/v1/groups/idle/offsets", json=COMMITTED)
     requests.put(f"{URL}/v1/groups/planned/members/worker-1", json={"topics": ["orders"], "assignor": "leader"})
-    requests.put(f"{URL}/v1/topics/orders/queues/jobs", json={})
+    requests.put(f"{URL}/v1/topics/orders/queues/jobs", json={"ratePerS": None, "inFlightMax": None})
+    requests.post(f"{URL}/v1/topics/orders/queues/jobs/resume")
 
 
 def receipt() -> str:
@@ -186,6 +187,9 @@ def after_load_schema(context, schema) -> None:
         "listQueues": lambda: {"path_parameters": orders},
         **{name: lambda: {"path_parameters": jobs} for name in ("getQueue", "receive", "getQueueRecords", "deleteQueue")},
         **{name: lambda: {"path_parameters": jobs, "body": {}, **json_type} for name in ("putQueue", "redrive")},
+        **{name: lambda: {"path_parameters": jobs} for name in ("pauseQueue", "resumeQueue")},
+        "listAllQueues": lambda: {},
+        "discardRecords": lambda: {"path_parameters": jobs, "body": {"records": [{"partition": 0, "offset": 0}]}, **json_type},
         "discardDead": lambda: {"path_parameters": jobs},
         "ackRecord": lambda: {"path_parameters": {**jobs, "receipt": receipt()}},
         **{

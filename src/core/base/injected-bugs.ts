@@ -75,6 +75,12 @@ type BrokerBug =
   | 'answer-after-lead'
   /** A queue delivers a record that is already leased. */
   | 'lease-twice'
+  /** A paused queue delivers records. */
+  | 'ignore-pause'
+  /** A queue leases more records than `inFlightMax` allows. */
+  | 'ignore-in-flight-limit'
+  /** A queue delivers faster than `ratePerS` allows. */
+  | 'ignore-queue-rate'
   /** A queue accepts the acknowledgement of a failed delivery while a newer delivery is in flight. */
   | 'ack-lapsed-lease'
   /** A failed delivery counts as two attempts. */

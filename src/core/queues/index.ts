@@ -1,5 +1,5 @@
 export type {
-  AppendTimeRange,
+  DeadRecordSelection,
   LeasedPartitionRecords,
   QueueDelivery,
   DescribedQueue,
@@ -14,6 +14,7 @@ export type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
+export { CONNECTION_LOST_REASON } from './machine/failure-reasons.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
 export { PUSH_FORMATS, type PushSettings, type PushUpdate, pushOrigin } from './machine/push-settings.ts'
 export { QueueMachine } from './machine/queue-machine.ts'

@@ -28,6 +28,7 @@ import type {
   QueueServiceRefusal,
   QueueReceiveRequest,
 } from './requests.ts'
+import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
 import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
@@ -43,7 +44,7 @@ export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLet
   readonly hasLease: () => boolean
 }
 
-export type DeadRecordRange = Pick<SettleDeadRecordsCommand, 'limit' | 'from' | 'until'>
+export type DeadRecordRange = Pick<SettleDeadRecordsCommand, 'limit' | 'from' | 'until' | 'only'>
 
 const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
@@ -55,6 +56,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   /** The most recently loaded state machine. */
   #machine: QueueMachine | null = null
   readonly #feeds = new Map<string, QueueDispatcher>()
+  /** The rate limiters by queue key. They outlive idle dispatchers, because a low rate spans long pauses. */
+  readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
   readonly #deadLetters: DeadLetterWriter
   readonly #trimmedRecordSweeper: TrimmedRecordSweeper
   #idleTimer: TimerHandle | null = null
@@ -80,6 +83,11 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
       records: queueRecordCodec,
       onView: () => this.#wakeReady(),
       onLoaded: () => {
+        // The previous coordinator may have just used all tokens.
+        for (const view of this.views()) {
+          if (view.settings.ratePerS !== null)
+            this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
+        }
         this.#wakeReady()
         this.refresh()
       },
@@ -95,7 +103,21 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
 
   /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal> {
-    return this.#coordinator.submit(command)
+    const submitted = this.#coordinator.submit(command)
+    const mayFindLoss =
+      command.kind === 'resume-key' ||
+      (command.kind === 'take' && (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
+    return mayFindLoss ? submitted.then((reply) => this.#logLoss(command, reply)) : submitted
+  }
+
+  #logLoss(
+    { topicId, queue, partition }: QueueId & { readonly partition: number },
+    reply: QueueReply | CoordinatorRefusal,
+  ): QueueReply | CoordinatorRefusal {
+    if (reply.kind !== 'taken' || reply.lostCount === 0) return reply
+    const topic = this.#context.fetchPath.route(topicId)?.topic.name ?? topicId
+    this.#context.events.warn('queue-records-lost', { topic, queue, partition, count: reply.lostCount })
+    return reply
   }
 
   /** Returns the applied state of all queues. It may be uncommitted, which is acceptable for metrics. */
@@ -127,10 +149,17 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
-    if (feed === undefined) this.#feeds.set(key, (feed = new QueueDispatcher(name, this, this.#context)))
+    if (feed === undefined) this.#feeds.set(key, (feed = new QueueDispatcher(name, this, this.#context, () => this.#rateLimiterOf(key))))
     const { timers } = this.#context
     this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
     return feed.receive(request)
+  }
+
+  #rateLimiterOf(key: string): DeliveryRateLimiter {
+    let limiter = this.#rateLimiters.get(key)
+    if (limiter === undefined)
+      this.#rateLimiters.set(key, (limiter = new DeliveryRateLimiter('full', this.#context.timers.nowMs())))
+    return limiter
   }
 
   /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
@@ -147,7 +176,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
     const endOf = await this.#timerExpiryLookup(name)
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
       const { partition } = at
-      const offsets = at.offsetsIn(request.state, recordsMax)
+      if ((request.partition ?? partition) !== partition) continue
+      const offsets = at.offsetsIn(request.state, recordsMax, (offset) => offset >= (request.firstOffset ?? 0))
       while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
         const bounds = { recordsMax, bytesMax, takesExpired: true }
         const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
@@ -195,14 +225,16 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   async findUndeliverable(
     route: TopicRoutingTable,
     name: QueueId,
-    { limit, from, until }: DeadRecordRange,
+    { limit, from, until, only }: DeadRecordRange,
   ): Promise<SettleDeadRecordsCommand['gone']> {
     const findUndeliverable = new Map<number, ReadonlySet<number>>()
     let left = limit
     for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
       const { partition } = at
       const [first, end] = [from.get(partition) ?? 0, until?.get(partition) ?? Infinity]
-      let offsets = at.offsetsIn('dead', Infinity, (offset) => offset >= first && offset < end)
+      let offsets = at.offsetsIn('dead', Infinity, (offset) => {
+        return offset >= first && offset < end && (only === undefined || only.get(partition)?.has(offset) === true)
+      })
       const missing = new Set<number>()
       findUndeliverable.set(partition, missing)
       while (offsets.length > 0 && left > 0) {
@@ -218,13 +250,17 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
     return findUndeliverable
   }
 
-  /** Timer callback that closes idle feeds. */
+  /** Timer callback that drops unused rate limiters and closes idle feeds. */
   expire(): void {
     this.#idleTimer = null
     for (const [key, feed] of this.#feeds) {
       if (!feed.isIdle) continue
       feed.close()
       this.#feeds.delete(key)
+    }
+    if (this.#rateLimiters.size > 0) {
+      const limited = new Set(this.views().filter(({ settings }) => settings.ratePerS !== null).map(queueKey))
+      for (const key of this.#rateLimiters.keys()) if (!limited.has(key)) this.#rateLimiters.delete(key)
     }
     const { timers } = this.#context
     if (this.#feeds.size > 0) this.#idleTimer = timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)

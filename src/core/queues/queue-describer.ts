@@ -1,15 +1,23 @@
 // Builds queue descriptions for the API and for metrics. A queue's committed view lacks two figures that must be read
 // from the topic: the backlog of each partition and the append time of the oldest unacknowledged record.
 
-import { type FetchSessionDependencies, OldestUnreadTimestampCache } from '../fetch/index.ts'
+import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
 import type { QueueView } from './machine/commands.ts'
 import type { DescribedQueue, QueuePartitionDescription } from './requests.ts'
 
-type CountedQueue = Omit<DescribedQueue, 'oldestAt'>
+interface CountedPartition extends QueuePartitionDescription {
+  /** An offset in the batch of the oldest record that is neither acknowledged nor dead, or null if there is none. */
+  readonly oldestOffset: number | null
+}
+
+interface CountedQueue extends QueueView {
+  readonly places: readonly CountedPartition[]
+}
 
 const NO_UNACKNOWLEDGED_RECORDS = {
+  deferredCount: 0,
   firstHeld: null,
   firstLive: null,
   held: { ready: 0, leased: 0, waiting: 0, dead: 0 },
@@ -33,33 +41,47 @@ export class QueueDescriber {
     partitionsMax: number,
   ): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
     const measured: (CountedQueue & { readonly topic: string })[] = []
+    const counter = new RecordCounter(this.#fetchPath)
     let partitions = 0
     for (const view of views) {
       const topic = this.#routes.image.topicById(view.topicId)
       if (topic === null) continue
       partitions += topic.partitions.length
       if (partitions > partitionsMax) break
-      measured.push({ ...(await this.#withBacklog(view)), topic: topic.name })
+      measured.push({ ...(await this.#withBacklog(view, counter)), topic: topic.name })
     }
     return this.#withOldestTime(measured, this.#times)
   }
 
   /** Describes one queue without using cached append times. */
   async describe(view: QueueView): Promise<DescribedQueue> {
-    return (
-      await this.#withOldestTime([await this.#withBacklog(view)], new OldestUnreadTimestampCache(this.#fetchPath))
-    )[0]
+    return (await this.describeAll([view]))[0]
+  }
+
+  /** Describes queues without using cached append times. They share one budget for counting their backlogs. */
+  async describeAll(views: readonly QueueView[]): Promise<DescribedQueue[]> {
+    const counter = new RecordCounter(this.#fetchPath)
+    const counted: CountedQueue[] = []
+    for (const view of views) counted.push(await this.#withBacklog(view, counter))
+    return this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath))
   }
 
   /** Adds the backlog of each partition to a view, including partitions that the queue has not read yet. */
-  async #withBacklog(view: QueueView): Promise<CountedQueue> {
-    const topic = this.#routes.image.topicById(view.topicId)
+  async #withBacklog(view: QueueView, counter: RecordCounter): Promise<CountedQueue> {
+    const { topicId, settings } = view
+    const filters = { tags: settings.tags, includesExpired: settings.deadLetterExpired }
+    const topic = this.#routes.image.topicById(topicId)
     const known = new Map(view.places.map((position) => [position.partition, position]))
-    const positions = (topic?.partitions ?? []).map(async ({ partition }): Promise<QueuePartitionDescription> => {
+    const positions = (topic?.partitions ?? []).map(async ({ partition }): Promise<CountedPartition> => {
       const position = known.get(partition) ?? { partition, nextOffset: 0, ...NO_UNACKNOWLEDGED_RECORDS }
-      const end = await fetchOffsetBounds(this.#fetchPath, view.topicId, partition)
-      if ('kind' in end) return { ...position, backlog: null }
-      return { ...position, backlog: Math.max(0, end.visibleEnd - Math.max(position.nextOffset, end.logStartOffset)) }
+      const { nextOffset, deferredCount, firstLive } = position
+      const bounds = await fetchOffsetBounds(this.#fetchPath, topicId, partition)
+      if ('kind' in bounds) return { ...position, backlog: null, isEstimate: false, oldestOffset: firstLive }
+      const from = Math.max(nextOffset, bounds.logStartOffset)
+      const unread = await counter.count({ topicId, partition, from, end: bounds.visibleEnd, ...filters })
+      // Records of deferred keys may have expired or been deleted since they were counted.
+      const isEstimate = unread.isEstimate || deferredCount > 0
+      return { ...position, backlog: unread.count + deferredCount, isEstimate, oldestOffset: firstLive ?? unread.firstOffset }
     })
     return { ...view, places: await Promise.all(positions) }
   }
@@ -70,11 +92,9 @@ export class QueueDescriber {
     times: OldestUnreadTimestampCache,
   ): Promise<(Counted & Pick<DescribedQueue, 'oldestAt'>)[]> {
     const oldest = queues.flatMap(({ topicId, places }, queue) =>
-      places
-        .filter(({ firstLive, backlog }) => firstLive !== null || (backlog ?? 0) > 0)
-        .map(({ partition, firstLive, nextOffset }) => {
-          return { queue, topicId, partition, nextOffset: firstLive ?? nextOffset }
-        }),
+      places.flatMap(({ partition, oldestOffset: nextOffset }) => {
+        return nextOffset === null ? [] : [{ queue, topicId, partition, nextOffset }]
+      }),
     )
     const ages: number[] = queues.map(() => Infinity)
     for (const { queue, appendedAt } of await times.lookUp(oldest)) ages[queue] = Math.min(ages[queue], appendedAt)

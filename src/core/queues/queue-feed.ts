@@ -1,16 +1,18 @@
 // Delivers the records of one queue to its receivers in arrival order. In each round, it reads records for the waiting
 // receivers, proposes the leases to the state machine, and responds once they are committed. Receivers that arrive
-// during a round share the commit of the next one. The dispatcher parks while no records are available.
+// during a round share the commit of the next one. The dispatcher parks while no records are available, or
+// while the queue is paused or at its rate or in-flight limit.
 
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Random } from '../ports/index.ts'
 import { buildLeaseId } from './machine/lease-name.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueCommand, QueueId, QueueReply } from './machine/commands.ts'
-import type { QueueSettings } from './machine/settings.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import { FetchWaitList } from '../contracts/index.ts'
 import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from './requests.ts'
+import { findResumableKeys, readDeferredKey } from './deferred-keys.ts'
+import type { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { type LeaseCandidates, QueueRecordPrefetcher, type QueueRecordPrefetcherContext } from './queue-source.ts'
 
@@ -30,6 +32,8 @@ export interface QueueDispatcherCoordinator {
 const RECEIVERS_PER_ROUND = 64
 /** Retry interval for ready records that could not be read. */
 const READ_RETRY_INTERVAL_MS = 1_000
+/** Delay before the next round if the position after skipped records could not be stored. */
+const REOPEN_DELAY_MS = 100
 const NO_PARTS: readonly LeasedPartitionRecords[] = []
 
 /** A receive request that waits first for records and then for its leases to commit. */
@@ -44,12 +48,15 @@ export class QueueDispatcher {
   readonly #name: QueueId
   readonly #context: QueueDispatcherContext
   readonly #coordinator: QueueDispatcherCoordinator
+  /** Returns the queue's rate limiter. Called only while the queue has a rate limit. */
+  readonly #rateLimiter: () => DeliveryRateLimiter
   #receivers: Receiver[] = []
   readonly #waitList = new FetchWaitList()
   #source: QueueRecordPrefetcher | null = null
   #isRunning = false
 
-  constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: QueueDispatcherContext) {
+  constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: QueueDispatcherContext, rateLimiter: () => DeliveryRateLimiter) {
+    this.#rateLimiter = rateLimiter
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context
@@ -122,46 +129,71 @@ export class QueueDispatcher {
       const known = await this.#coordinator.submit({ kind: 'describe', ...this.#name })
       return known.kind === 'described' ? null : (known as QueueServiceRefusal)
     }
-    const { settings } = queue.record!
     // A recreated or reloaded queue may have different positions, so reopen the prefetcher.
     if (this.#source?.queue !== queue) this.close()
     const source = this.#source ?? (await QueueRecordPrefetcher.open(queue, this.#context, this.#waitList))
     if (!(source instanceof QueueRecordPrefetcher)) return { kind: 'unreadable', refusal: source }
     this.#source = source
+    const resumed = queue.record?.settings.order === 'key' ? await this.#resumeKeys(queue) : 'none'
+    if (queue.record === null || this.#coordinator.queue(this.#name) !== queue) return null
+    const { settings } = queue.record
+    const { ratePerS } = settings
+    const tokens = ratePerS === null ? Infinity : this.#rateLimiter().available(ratePerS, this.#context.timers.nowMs())
+    let allowance = Math.min(queue.leasableCount, tokens)
+    if (allowance === 0)
+      return this.#parkUntilAllowed(ratePerS !== null && tokens === 0 ? this.#rateLimiter().nextTokenAtMs(ratePerS) : Infinity)
     const receivers = this.#receivers.splice(0, RECEIVERS_PER_ROUND)
     let recordsMax = 0
     for (const { ask } of receivers) recordsMax += ask.recordsMax
-    source.syncWithQueue(queue, settings, recordsMax)
+    source.syncWithQueue(queue, settings, Math.min(recordsMax, allowance))
     const leasing: Promise<QueueServiceRefusal | null>[] = []
     for (const [i, receiver] of receivers.entries()) {
-      const found = await this.#findFor(receiver, queue, source)
+      const found = await this.#findFor(receiver, queue, source, allowance)
       if (found.length === 0) {
         // No records are available for the later receivers either.
         this.#receivers.unshift(...receivers.slice(i))
         break
       }
-      leasing.push(this.#lease(receiver, queue, settings, found))
+      for (const { count, recordsMax: countMax } of found) allowance -= Math.min(count, countMax)
+      leasing.push(this.#lease(receiver, queue, settings.leaseMs, found, ratePerS !== null))
     }
-    if (leasing.length === 0) return this.#park(source)
-    const refusals = await Promise.all(leasing)
-    return refusals.find((refusal) => refusal !== null) ?? null
+    if (leasing.length > 0) return (await Promise.all(leasing)).find((refusal) => refusal !== null) ?? null
+    if (resumed === 'advanced' || (resumed === 'none' && findResumableKeys(queue).length > 0)) return null
+    // Store the position after skipped records, so that they count as processed.
+    await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped, settings.leaseMs, false)))
+    return this.#source === source ? this.#park(source, resumed === 'failed') : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
+  }
+
+  /** Reads the next records of each deferred key whose turn has come, and marks them as ready. */
+  async #resumeKeys(queue: QueueState): Promise<'none' | 'advanced' | 'failed'> {
+    let outcome: 'none' | 'advanced' | 'failed' = 'none'
+    for (const key of findResumableKeys(queue)) {
+      const command = await readDeferredKey(this.#context.fetchPath, queue, key)
+      const reply = command === null ? null : await this.#coordinator.submit(command)
+      if (reply?.kind === 'taken') outcome = 'advanced'
+      else if (outcome === 'none') outcome = 'failed'
+      await this.#context.fetchPath.waiting.yieldToEventLoop()
+    }
+    return outcome
   }
 
   async #findFor(
     { ask }: Receiver,
     queue: QueueState,
     source: QueueRecordPrefetcher,
+    allowance: number,
   ): Promise<readonly LeaseCandidates[]> {
     const all: LeaseCandidates[] = []
-    let { recordsMax } = ask
+    const countMax = Math.min(ask.recordsMax, allowance)
+    let recordsMax = countMax
     // Always allow at least one record.
     let bytesMax = Math.max(1, ask.bytesMax)
     while (recordsMax > 0 && bytesMax > 0) {
-      const found = await source.find(queue, recordsMax, bytesMax)
+      const found = await source.find(queue, recordsMax, bytesMax, recordsMax === countMax)
       if (found === null) break
       all.push(found)
       // Submit expired records before reading more, because their number is unbounded.
-      if (found.count === 0 && found.expired.length > 0) break
+      if (found.isAlone || (found.count === 0 && found.expired.length > 0)) break
       recordsMax -= found.count
       bytesMax -= found.bytes
     }
@@ -172,33 +204,43 @@ export class QueueDispatcher {
   async #lease(
     receiver: Receiver,
     queue: QueueState,
-    settings: QueueSettings,
+    defaultLeaseMs: number,
     all: readonly LeaseCandidates[],
+    isRateLimited: boolean,
   ): Promise<QueueServiceRefusal | null> {
-    const { isDone, leaseMs = settings.leaseMs } = receiver.ask
+    const { isDone, leaseMs = defaultLeaseMs } = receiver.ask
     const parts: LeasedPartitionRecords[] = []
     let refusal: QueueServiceRefusal | null = null
-    const leasing = all.map(async ({ partition, recordsMax, redeliveries, gone, expired, next, batches }) => {
-      const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
-      const leasedUntil = this.#context.clock.now() + leaseMs
-      const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next }
-      const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
-      // The prefetcher's position no longer matches the state machine, so it must be reopened.
-      if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
-      if (reply.kind !== 'taken') {
-        if (reply.kind !== 'moved') refusal ??= reply as QueueServiceRefusal
-        return
-      }
-      if (reply.records.length === 0) return
-      const attempts = new Map(reply.records.map(({ offset, attempt }) => [offset, attempt]))
-      parts.push({ partition, lease, leasedUntil, attempts, batches })
-    })
-    await Promise.all(leasing)
+    for (const result of await Promise.all(all.map((found) => this.#propose(queue, found, leaseMs, isDone)))) {
+      if (result === null) continue
+      if ('kind' in result) refusal ??= result
+      else parts.push(result)
+    }
+    if (isRateLimited) for (const { attempts } of parts) this.#rateLimiter().consume(attempts.size)
     this.#source?.reportLeaseResult(parts.length > 0)
     if (receiver.isFinished) await this.#releaseLeases(parts)
-    else if (parts.length > 0) this.#respond(receiver, this.#delivery(parts))
-    else this.#receivers.unshift(receiver)
+    else if (parts.length === 0) this.#receivers.unshift(receiver)
+    else this.#respond(receiver, this.#delivery(parts, all.some(({ isAlone }) => isAlone)))
     return refusal
+  }
+
+  /** Submits the candidates of one partition to the state machine. Resolves to null if no record was leased. */
+  async #propose(
+    queue: QueueState,
+    { partition, recordsMax, redeliveries, gone, expired, next, logStartOffset, batches }: LeaseCandidates,
+    leaseMs: number,
+    isDone: boolean,
+  ): Promise<LeasedPartitionRecords | QueueServiceRefusal | null> {
+    const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
+    const leasedUntil = this.#context.clock.now() + leaseMs
+    const taking = { partition, lease, leaseMs, isDone, recordsMax, redeliveries, gone, expired, next, logStartOffset }
+    const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...taking })
+    // The prefetcher's position no longer matches the state machine, so it must be reopened.
+    if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
+    if (reply.kind !== 'taken') return reply.kind === 'moved' ? null : (reply as QueueServiceRefusal)
+    if (reply.records.length === 0) return null
+    const attempts = new Map(reply.records.map(({ offset, attempt }) => [offset, attempt]))
+    return { partition, lease, leasedUntil, attempts, batches }
   }
 
   async #releaseLeases(parts: readonly LeasedPartitionRecords[]): Promise<void> {
@@ -209,24 +251,43 @@ export class QueueDispatcher {
     }
   }
 
-  /** Sends empty responses to receivers whose deadline has passed, then waits until records may be available. */
-  async #park(source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
+  /** Waits until records may be available. `mustRetry` limits the wait, because some records could not be read. */
+  async #park(source: QueueRecordPrefetcher, mustRetry: boolean): Promise<QueueServiceRefusal | null> {
     const { problem } = source
     if (problem !== null) {
       this.close()
       return { kind: 'unreadable', refusal: problem }
     }
-    const nowMs = this.#context.timers.nowMs()
-    let deadlineMs = source.hasUnread ? nowMs + READ_RETRY_INTERVAL_MS : Infinity
-    for (const receiver of this.#receivers) {
-      if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery(NO_PARTS))
-      else if (!receiver.isFinished) deadlineMs = Math.min(deadlineMs, receiver.ask.deadlineMs)
-    }
-    if (this.#receivers.every(({ isFinished }) => isFinished)) return null
-    return (await source.wait(deadlineMs)) === 'closing' ? { kind: 'closing' } : null
+    const retryAtMs = mustRetry || source.hasUnread ? this.#context.timers.nowMs() + READ_RETRY_INTERVAL_MS : Infinity
+    const deadlineMs = this.#expireReceivers()
+    if (deadlineMs === null) return null
+    return (await source.wait(Math.min(deadlineMs, retryAtMs))) === 'closing' ? { kind: 'closing' } : null
   }
 
-  #delivery(parts: readonly LeasedPartitionRecords[]): QueueDelivery {
+  /** Waits until the queue's state changes or until `allowedAtMs`. New records do not end the wait. */
+  async #parkUntilAllowed(allowedAtMs: number): Promise<QueueServiceRefusal | null> {
+    const deadlineMs = this.#expireReceivers()
+    if (deadlineMs === null) return null
+    const { waiting } = this.#context.fetchPath
+    const reason = await waiting.wait([this.#waitList], Math.min(deadlineMs, allowedAtMs), () => {})
+    return reason === 'closing' ? { kind: 'closing' } : null
+  }
+
+  /**
+   * Sends empty responses to receivers whose deadline has passed. Returns the earliest remaining deadline, or null if no
+   * receiver is left.
+   */
+  #expireReceivers(): number | null {
+    const nowMs = this.#context.timers.nowMs()
+    let deadlineMs: number | null = null
+    for (const receiver of this.#receivers) {
+      if (receiver.ask.deadlineMs <= nowMs) this.#respond(receiver, this.#delivery(NO_PARTS))
+      else if (!receiver.isFinished) deadlineMs = Math.min(deadlineMs ?? Infinity, receiver.ask.deadlineMs)
+    }
+    return deadlineMs
+  }
+
+  #delivery(parts: readonly LeasedPartitionRecords[], isAlone = false): QueueDelivery {
     const queue = this.#coordinator.queue(this.#name)
     const source = this.#source
     let ready = queue === null || source === null ? 0 : source.backlogOf(queue)
@@ -235,6 +296,6 @@ export class QueueDispatcher {
       ready += unacknowledgedCounts.ready
       waiting += unacknowledgedCounts.waiting
     }
-    return { kind: 'delivery', parts, full: [...(source?.full ?? [])], ready, waiting }
+    return { kind: 'delivery', parts, full: [...(source?.full ?? [])], ready, waiting, isAlone }
   }
 }

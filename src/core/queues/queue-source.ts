@@ -6,6 +6,7 @@
 
 import type { WeightedSemaphore } from '../base/index.ts'
 import type { NextDeliverableRecords } from './machine/commands.ts'
+import { hasUnexplainedFailure } from './machine/failure-reasons.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { FetchPosition, FetchWaitList, FetchRefusal } from '../contracts/index.ts'
@@ -33,9 +34,12 @@ export interface LeaseCandidates {
   /** Offsets whose TTL has expired, if the queue treats expired records as dead. */
   readonly expired: readonly number[]
   readonly next: NextDeliverableRecords | null
+  readonly logStartOffset: number
+  /** Whether this is a single record that must not be delivered together with others. */
+  readonly isAlone: boolean
 }
 
-/** Number of skipped offsets after which the queue's position is stored even though no record was found. */
+/** Number of skipped offsets after which the queue's position is stored even though the search continues. */
 const SKIPPED_OFFSETS_MAX = 10_000
 /** Maximum age of buffered records before they are read again. */
 const READ_AHEAD_AGE_MS_MAX = 1_000
@@ -44,6 +48,7 @@ const READS_PER_YIELD = 4
 /** Factor by which the scan grows if key order blocked all records of the previous scan. */
 const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
+const NO_RECORDS: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
 
 export interface QueueRecordPrefetcherContext {
   readonly fetchPath: FetchSessionDependencies
@@ -135,14 +140,14 @@ export class QueueRecordPrefetcher {
 
   /**
    * Returns the next candidate records, or null if there are none. A result without records only reports skipped
-   * offsets.
+   * offsets. Pass `mayBeAlone` as false if the receiver already gets other records.
    */
-  async find(queue: QueueState, recordsMax: number, bytesMax: number): Promise<LeaseCandidates | null> {
+  async find(queue: QueueState, recordsMax: number, bytesMax: number, mayBeAlone: boolean): Promise<LeaseCandidates | null> {
     const takesExpired = this.#takesExpired
     const bounds = { recordsMax, bytesMax, takesExpired }
     for (const [partition, offsets] of this.#ready) {
-      const reportLeaseResult = await this.#findRedeliveries(queue, partition, offsets, bounds)
-      if (reportLeaseResult !== null) return reportLeaseResult
+      const found = await this.#findRedeliveries(queue, partition, offsets, bounds, mayBeAlone)
+      if (found !== null) return found
     }
     const isKeyed = this.#isOrdered
     const scanMax = isKeyed ? Math.max(recordsMax, this.#width) : recordsMax
@@ -150,13 +155,27 @@ export class QueueRecordPrefetcher {
     return this.#findNext(wanted, recordsMax)
   }
 
-  /** Counts the unread offsets in the partitions that are not full. */
+  /** Returns a candidate without records for each partition in which offsets were skipped since the last proposal. */
+  takeSkipped(): LeaseCandidates[] {
+    const skipped: LeaseCandidates[] = []
+    for (const { reader, offset: nextOffset } of this.#session.positions) {
+      const { partition, startOffset: logStartOffset } = reader
+      const from = this.#expectedOffsets.get(partition) ?? 0
+      if (nextOffset <= from) continue
+      this.#expectedOffsets.set(partition, nextOffset)
+      const next = { from, nextOffset, offsets: [], keyHashes: [] }
+      skipped.push(foundOf(partition, NO_RECORDS, { recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset }))
+    }
+    return skipped
+  }
+
+  /** Counts the unread offsets and the records of deferred keys in the partitions that are not full. */
   backlogOf(queue: QueueState): number {
     let count = 0
-    for (const { reader, isUncommitted } of this.#session.positions) {
+    for (const { reader, offset } of this.#session.positions) {
       if (this.full.has(reader.partition)) continue
-      const from = queue.partitions.get(reader.partition)?.nextOffset ?? 0
-      count += Math.max(0, reader.readableEnd(isUncommitted) - Math.max(from, reader.startOffset))
+      count += Math.max(0, reader.visibleEnd - Math.max(offset, reader.startOffset))
+      for (const key of queue.partitions.get(reader.partition)?.deferred ?? []) count += key.count
     }
     return count
   }
@@ -201,7 +220,7 @@ export class QueueRecordPrefetcher {
       if (position === null) continue
       const slicer = await this.#bufferAt(position)
       if (slicer === null) continue
-      const { partition } = position.reader
+      const { partition, startOffset: logStartOffset } = position.reader
       const from = this.#expectedOffsets.get(partition) ?? 0
       const part = await slicer.take(wanted)
       session.advance(position, slicer)
@@ -214,7 +233,7 @@ export class QueueRecordPrefetcher {
       this.#expectedOffsets.set(partition, nextOffset)
       const { offsets, keyHashes } = part
       const next = { from, nextOffset, offsets, keyHashes }
-      return foundOf(partition, part, { recordsMax, redeliveries: [], gone: [], next })
+      return foundOf(partition, part, { recordsMax, redeliveries: [], gone: [], next, logStartOffset })
     }
     return null
   }
@@ -249,30 +268,41 @@ export class QueueRecordPrefetcher {
 
   /**
    * Reads the records that are ready for redelivery, starting at the lowest offset. Returns null if there are none or
-   * they are currently unreadable.
+   * they are currently unreadable. A record with an unexplained failure is returned alone.
    */
   async #findRedeliveries(
     queue: QueueState,
     partition: number,
     offsets: number[],
     bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
+    mayBeAlone: boolean,
   ): Promise<LeaseCandidates | null> {
     const route = this.#host.route(queue.name.topicId)
     if (route?.has(partition) !== true || offsets.length === 0) return null
-    const slicer = await readRecordsAtOffsets(this.#host, route, partition, offsets, bounds)
+    const state = queue.partitions.get(partition)
+    const wanted = offsets.slice(0, bounds.recordsMax)
+    const firstAlone = wanted.findIndex((offset) => {
+      const unacknowledged = state?.at(offset)
+      return unacknowledged !== undefined && hasUnexplainedFailure(unacknowledged)
+    })
+    if (firstAlone === 0 && !mayBeAlone) return null
+    if (firstAlone >= 0) wanted.length = Math.max(1, firstAlone)
+    const slicer = await readRecordsAtOffsets(this.#host, route, partition, wanted, bounds)
     if (slicer === null) return null
-    const behind = offsets.findIndex((offset) => offset >= slicer.nextOffset)
-    const skipped = offsets.splice(0, behind < 0 ? offsets.length : behind)
+    const covered = offsets.splice(0, wanted.filter((offset) => offset < slicer.nextOffset).length)
     const redeliveries = new Set(slicer.offsets)
-    const gone = skipped.filter((offset) => !redeliveries.has(offset))
-    return foundOf(partition, slicer, { recordsMax: bounds.recordsMax, redeliveries: slicer.offsets, gone, next: null })
+    const gone = covered.filter((offset) => !redeliveries.has(offset))
+    const position = this.#session.positions.find(({ reader }) => reader.partition === partition)
+    const proposal = { recordsMax: bounds.recordsMax, redeliveries: slicer.offsets, gone, next: null }
+    const found = foundOf(partition, slicer, { ...proposal, logStartOffset: position?.reader.startOffset ?? 0 })
+    return { ...found, isAlone: firstAlone === 0 && found.count > 0 }
   }
 }
 
 function foundOf(
   partition: number,
   { batches, offsets, expired, bytes }: RecordSlice,
-  rest: Pick<LeaseCandidates, 'recordsMax' | 'redeliveries' | 'gone' | 'next'>,
+  rest: Pick<LeaseCandidates, 'recordsMax' | 'redeliveries' | 'gone' | 'next' | 'logStartOffset'>,
 ): LeaseCandidates {
-  return { partition, batches, count: offsets.length - expired.length, bytes, expired, ...rest }
+  return { partition, batches, count: offsets.length - expired.length, bytes, expired, isAlone: false, ...rest }
 }

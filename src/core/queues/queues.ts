@@ -9,6 +9,7 @@ import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '
 import {
   ORDERED_QUEUES_FEATURE_LEVEL,
   PUSH_FEATURE_LEVEL,
+  QUEUE_CONTROLS_FEATURE_LEVEL,
   QUEUES_FEATURE_LEVEL,
   QUEUES_TOPIC,
   TTL_FEATURE_LEVEL,
@@ -34,7 +35,8 @@ import type { ProduceService } from '../produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { TransactionService } from '../transactions/index.ts'
 import {
-  type AppendTimeRange,
+  type DeadRecordSelection,
+  type RecordLocation,
   type QueueDelivery,
   type DescribedQueue,
   type UnacknowledgedPartitionRecords,
@@ -108,6 +110,7 @@ export class QueueService implements CoordinatedService {
       readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
       topics: createQueueTopicLookup(routes),
       queueCount: () => this.#queueCount(),
+      supportsControls: () => routes.image.featureLevel >= QUEUE_CONTROLS_FEATURE_LEVEL,
       notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
     }
     this.#coordinators = new CoordinatorRegistry(
@@ -191,7 +194,7 @@ export class QueueService implements CoordinatedService {
     const previousDeleteDone = known.kind === 'described' ? known.view.settings.deleteDone : null
     const unfit = await this.#validateSettings(name, request.settings, previousDeleteDone)
     if (unfit !== null) return unfit
-    const starts = await this.#startsOf(request)
+    const starts = await this.#startsOf(request, known.kind !== 'described')
     if ('kind' in starts) return starts
     const creationError = await this.ensureTopic()
     if (creationError !== null) return creationError
@@ -222,10 +225,12 @@ export class QueueService implements CoordinatedService {
   /** Checks the settings against the feature level and the topic's other queues. Returns null if they are valid. */
   async #validateSettings(
     name: QueueId,
-    { order, deleteDone, deadLetterExpired }: PutQueueRequest['settings'],
+    { order, deleteDone, deadLetterExpired, ratePerS, inFlightMax }: PutQueueRequest['settings'],
     previousDeleteDone: boolean | null,
   ): Promise<QueueServiceRefusal | null> {
     const { featureLevel } = this.#routes.image
+    if ((ratePerS ?? inFlightMax ?? null) !== null && featureLevel < QUEUE_CONTROLS_FEATURE_LEVEL)
+      return queueUpgradeRefusal(featureLevel, QUEUE_CONTROLS_FEATURE_LEVEL)
     if (deadLetterExpired === true && featureLevel < TTL_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, TTL_FEATURE_LEVEL)
     if (featureLevel < ORDERED_QUEUES_FEATURE_LEVEL) {
@@ -247,6 +252,15 @@ export class QueueService implements CoordinatedService {
     return this.#request(address, (name) => ({ ...rotation, ...name }), 'push-secret-rotated')
   }
 
+  /** Pauses or resumes a queue. Once a pause has resolved, no further record is leased. */
+  async setPaused(address: QualifiedQueueName, paused: boolean): Promise<DescribedQueue | QueueServiceRefusal> {
+    const { featureLevel } = this.#routes.image
+    if (paused && featureLevel < QUEUE_CONTROLS_FEATURE_LEVEL)
+      return queueUpgradeRefusal(featureLevel, QUEUE_CONTROLS_FEATURE_LEVEL)
+    const reply = await this.#request(address, (name) => ({ kind: 'set-paused', ...name, paused }), 'described')
+    return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
+  }
+
   async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
     const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }), 'described')
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
@@ -256,13 +270,36 @@ export class QueueService implements CoordinatedService {
   async list(topic: string): Promise<readonly DescribedQueue[] | QueueServiceRefusal> {
     const name = this.#nameOf({ topic, queue: '' })
     if ('kind' in name) return name
-    const queues: DescribedQueue[] = []
+    const views = await this.#committedViews(name.topicId)
+    if ('kind' in views) return views
+    return this.#describer.describeAll(views.sort((a, b) => (a.queue < b.queue ? -1 : 1)))
+  }
+
+  /** Lists the first `limit` wanted queues that this broker coordinates, sorted by `<topic>/<queue>`. */
+  async listAll(
+    isWanted: (name: QualifiedQueueName) => boolean,
+    limit: number,
+  ): Promise<readonly (DescribedQueue & { readonly topic: string })[] | QueueServiceRefusal> {
+    const views = await this.#committedViews(null)
+    if ('kind' in views) return views
+    const wanted = views.flatMap((view) => {
+      const topic = this.#routes.image.topicById(view.topicId)?.name
+      const { queue } = view
+      return topic !== undefined && isWanted({ topic, queue }) ? [{ view, topic, key: `${topic}/${queue}` }] : []
+    })
+    const page = wanted.sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit)
+    const described = await this.#describer.describeAll(page.map(({ view }) => view))
+    return described.map((queue, i) => ({ ...queue, topic: page[i].topic }))
+  }
+
+  async #committedViews(topicId: QueueId['topicId'] | null): Promise<QueueView[] | QueueServiceRefusal> {
+    const views: QueueView[] = []
     for (const coordinator of this.#coordinators.all()) {
-      const reply = await coordinator.submit({ kind: 'list', topicId: name.topicId })
+      const reply = await coordinator.submit({ kind: 'list', topicId })
       if (reply.kind !== 'listed') return reply as QueueServiceRefusal
-      for (const view of reply.views) queues.push(await this.#describer.describe(view))
+      views.push(...reply.views)
     }
-    return queues.sort((a, b) => (a.queue < b.queue ? -1 : 1))
+    return views
   }
 
   /** Number of queues that this broker coordinates. */
@@ -350,17 +387,18 @@ export class QueueService implements CoordinatedService {
     address: QualifiedQueueName,
     kind: 'redrive' | 'discard-dead',
     limit: number,
-    range: AppendTimeRange = {},
+    range: DeadRecordSelection = {},
   ): Promise<{ readonly count: number; readonly isMore: boolean } | QueueServiceRefusal> {
     const from = range.from === undefined ? ALL_OFFSETS : await this.#offsetsAt(address, range.from)
     if ('kind' in from) return from
     const until = range.until === undefined ? null : await this.#offsetsAt(address, range.until)
     if (until !== null && 'kind' in until) return until
+    const only = range.records === undefined ? undefined : groupOffsetsByPartition(range.records)
     const deadlineMs = this.#timers.nowMs() + DEAD_LETTER_WAIT_MS
     let countMax = limit
     let count = 0
     for (;;) {
-      const left = { limit: countMax - count, from, until }
+      const left = { limit: countMax - count, from, until, only }
       const missingOffsets = kind === 'redrive' ? await this.#findUndeliverable(address, left) : NO_MISSING_OFFSETS
       const reply = await this.#request(
         address,
@@ -434,13 +472,18 @@ export class QueueService implements CoordinatedService {
 
   // --- positions -----------------------------------------------------------------------------------------------------
 
-  /** Resolves the start offsets of a new queue. Returns an empty list if it starts at the first record. */
+  /** Resolves the start offsets of a new queue. Unlisted partitions start at their first record. */
   async #startsOf(
     request: PutQueueRequest,
+    mayBeNew: boolean,
   ): Promise<{ partition: number; nextOffset: number }[] | QueueServiceRefusal> {
-    if (request.from.kind === 'earliest') return []
+    const isEarliest = request.from.kind === 'earliest'
+    if (isEarliest && !mayBeNew) return []
     const offsets = await this.#offsetsAt(request, request.from)
-    return 'kind' in offsets ? offsets : Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
+    // The earliest offsets are optional. They only keep records that were deleted earlier from counting as lost.
+    if ('kind' in offsets) return isEarliest ? [] : offsets
+    const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
+    return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
   }
 
   /** Resolves a start position to an offset in each partition. */
@@ -460,6 +503,12 @@ export class QueueService implements CoordinatedService {
     }
     return offsets
   }
+}
+
+function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number, Set<number>> {
+  const offsets = new Map<number, Set<number>>()
+  for (const { partition, offset } of records) offsets.set(partition, (offsets.get(partition) ?? new Set<number>()).add(offset))
+  return offsets
 }
 
 /** How long a request waits for dead-letter copies. It must stay below the 15 s for which a forwarding broker waits. */

@@ -36,10 +36,18 @@ export interface QualifiedQueueName {
 /** A position that is resolved in every partition of the topic. An explicit offset applies to each partition. */
 export type QueueStartPosition = Exclude<FetchStart, { kind: 'cursor' }>
 
+/** Identifies a record in the topic of a queue. */
+export type RecordLocation = Pick<DeliveryReceipt, 'partition' | 'offset'>
+
 /** Selects the records appended from `from` up to but excluding `until`. Both bounds are optional. */
-export interface AppendTimeRange {
+interface AppendTimeRange {
   readonly from?: QueueStartPosition
   readonly until?: QueueStartPosition
+}
+
+/** Selects the dead records that match all given conditions. */
+export interface DeadRecordSelection extends AppendTimeRange {
+  readonly records?: readonly RecordLocation[]
 }
 
 export interface PutQueueRequest extends QualifiedQueueName {
@@ -98,10 +106,19 @@ export interface QueueDelivery {
   readonly ready: number
   /** Number of records that are waiting for their next attempt. */
   readonly waiting: number
+  /**
+   * Whether the delivery is one record whose last attempt ended without a response. The receiver should process no other
+   * record at the same time, because this one may crash it.
+   */
+  readonly isAlone: boolean
 }
 
 export interface QueuePeekRequest extends QualifiedQueueName {
   readonly state: UnacknowledgedState
+  /** If set, only this partition is read. */
+  readonly partition?: number | undefined
+  /** If set, records at lower offsets are left out. */
+  readonly firstOffset?: number
   readonly recordsMax: number
   readonly bytesMax: number
 }
@@ -126,11 +143,10 @@ export interface QueueSettleRequest extends QualifiedQueueName {
 
 /** A queue's position and backlog in one partition. */
 export interface QueuePartitionDescription extends QueuePartitionPosition {
-  /**
-   * Number of offsets between the queue's position and the end of the log, or null if the partition leader is
-   * unavailable.
-   */
+  /** Number of records that are still to be delivered for the first time, or null if the leader is unavailable. */
   readonly backlog: number | null
+  /** Whether `backlog` is an upper bound. */
+  readonly isEstimate: boolean
 }
 
 export interface DescribedQueue extends QueueView {

@@ -1,11 +1,16 @@
-// Periodically removes the queue state of unacknowledged records that were trimmed from the topic. Such records can no
-// longer be retried or redriven, and would otherwise block later records with the same key and count toward the limit
-// of unacknowledged records.
+// Periodically removes the queue state of records that were trimmed, compacted or have expired, and moves a queue's
+// position to the log start offset if retention has passed it. Such records can no longer be delivered. They would
+// otherwise stay in the queue's counts, block later records with the same key and count toward the limit of
+// unacknowledged records. The state machine counts the trimmed ones as lost.
 
+import { limits } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
-import type { QueuePartitionPosition, QueueView } from './machine/commands.ts'
+import type { QueueId, QueueView } from './machine/commands.ts'
+import type { QueuePartition, QueueState } from './machine/queue.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
+import { readRecordsAtOffsets } from '../redelivery/index.ts'
+import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { QueueDispatcherCoordinator } from './queue-feed.ts'
 
 export interface TrimmedRecordSweeperContext {
@@ -14,6 +19,10 @@ export interface TrimmedRecordSweeperContext {
 }
 
 const SWEEP_INTERVAL_MS = 10_000
+/** Every this many sweeps also check the partitions in which a queue has no ready, waiting or dead records. */
+const SWEEPS_PER_FULL_SWEEP = 3
+/** Maximum number of reads per sweep, partition and state that look for compacted and expired records. */
+const READS_MAX = 4
 /** The states to sweep. Leased records are left for their receiver to settle. */
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
@@ -23,6 +32,8 @@ export class TrimmedRecordSweeper implements TimerListener {
   readonly #views: () => readonly QueueView[]
   #timer: TimerHandle | null = null
   #isClosed = false
+  #isSweeping = false
+  #sweepCount = 0
 
   /** `views` returns the views of the coordinator's queues. */
   constructor(
@@ -35,7 +46,7 @@ export class TrimmedRecordSweeper implements TimerListener {
     this.#views = views
   }
 
-  /** Schedules a sweep. Called whenever a queue may have unacknowledged records. */
+  /** Schedules a sweep. Called whenever a queue changes. */
   watch(): void {
     const { timers } = this.#context
     if (!this.#isClosed) this.#timer ??= timers.at(timers.nowMs() + SWEEP_INTERVAL_MS, this)
@@ -43,7 +54,7 @@ export class TrimmedRecordSweeper implements TimerListener {
 
   expire(): void {
     this.#timer = null
-    void this.#forgetAll()
+    if (!this.#isSweeping) void this.#sweepAll()
   }
 
   close(): void {
@@ -51,42 +62,75 @@ export class TrimmedRecordSweeper implements TimerListener {
     if (this.#timer !== null) this.#context.timers.cancel(this.#timer)
   }
 
-  async #forgetAll(): Promise<void> {
-    for (const view of this.#views()) {
-      if (this.#coordinator.queue(view) === null || view.places.every(({ held }) => !hasSweepableRecords(held)))
-        continue
-      await this.#forget(view)
-      this.watch()
+  async #sweepAll(): Promise<void> {
+    const { fetchPath } = this.#context
+    const isFull = ++this.#sweepCount % SWEEPS_PER_FULL_SWEEP === 0
+    const views = this.#views()
+    this.#isSweeping = true
+    try {
+      for (const view of views) {
+        const route = fetchPath.route(view.topicId)
+        if (route === null) continue
+        for (const { partition } of route.topic.partitions) {
+          const state = this.#coordinator.queue(view)?.partitions.get(partition)
+          const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
+          if (!isDue || this.#isClosed) continue
+          await this.#sweep(view, route, partition)
+          await fetchPath.waiting.yieldToEventLoop()
+        }
+      }
+    } finally {
+      this.#isSweeping = false
+      if (views.length > 0) this.watch()
     }
   }
 
-  async #forget({ topicId, queue, places }: QueueView): Promise<void> {
-    const missingOffsets = new Map<number, ReadonlySet<number>>()
-    for (const { partition, held } of places) {
-      const end = !hasSweepableRecords(held)
-        ? null
-        : await fetchOffsetBounds(this.#context.fetchPath, topicId, partition)
-      if (end === null || 'kind' in end) continue
-      const at = this.#coordinator.queue({ topicId, queue })?.partitions.get(partition)
-      const offsets = SWEPT_STATES.flatMap((state) => {
-        return at?.offsetsIn(state, Infinity, (offset) => offset < end.logStartOffset) ?? []
-      })
-      if (offsets.length > 0) missingOffsets.set(partition, new Set(offsets))
-    }
-    if (missingOffsets.size === 0) return
-    // With a limit of 0, this command redrives nothing and only removes the trimmed records.
-    await this.#coordinator.submit({
-      kind: 'redrive',
-      topicId,
-      queue,
-      limit: 0,
-      from: new Map(),
-      until: null,
-      gone: missingOffsets,
-    })
+  async #sweep(name: QueueId, route: TopicRoutingTable, partition: number): Promise<void> {
+    const bounds = await fetchOffsetBounds(this.#context.fetchPath, name.topicId, partition)
+    const queue = this.#coordinator.queue(name)
+    if (queue === null || 'kind' in bounds) return
+    const { logStartOffset } = bounds
+    const state = queue.partitions.get(partition)
+    const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
+    const from = state?.nextOffset ?? 0
+    const next = from < logStartOffset ? { from, nextOffset: logStartOffset, offsets: [], keyHashes: [] } : null
+    // The queue may have been deleted and created again during the reads.
+    if ((gone.length === 0 && next === null) || this.#coordinator.queue(name) !== queue) return
+    // With `recordsMax: 0`, this command leases nothing.
+    const noLease = { lease: '', leaseMs: 0, isDone: false, recordsMax: 0, redeliveries: [], expired: [] }
+    await this.#coordinator.submit({ kind: 'take', ...queue.name, partition, ...noLease, gone, next, logStartOffset })
   }
-}
 
-function hasSweepableRecords(counts: QueuePartitionPosition['held']): boolean {
-  return SWEPT_STATES.some((state) => counts[state] > 0)
+  /** Returns the offsets of tracked records that can no longer be delivered. */
+  async #findGone(queue: QueueState, state: QueuePartition, route: TopicRoutingTable, logStartOffset: number): Promise<number[]> {
+    const { deadLetterExpired } = queue.record!.settings
+    const isCompacted = route.config.cleanup !== 'delete'
+    const gone: number[] = []
+    for (const one of SWEPT_STATES) {
+      const offsets = state.offsetsIn(one, Infinity)
+      gone.push(...offsets.filter((offset) => offset < logStartOffset))
+      // An expired record stays if it is dead or will become dead, so that it can be inspected.
+      const takesExpired = one === 'dead' || deadLetterExpired
+      if (takesExpired && !isCompacted) continue
+      const stored = offsets.filter((offset) => offset >= logStartOffset)
+      gone.push(...(await this.#findMissing(route, state.partition, stored, takesExpired)))
+    }
+    return gone
+  }
+
+  /** Reads the lowest of the ascending offsets, and returns those for which the topic has no record. */
+  async #findMissing(route: TopicRoutingTable, partition: number, offsets: number[], takesExpired: boolean): Promise<number[]> {
+    const { fetchPath } = this.#context
+    const bounds = { recordsMax: limits.QUEUE_HELD_MAX, bytesMax: Infinity, takesExpired }
+    const missing: number[] = []
+    for (let reads = 0; reads < READS_MAX && offsets.length > 0; reads++) {
+      const slice = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
+      if (slice === null) break
+      const found = new Set(slice.offsets)
+      const covered = offsets.splice(0, offsets.filter((offset) => offset < slice.nextOffset).length)
+      missing.push(...covered.filter((offset) => !found.has(offset)))
+      await fetchPath.waiting.yieldToEventLoop()
+    }
+    return missing
+  }
 }

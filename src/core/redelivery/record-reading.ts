@@ -49,14 +49,29 @@ const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: []
  * Reads as many of the ascending `offsets` as one read covers, starting with the lowest. The result includes the offset
  * at which the read ended. Returns null if they are currently unreadable.
  */
-export async function readRecordsAtOffsets(
+export function readRecordsAtOffsets(
   host: FetchSessionDependencies,
   route: TopicRoutingTable,
   partition: number,
   offsets: readonly number[],
   bounds: Pick<RecordSliceOptions, 'recordsMax' | 'bytesMax' | 'takesExpired'>,
 ): Promise<(RecordSlice & { readonly nextOffset: number }) | null> {
-  const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, offsets[0]))
+  const wanted = { ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false }
+  return readRecordsFrom(host, route, partition, offsets[0], wanted)
+}
+
+/**
+ * Reads once from an offset and extracts the wanted records. The result includes the offset at which the read ended.
+ * Returns null if the records are currently unreadable.
+ */
+export async function readRecordsFrom(
+  host: FetchSessionDependencies,
+  route: TopicRoutingTable,
+  partition: number,
+  from: number,
+  wanted: RecordSliceOptions,
+): Promise<(RecordSlice & { readonly nextOffset: number }) | null> {
+  const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, from))
   if (!('reader' in position)) return null
   const session = new FetchSession(host, [position], [route], false)
   session.includesExpired = true
@@ -65,7 +80,7 @@ export async function readRecordsAtOffsets(
       if (session.ready() === null) {
         if (session.skipUnreadable()) continue
         // The part of the log that contained these offsets has been trimmed.
-        if (position.offset > offsets[0]) return { ...emptySlice(), nextOffset: position.offset }
+        if (position.offset > from) return { ...emptySlice(), nextOffset: position.offset }
         if (!session.isPending || !(await session.waitForInFlight(host.monotonicMs() + REMOTE_READ_TIMEOUT_MS)))
           return null
         continue
@@ -73,7 +88,7 @@ export async function readRecordsAtOffsets(
       const slicer = await readIntoRecordSlicer(host, session, position)
       if (slicer === null && position.problem === null) return null
       if (slicer === null) continue
-      const part = await slicer.take({ ...bounds, tags: null, offsets: new Set(offsets), isKeyed: false })
+      const part = await slicer.take(wanted)
       const { corruptUntilOffset, nextOffset } = slicer
       // Do not skip corrupt records, because another leader may have an intact copy.
       return corruptUntilOffset >= 0 && part.offsets.length === 0 ? null : { ...part, nextOffset }

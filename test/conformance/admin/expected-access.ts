@@ -86,6 +86,10 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/groups/{group}/offsets/reset': 'alter group',
   'DELETE /v1/groups/{group}/offsets': 'alter group',
 
+  'GET /v1/queues': 'somebody',
+  'POST /v1/topics/{topic}/queues/{queue}/pause': 'alter topic',
+  'POST /v1/topics/{topic}/queues/{queue}/resume': 'alter topic',
+  'POST /v1/topics/{topic}/queues/{queue}/discard': 'alter topic',
   'GET /v1/topics/{topic}/queues': 'read topic',
   'PUT /v1/topics/{topic}/queues/{queue}': 'read topic + consume group',
   'GET /v1/topics/{topic}/queues/{queue}': 'read topic',

@@ -343,6 +343,7 @@ test('a standalone broker responds to the example requests with the documented s
     nackRecords: () => session.receive(),
     ackRecords: () => session.receive(),
     ackRecord: enqueue,
+    discardRecords: () => enqueue().then(() => session.send('nackRecords', examples['nackRecords'])),
     discardDead: () => enqueue().then(() => session.send('nackRecords', examples['nackRecords'])),
     listScheduled: () =>
       session.send('produce', {

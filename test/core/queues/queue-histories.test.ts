@@ -41,6 +41,8 @@ class RandomQueueHistory {
   readonly #rig: QueueRig
   readonly #told = new Map<number, ObservedRecord>()
   readonly #isOrdered: boolean
+  /** The offsets whose latest delivery was followed by a crash. */
+  readonly #deliveredBeforeCrash = new Set<number>()
   #inHand: ReceivedQueueRecord[] = []
   /** Records that a receiver still holds although their lease may have expired. */
   readonly #mayBeOthers: ReceivedQueueRecord[] = []
@@ -96,6 +98,7 @@ class RandomQueueHistory {
       if (ms > LEASE_MS) this.#lapsed()
     } else {
       rig.crash(random.chance(0.5) ? loseAllUnsynced : null)
+      for (const offset of this.#told.keys()) this.#deliveredBeforeCrash.add(offset)
       this.#lapsed()
     }
   }
@@ -118,6 +121,7 @@ class RandomQueueHistory {
       )
       if (this.#isOrdered && others.length > 0)
         throw new Error(`${offset} came while ${others[0].offset} of its key was in hand`)
+      this.#deliveredBeforeCrash.delete(offset)
       told.deliveries++
       told.attempt = attempt
       if (attempt > told.deliveries || attempt > ATTEMPTS_MAX) {
@@ -133,7 +137,9 @@ class RandomQueueHistory {
     for (const [i, { offset, attempt }] of records.entries()) {
       const told = this.#told.get(offset)!
       if (lost.includes(i)) continue
-      if (told.attempt > attempt && !told.isDone) throw new Error(`${settlement.kind} by a lapsed receipt of ${offset}`)
+      // A crash can undo the latest delivery, after which a late acknowledgement of the previous one is valid.
+      const mayBeLateAck = settlement.kind === 'ack' && this.#deliveredBeforeCrash.has(offset)
+      if (told.attempt > attempt && !told.isDone && !mayBeLateAck) throw new Error(`${settlement.kind} by a lapsed receipt of ${offset}`)
       told.isDone ||= settlement.kind === 'ack'
     }
   }

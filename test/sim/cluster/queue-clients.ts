@@ -151,11 +151,12 @@ class DeliveryChecker {
 
   /**
    * Returns true if the record has been redelivered, so that this receipt must be rejected. Records that may already be
-   * finished are exempt, because acknowledging them again is harmless.
+   * finished are exempt, because acknowledging them again is harmless. So are records whose redelivery the coordinator
+   * may have lost, because it then accepts a late acknowledgement of the previous delivery.
    */
-  isLapsed({ partition, offset, attempt }: ReceivedQueueRecord): boolean {
+  isLapsed({ partition, offset, attempt }: ReceivedQueueRecord, { kind }: QueueSettlement): boolean {
     const told = this.#told.get(`${partition}/${offset}`)!
-    return told.attempt > attempt && !told.mayBeDone
+    return told.attempt > attempt && !told.mayBeDone && !(kind === 'ack' && told.isForgettable)
   }
 
   /** Registers a settle request before it is sent, because it may take effect even if the response is lost. */
@@ -271,7 +272,7 @@ class Receiver implements SimBrokerClient {
     const receipts = this.#inHand
     if (settlement.kind !== 'extend') this.#inHand = []
     const askedAt = this.#deliveries.nowMs()
-    const lapsed = receipts.map((receipt) => this.#deliveries.isLapsed(receipt))
+    const lapsed = receipts.map((receipt) => this.#deliveries.isLapsed(receipt, settlement))
     for (const receipt of receipts) this.#deliveries.settling(receipt, settlement)
     const done = await site.broker.queues.settle({ ...JOB_QUEUE, receipts, settlement })
     site.note(`${settlement.kind} of ${receipts.length}: ${'kind' in done ? done.kind : `${done.lost.length} lost`}`)

@@ -2,6 +2,7 @@
 
 import type { TopicId } from '../../base/index.ts'
 import type { PushUpdate } from './push-settings.ts'
+import type { QueueTotals } from './records.ts'
 import type { QueueSettings } from './settings.ts'
 
 export interface QueueId {
@@ -28,6 +29,12 @@ export interface PutQueueCommand extends QueueId {
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
 }
 
+/** Pauses or resumes the delivery of an existing queue. */
+export interface SetPausedCommand extends QueueId {
+  readonly kind: 'set-paused'
+  readonly paused: boolean
+}
+
 /** Replaces the signing secret of a queue that pushes. The old secret also signs requests for another `graceMs`. */
 export interface RotatePushSecretCommand extends QueueId {
   readonly kind: 'rotate-push-secret'
@@ -51,8 +58,10 @@ export interface LeaseRecordsCommand extends QueueId {
   readonly recordsMax: number
   /** Offsets of previously read records that are ready for redelivery. */
   readonly redeliveries: readonly number[]
-  /** Offsets of ready records that the topic no longer contains. */
+  /** Offsets of previously read records that can no longer be delivered. Leased records are left as they are. */
   readonly gone: readonly number[]
+  /** The partition's log start offset. Unprocessed records below it that this command removes count as lost. */
+  readonly logStartOffset: number
   /**
    * The offsets in `redeliveries` and `next` whose TTL has expired. These records become dead instead of being
    * delivered.
@@ -73,6 +82,21 @@ export interface NextDeliverableRecords {
   readonly offsets: readonly number[]
   /** The key hash of each record, or null for a record without a key. Empty unless the queue preserves key order. */
   readonly keyHashes: readonly (number | null)[]
+}
+
+/** Makes the next records of a deferred key ready for delivery. */
+export interface ResumeKeyCommand extends QueueId {
+  readonly kind: 'resume-key'
+  readonly partition: number
+  readonly keyHash: number
+  /** The deferred key's offset at the time the records were read. */
+  readonly from: number
+  /** The offset after the read. It is at most the queue's position. */
+  readonly nextOffset: number
+  /** The offsets of the key's records from `from` up to `nextOffset`. */
+  readonly offsets: readonly number[]
+  /** The partition's log start offset. The key's records below it count as lost. */
+  readonly logStartOffset: number
 }
 
 /** The action that a receiver takes on leased records. */
@@ -103,6 +127,8 @@ export interface SettleDeadRecordsCommand extends QueueId {
   /** Inclusive lower bound per partition. `until` is the exclusive upper bound, or null for no bound. */
   readonly from: ReadonlyMap<number, number>
   readonly until: ReadonlyMap<number, number> | null
+  /** If set, only the dead records at these offsets per partition are selected. */
+  readonly only?: ReadonlyMap<number, ReadonlySet<number>> | undefined
   /** Offsets per partition of records that can no longer be delivered. They are removed and not counted. */
   readonly gone: ReadonlyMap<number, ReadonlySet<number>>
 }
@@ -122,7 +148,9 @@ export type QueueCommand =
   | DeadLetterCopiedCommand
   | PutQueueCommand
   | RotatePushSecretCommand
+  | SetPausedCommand
   | LeaseRecordsCommand
+  | ResumeKeyCommand
   | SettleReceiptsCommand
   | SettleDeadRecordsCommand
   | (QueueId & { readonly kind: 'delete-queue' | 'describe' })
@@ -137,8 +165,10 @@ export type UnacknowledgedState = 'ready' | 'leased' | 'waiting' | 'dead'
 /** The position and record counts of a queue in one partition. */
 export interface QueuePartitionPosition {
   readonly partition: number
-  /** The first offset that has never been delivered. */
+  /** The first offset that the queue has not read. */
   readonly nextOffset: number
+  /** Number of records below `nextOffset` that belong to deferred keys and have not been delivered. */
+  readonly deferredCount: number
   /** The lowest offset of an unacknowledged record, or null if there is none. */
   readonly firstHeld: number | null
   /** The lowest offset of an unacknowledged record that is not dead, or null if there is none. */
@@ -150,6 +180,8 @@ export interface QueuePartitionPosition {
 export interface QueueView extends QueueId {
   readonly settings: QueueSettings
   readonly createdAt: number
+  /** Null if nothing has been counted, because the queue has not been used at a feature level that stores totals. */
+  readonly totals: QueueTotals | null
   readonly places: readonly QueuePartitionPosition[]
 }
 
@@ -179,9 +211,17 @@ export type QueueReply =
   | { readonly kind: 'put'; readonly isNew: boolean; readonly isPushNew: boolean; readonly view: QueueView }
   /** `previousExpiresAt` is the time until which the old secret signs requests, or null if it no longer does. */
   | { readonly kind: 'push-secret-rotated'; readonly previousExpiresAt: number | null }
-  /** The records were leased. `nextOffset` is the queue's new position. */
-  | { readonly kind: 'taken'; readonly records: readonly LeasedRecord[]; readonly nextOffset: number }
-  /** Nothing was leased, because the queue's position changed after the records were read. */
+  /**
+   * The records were leased. `nextOffset` is the queue's new position, and `lostCount` is the number of offsets that
+   * were found to be deleted before they were processed.
+   */
+  | {
+      readonly kind: 'taken'
+      readonly records: readonly LeasedRecord[]
+      readonly nextOffset: number
+      readonly lostCount: number
+    }
+  /** Nothing was leased, because the queue's position or its limits changed after the records were read. */
   | { readonly kind: 'moved' }
   /**
    * The first `count` receipts were processed, and the rest must be resubmitted. `lost` lists the indexes of receipts

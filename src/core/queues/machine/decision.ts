@@ -1,8 +1,11 @@
 import type { StateMachineDecision } from '../../machine/index.ts'
 import type { QueueCommand, QueueRefusal, QueueReply } from './commands.ts'
-import type { QueueRecord } from './records.ts'
+import type { QueueRecord, QueueTotals } from './records.ts'
 
-export type QueueDecision = StateMachineDecision<QueueRecord, QueueReply, QueueCommand>
+export interface QueueDecision extends StateMachineDecision<QueueRecord, QueueReply, QueueCommand> {
+  /** The amounts to add to the queue's totals. */
+  readonly counts?: Partial<Omit<QueueTotals, 'lostAt'>>
+}
 
 /** Builds a decision that returns an error and changes nothing. */
 export function rejectQueueCommand(refusal: QueueRefusal): QueueDecision {

@@ -46,6 +46,11 @@ export class KeyOrderIndex {
     return line === undefined || (line.leasedCount === 0 && line.offsets.get(partition)?.[0] === offset)
   }
 
+  /** Returns the number of tracked records of a key in a partition. */
+  countIn(keyHash: number, partition: number): number {
+    return this.#lines.get(keyHash)?.offsets.get(partition)?.length ?? 0
+  }
+
   /** Whether a newly read record with this key must wait for other records of the key. */
   isBusy(keyHash: number, partition: number): boolean {
     const line = this.#lines.get(keyHash)

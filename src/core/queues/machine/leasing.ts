@@ -2,30 +2,69 @@
 // replicated before delivery, so that after a failover no other receiver gets the records until it expires. A
 // standalone broker writes the lease slightly later, and often not at all because the acknowledgement arrives first. A
 // crash loses these recent leases, and their records become ready as if they had not been delivered.
+//
+// A key-ordered queue tracks a limited number of records per key. It defers a key with a longer backlog: it passes over
+// the key's further records and stores only the offset from which to read them again.
 
 import { isBugInjected, limits } from '../../base/index.ts'
-import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord } from './commands.ts'
+import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, ResumeKeyCommand } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
-import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
-import type { UnacknowledgedRecord } from './records.ts'
+import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
+import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
 import { DEAD_RECORDS_RETAINED_MAX } from './settings.ts'
 
-export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand): QueueDecision {
+const MOVED: QueueDecision = { records: [], reply: { kind: 'moved' } }
+
+/** Decides a `take` command. `mayDefer` is false if the cluster's feature level does not allow deferred keys. */
+export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand, mayDefer: boolean): QueueDecision {
   const known = queue.partitions.get(take.partition)
   const from = known?.nextOffset ?? 0
-  if (take.next !== null && take.next.from !== from) return { records: [], reply: { kind: 'moved' } }
-  const taking = new LeaseBuilder(queue, take)
+  if (take.next !== null && take.next.from !== from) return MOVED
+  const recordsMax = Math.min(take.recordsMax, queue.leasableCount)
+  if (recordsMax === 0 && take.recordsMax > 0) return MOVED
+  const taking = new LeaseBuilder(queue, { ...take, recordsMax }, mayDefer)
   taking.leaseRedeliveries()
   const capacity = limits.QUEUE_HELD_MAX - (known?.unacknowledgedCount ?? 0)
   const nextOffset = take.next === null ? from : taking.leaseUnread(take.next, capacity)
   const records = taking.draft.records()
+  let lostCount = taking.lostCount
   if (nextOffset !== from) {
-    const { topicId, queue: name, partition } = take
-    records.push({ kind: 'place', topicId, queue: name, partition, nextOffset })
+    records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()]))
+    // A queue that was created without totals has no stored start, so the log may have started later from the outset.
+    const isStartKnown = (known?.nextOffset ?? null) !== null || queue.totals !== null
+    const firstFound = take.next?.offsets[0] ?? nextOffset
+    if (isStartKnown) lostCount += Math.max(0, Math.min(take.logStartOffset, firstFound) - from)
   }
-  // With at-most-once delivery, the acknowledgement must be durable before the records are sent.
-  return { records, reply: { kind: 'taken', records: taking.taken, nextOffset }, isLazy: !take.isDone }
+  return {
+    records,
+    reply: { kind: 'taken', records: taking.taken, nextOffset, lostCount },
+    // With at-most-once delivery, the acknowledgement must be durable before the records are sent.
+    isLazy: !take.isDone,
+    counts: { completed: take.isDone ? taking.taken.length : 0, lost: lostCount },
+  }
+}
+
+/** Makes the next records of a deferred key ready. The key stops being deferred when it reaches the queue's position. */
+export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision {
+  const { partition, keyHash, from, nextOffset, offsets, logStartOffset } = resume
+  const known = queue.partitions.get(partition)
+  const key = known?.deferred.find((one) => one.keyHash === keyHash)
+  if (known === undefined || key?.offset !== from) return MOVED
+  const position = known.nextOffset ?? 0
+  const draft = new UnacknowledgedRecordChangeSet(queue)
+  const state = readyState(keyHash)
+  for (const offset of offsets) draft.set(partition, offset, state)
+  const left = Math.max(0, key.count - offsets.length)
+  const lostCount = Math.min(left, Math.max(0, Math.min(logStartOffset, nextOffset) - from))
+  const deferred = known.deferred.filter((one) => one !== key)
+  if (nextOffset < position) deferred.push({ keyHash, offset: nextOffset, count: left - lostCount })
+  return {
+    records: [...draft.records(), queuePositionRecord(queue.name, partition, position, deferred)],
+    reply: { kind: 'taken', records: [], nextOffset: position, lostCount },
+    isLazy: true,
+    counts: { lost: lostCount },
+  }
 }
 
 const TTL_EXPIRED_REASON = 'the ttl of the record expired'
@@ -45,6 +84,11 @@ function readyState(keyHash: number | undefined): UnacknowledgedRecord {
 class LeaseBuilder {
   readonly draft: UnacknowledgedRecordChangeSet
   readonly taken: LeasedRecord[] = []
+  /** The partition's deferred keys after this decision, by key hash. */
+  readonly deferred = new Map<number, DeferredKey>()
+  /** Number of ready or waiting records that this decision removes because they are below the log start offset. */
+  lostCount = 0
+  readonly #mayDefer: boolean
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
   /**
@@ -53,15 +97,17 @@ class LeaseBuilder {
    */
   readonly #leased: UnacknowledgedRecord[] = []
   /**
-   * The hashes of the keys that have an unacknowledged record after this decision. Later records with these keys must
+   * The number of records that this decision leases or marks as ready, by key hash. Later records with these keys must
    * wait.
    */
-  readonly #keys = new Set<number>()
+  readonly #keys = new Map<number, number>()
   readonly #expired: ReadonlySet<number> | null
   /** How many more expired records may be retained as dead. Limited only if the queue has no dead-letter topic. */
   #expiredMax = Infinity
 
-  constructor(queue: QueueState, take: LeaseRecordsCommand) {
+  constructor(queue: QueueState, take: LeaseRecordsCommand, mayDefer: boolean) {
+    this.#mayDefer = mayDefer
+    for (const key of queue.partitions.get(take.partition)?.deferred ?? []) this.deferred.set(key.keyHash, key)
     this.#expired = take.expired.length === 0 ? null : new Set(take.expired)
     this.draft = new UnacknowledgedRecordChangeSet(queue)
     this.#queue = queue
@@ -71,10 +117,14 @@ class LeaseBuilder {
   }
 
   leaseRedeliveries(): void {
-    const { partition, redeliveries, gone, recordsMax } = this.#take
+    const { partition, redeliveries, gone, recordsMax, logStartOffset } = this.#take
     for (const offset of gone) {
       if (this.draft.isFull) return
-      if (this.draft.get(partition, offset)?.state === 'ready') this.draft.set(partition, offset, null)
+      const unacknowledged = this.draft.get(partition, offset)
+      if (unacknowledged === null || unacknowledged.state === 'leased') continue
+      if (isAwaitingDeadLetterCopy(unacknowledged, this.#queue.record!.settings)) continue
+      this.draft.set(partition, offset, null)
+      if (unacknowledged.state !== 'dead' && offset < logStartOffset) this.lostCount++
     }
     for (const offset of redeliveries) {
       if (this.draft.isFull || this.taken.length >= recordsMax) return
@@ -99,9 +149,11 @@ class LeaseBuilder {
    */
   leaseUnread({ offsets, keyHashes, nextOffset }: NextDeliverableRecords, capacity: number): number {
     const { partition, recordsMax } = this.#take
+    let left = capacity
     for (const [i, offset] of offsets.entries()) {
-      if (this.draft.isFull || i >= capacity) return offset
       const keyHash = keyHashes[i] ?? undefined
+      if (keyHash !== undefined && this.#tryDefer(offset, keyHash)) continue
+      if (this.draft.isFull || left-- <= 0) return offset
       if (this.#expired?.has(offset) === true) {
         this.#expire(offset, readyState(keyHash))
         continue
@@ -116,10 +168,26 @@ class LeaseBuilder {
     return nextOffset
   }
 
+  /** Passes over a record if its key is deferred or has too many tracked records. Returns false otherwise. */
+  #tryDefer(offset: number, keyHash: number): boolean {
+    const key = this.deferred.get(keyHash)
+    if (key === undefined) {
+      if (!this.#mayDefer || this.deferred.size >= limits.QUEUE_DEFERRED_KEYS_MAX) return false
+      const tracked = this.#queue.keyOrder?.countIn(keyHash, this.#take.partition) ?? 0
+      if (tracked + (this.#keys.get(keyHash) ?? 0) < limits.QUEUE_RECORDS_PER_KEY_MAX) return false
+    }
+    this.deferred.set(keyHash, { keyHash, offset: key?.offset ?? offset, count: (key?.count ?? 0) + 1 })
+    return true
+  }
+
+  #countKey(keyHash: number | undefined): void {
+    if (keyHash !== undefined) this.#keys.set(keyHash, (this.#keys.get(keyHash) ?? 0) + 1)
+  }
+
   /** Marks a record as ready without leasing it, so that a later receiver can take it. */
   #markReady(offset: number, keyHash: number | undefined): void {
     this.draft.set(this.#take.partition, offset, readyState(keyHash))
-    if (keyHash !== undefined) this.#keys.add(keyHash)
+    this.#countKey(keyHash)
   }
 
   #expire(offset: number, unacknowledged: UnacknowledgedRecord): void {
@@ -140,7 +208,7 @@ class LeaseBuilder {
     if (isDone || isSkipped) return this.draft.set(partition, offset, null)
     const leased = (this.#leased[attempt] ??= this.#leasedFor(attempt))
     this.draft.set(partition, offset, keyHash === undefined ? leased : { ...leased, keyHash })
-    if (keyHash !== undefined) this.#keys.add(keyHash)
+    this.#countKey(keyHash)
   }
 
   #leasedFor(attempts: number): UnacknowledgedRecord {

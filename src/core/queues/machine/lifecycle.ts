@@ -5,7 +5,7 @@ import type { PutQueueCommand, QueueView, RotatePushSecretCommand } from './comm
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
-import type { QueueSettingsRecord, QueueRecord } from './records.ts'
+import { type QueueSettingsRecord, type QueueRecord, ZERO_QUEUE_TOTALS } from './records.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 
 /** Maximum number of blocks of unacknowledged-record state that one decision deletes. */
@@ -16,6 +16,7 @@ export function decidePutQueue(
   put: PutQueueCommand,
   now: number,
   queueCount: () => number,
+  hasTotals: boolean,
 ): QueueDecision {
   const { topicId, queue: name, settings, starts, deadLetterIfNew: deadLetter } = put
   const { record } = queue
@@ -37,7 +38,7 @@ export function decidePutQueue(
   if (queueCount() >= limits.QUEUES_MAX)
     return rejectQueueCommand({ kind: 'too-many-queues', queuesMax: limits.QUEUES_MAX })
   // An earlier queue with this name is only partly deleted, so finish that first.
-  if (queue.partitions.size > 0) return decideDeleteQueue(queue)
+  if (!queue.hasNoState) return decideDeleteQueue(queue)
   const defaults: QueueSettingsRecord = {
     kind: 'queue',
     topicId,
@@ -50,13 +51,26 @@ export function decidePutQueue(
     return { kind: 'place', topicId, queue: name, partition, nextOffset } as const
   })
   const counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
+  const totals = hasTotals ? ZERO_QUEUE_TOTALS : null
   const view: QueueView = {
     ...queue.name,
     settings: created.settings,
     createdAt: now,
-    places: starts.map((start) => ({ ...start, firstHeld: null, firstLive: null, held: counts })),
+    totals,
+    places: starts.map((start) => ({ ...start, deferredCount: 0, firstHeld: null, firstLive: null, held: counts })),
   }
-  return { records: [created, ...positions], reply: { kind: 'put', isNew: true, isPushNew, view } }
+  const records: QueueRecord[] = [created, ...positions]
+  if (totals !== null) records.push({ kind: 'totals', ...queue.name, totals })
+  return { records, reply: { kind: 'put', isNew: true, isPushNew, view } }
+}
+
+export function decideSetPaused(queue: QueueState, paused: boolean): QueueDecision {
+  const record = queue.record!
+  const settings = { ...record.settings, paused }
+  return {
+    records: paused === record.settings.paused ? [] : [{ ...record, settings }],
+    reply: { kind: 'described', view: { ...queue.view, settings } },
+  }
 }
 
 /** Returns the record with the settings of the command applied. */
@@ -96,6 +110,7 @@ export function decideRotatePushSecret(
 /** Deletes a queue. The settings are removed first, so that a partly deleted queue delivers nothing. */
 export function decideDeleteQueue(queue: QueueState): QueueDecision {
   const records = queuePartitionTombstones(queue, () => true, REMOVED_PER_DECISION)
+  if (queue.totals !== null) records.unshift({ kind: 'totals-removed', ...queue.name })
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })
   return { records, reply: { kind: records.length > REMOVED_PER_DECISION ? 'deleting' : 'deleted' } }
 }

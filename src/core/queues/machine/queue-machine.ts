@@ -5,21 +5,23 @@ import { type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
-import { decidePutQueue, decideDeleteQueue, decideRotatePushSecret, queuePartitionTombstones } from './lifecycle.ts'
+import { decidePutQueue, decideDeleteQueue, decideRotatePushSecret, decideSetPaused, queuePartitionTombstones } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
-import type { QueueRecord } from './records.ts'
+import { queuePositionRecord, type QueueRecord, ZERO_QUEUE_TOTALS } from './records.ts'
 import {
   decideDeadLetterCopied,
   decideSettleDeadRecords,
   decideSettleReceipts,
   decideQueueTimerExpiry,
 } from './settling.ts'
-import { decideLeaseRecords } from './leasing.ts'
+import { decideLeaseRecords, decideResumeKey } from './leasing.ts'
 
 export interface QueueMachineOptions {
   readonly topics: QueueTopicLookup
   /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
+  /** Whether the cluster's feature level allows storing totals and deferred keys. */
+  readonly supportsControls: () => boolean
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
@@ -104,7 +106,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     if (command.kind === 'refresh') return this.#decideRefresh()
     if (command.kind === 'list') return { records: [], reply: { kind: 'listed', views: this.views(command.topicId) } }
     const queue = this.#queues.get(queueKey(command)) ?? new QueueState(command)
-    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, this.#options.queueCount)
+    const { queueCount, supportsControls } = this.#options
+    if (command.kind === 'put-queue') return decidePutQueue(queue, command, now, queueCount, supportsControls())
     if (command.kind === 'delete-queue' && !queue.hasNoState) {
       const uncopied = queue.record === null ? 0 : queue.uncopied
       if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: command.queue, uncopied, count: 0 })
@@ -113,13 +116,17 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
     switch (command.kind) {
       case 'take':
-        return decideLeaseRecords(queue, command)
+        return this.#withTotals(queue, decideLeaseRecords(queue, command, supportsControls()), now)
+      case 'resume-key':
+        return this.#withTotals(queue, decideResumeKey(queue, command), now)
+      case 'set-paused':
+        return decideSetPaused(queue, command.paused)
       case 'settle':
-        return decideSettleReceipts(queue, command)
+        return this.#withTotals(queue, decideSettleReceipts(queue, command), now)
       case 'rotate-push-secret':
         return decideRotatePushSecret(queue.record, command, now)
       case 'time-up':
-        return decideQueueTimerExpiry(queue, command.timer)
+        return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer), now)
       case 'dead-copied':
         return decideDeadLetterCopied(queue, command)
       case 'redrive':
@@ -132,6 +139,20 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       default:
         return unreachable(command)
     }
+  }
+
+  /** Adds a record with the queue's new totals to a decision that changes them. */
+  #withTotals(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
+    const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
+    if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
+    const before = queue.totals ?? ZERO_QUEUE_TOTALS
+    const totals = {
+      completed: before.completed + completed,
+      failed: before.failed + failed,
+      lost: before.lost + lost,
+      lostAt: lost > 0 ? now : before.lostAt,
+    }
+    return { ...decision, records: [...decision.records, { kind: 'totals', ...queue.name, totals }] }
   }
 
   apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
@@ -150,14 +171,24 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'queue':
         queue.record = record
         this.#died.set(queueKey(record), queue.name)
+        this.#woken.add(queueKey(record))
+        return NO_TIMERS
+      case 'totals':
+        queue.totals = record.totals
+        return NO_TIMERS
+      case 'totals-removed':
+        queue.totals = null
         return NO_TIMERS
       case 'queue-removed':
         queue.record = null
         this.#woken.add(queueKey(record))
         return NO_TIMERS
-      case 'place':
-        queue.partition(record.partition).nextOffset = record.nextOffset
+      case 'place': {
+        const partition = queue.partition(record.partition)
+        partition.nextOffset = record.nextOffset
+        partition.deferred = record.deferred ?? []
         return NO_TIMERS
+      }
       case 'place-removed':
         queue.removePosition(record.partition)
         return NO_TIMERS
@@ -177,14 +208,18 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   /**
    * Replaces a block. Wakes receivers if the change may have unblocked the next record of a key or freed capacity in a
-   * full partition.
+   * full partition or under the in-flight limit.
    */
   #putBlock(queue: QueueState, block: Parameters<QueueState['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
     const partition = queue.partition(block.partition)
     const wasFull = partition.isFull
+    const leasedBefore = partition.unacknowledgedCounts.leased
     const changes = queue.putBlock(block)
-    const hasFreedCapacity = wasFull && !partition.isFull
-    if (hasFreedCapacity || (queue.keyOrder !== null && queue.hasReady)) this.#woken.add(queueKey(queue.name))
+    const limitsInFlight = (queue.record?.settings.inFlightMax ?? null) !== null
+    const hasFreedCapacity =
+      (wasFull && !partition.isFull) || (limitsInFlight && partition.unacknowledgedCounts.leased < leasedBefore)
+    const mayUnblockKey = queue.keyOrder !== null && (partition.deferred.length > 0 || queue.hasReady)
+    if (hasFreedCapacity || mayUnblockKey) this.#woken.add(queueKey(queue.name))
     return changes
   }
 
@@ -195,10 +230,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   snapshot(): Iterable<QueueRecord> {
     const records: QueueRecord[] = []
-    for (const { name, record, partitions } of this.#queues.values()) {
+    for (const { name, record, totals, partitions } of this.#queues.values()) {
       if (record !== null) records.push(record)
-      for (const { partition, nextOffset, blocks } of partitions.values()) {
-        if (nextOffset !== null) records.push({ kind: 'place', ...name, partition, nextOffset })
+      if (totals !== null) records.push({ kind: 'totals', ...name, totals })
+      for (const { partition, nextOffset, deferred, blocks } of partitions.values()) {
+        if (nextOffset !== null) records.push(queuePositionRecord(name, partition, nextOffset, deferred))
         for (const { block, runs } of blocks.values()) records.push({ kind: 'block', ...name, partition, block, runs })
       }
     }
@@ -224,6 +260,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       const { topicId } = queue.name
       const isDeleted = queue.record === null || topics.isDeleted(topicId)
       if (isDeleted && queue.record !== null) records.push({ kind: 'queue-removed', ...queue.name })
+      if (isDeleted && queue.totals !== null) records.push({ kind: 'totals-removed', ...queue.name })
       const left = TOMBSTONES_PER_REFRESH_MAX - records.length
       records.push(
         ...queuePartitionTombstones(queue, (partition) => isDeleted || topics.isRemoved(topicId, partition), left),

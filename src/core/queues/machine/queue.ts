@@ -1,13 +1,15 @@
 // The in-memory state of one queue: its settings, its position in each partition, and its unacknowledged records. A
-// record below `nextOffset` without state is acknowledged. Memory use therefore depends on the number of unacknowledged
-// records, not on how old the oldest one is.
+// record below `nextOffset` without state is acknowledged, unless its key is deferred. Memory use therefore depends on
+// the number of unacknowledged records, not on how old the oldest one is.
 
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
 import type { UnacknowledgedState, QueueCommand, QueueId, QueuePartitionPosition, QueueView } from './commands.ts'
 import { KeyOrderIndex } from './key-order-index.ts'
 import {
+  type DeferredKey,
   OFFSETS_PER_QUEUE_BLOCK,
+  type QueueTotals,
   type QueueBlockRecord,
   type UnacknowledgedRecord,
   type UnacknowledgedOffsetRange,
@@ -23,6 +25,8 @@ const NO_RUNS: readonly UnacknowledgedOffsetRange[] = []
 export class QueueState {
   readonly name: QueueId
   record: QueueSettingsRecord | null = null
+  /** Null until the first totals are stored. */
+  totals: QueueTotals | null = null
   readonly partitions = new Map<number, QueuePartition>()
   /** Null until the queue has read a keyed record with key order enabled. */
   keyOrder: KeyOrderIndex | null = null
@@ -34,7 +38,17 @@ export class QueueState {
   }
 
   get hasNoState(): boolean {
-    return this.record === null && this.partitions.size === 0
+    return this.record === null && this.totals === null && this.partitions.size === 0
+  }
+
+  /** Number of additional records that may be leased, given the settings `paused` and `inFlightMax`. */
+  get leasableCount(): number {
+    const { paused, inFlightMax } = this.record!.settings
+    if (paused && !(NARU_INJECT_BUGS && isBugInjected('ignore-pause'))) return 0
+    if (inFlightMax === null || (NARU_INJECT_BUGS && isBugInjected('ignore-in-flight-limit'))) return Infinity
+    let leased = 0
+    for (const { unacknowledgedCounts } of this.partitions.values()) leased += unacknowledgedCounts.leased
+    return Math.max(0, inFlightMax - leased)
   }
 
   partition(partition: number): QueuePartition {
@@ -46,6 +60,7 @@ export class QueueState {
   removePosition(number: number): void {
     const partition = this.partition(number)
     partition.nextOffset = null
+    partition.deferred = []
     if (partition.hasNoState) this.partitions.delete(number)
   }
 
@@ -159,7 +174,7 @@ export class QueueState {
     const { settings, createdAt } = this.record!
     const positions = [...this.partitions.values()].map((partition) => partition.view)
     positions.sort((a, b) => a.partition - b.partition)
-    return { ...this.name, settings, createdAt, places: positions }
+    return { ...this.name, settings, createdAt, totals: this.totals, places: positions }
   }
 }
 
@@ -212,6 +227,8 @@ export class QueuePartition {
   readonly partition: number
   /** The first unread offset, or null if the queue has read nothing and starts at the first record. */
   nextOffset: number | null = null
+  /** The keys that have undelivered records below `nextOffset` without state. */
+  deferred: readonly DeferredKey[] = []
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   readonly unacknowledgedCounts: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
 
@@ -277,7 +294,13 @@ export class QueuePartition {
       firstHeld = Math.min(firstHeld, runs[0].offset)
       if (runs[0].offset < firstLive) firstLive = Math.min(firstLive, firstLiveIn(runs))
     }
-    const positions = { firstHeld: finite(firstHeld), firstLive: finite(firstLive) }
+    let deferredCount = 0
+    for (const { offset, count } of this.deferred) {
+      firstHeld = Math.min(firstHeld, offset)
+      firstLive = Math.min(firstLive, offset)
+      deferredCount += count
+    }
+    const positions = { deferredCount, firstHeld: finite(firstHeld), firstLive: finite(firstLive) }
     return { partition, nextOffset: nextOffset ?? 0, ...positions, held: { ...unacknowledgedCounts } }
   }
 

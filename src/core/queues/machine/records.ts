@@ -2,7 +2,8 @@
 // independent of the order of other keys, so the topic can be compacted.
 //
 //   queue/<topic id>/<queue>                     the settings, and the credentials for push requests
-//   place/<topic id>/<queue>/<partition>         the queue's position in the partition
+//   totals/<topic id>/<queue>                    the numbers of completed, failed and lost records
+//   place/<topic id>/<queue>/<partition>         the queue's position and deferred keys in the partition
 //   block/<topic id>/<queue>/<partition>/<n>     the unacknowledged records among the 64 offsets from n × 64
 //
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
@@ -14,7 +15,7 @@ import type { QueueId } from './commands.ts'
 import { PUSH_FORMATS, type PushCredentials } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
 
-const { isBoolean, isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
+const { isBoolean, isCount, isNumber, isString, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
 export const OFFSETS_PER_QUEUE_BLOCK = 64
@@ -24,7 +25,8 @@ const UNACKNOWLEDGED_SCHEMA = {
   /** Number of counted delivery attempts, including the current one. */
   attempts: isCount,
   /**
-   * The lease of the current delivery. A dead record keeps a lease name until it is copied to the dead-letter topic.
+   * The lease of the current delivery. A record whose lease expired keeps the name until its next delivery, so that a
+   * late acknowledgement is accepted. A dead record keeps a lease name until it is copied to the dead-letter topic.
    */
   lease: nullable(isString),
   /** The timer that ends the lease or the backoff, `timerMs` after it was started. */
@@ -69,6 +71,9 @@ const QUEUE_SCHEMA = {
     deleteDone: optional(isBoolean),
     deadLetter: nullable(isString),
     deadLetterExpired: optional(isBoolean),
+    paused: optional(isBoolean),
+    ratePerS: optional(isNumber),
+    inFlightMax: optional(isCount),
     push: optional(strictObject(PUSH_SCHEMA)),
   }),
   createdAt: isCount,
@@ -83,7 +88,34 @@ export interface QueueSettingsRecord extends QueueId {
   readonly pushCredentials?: PushCredentials
 }
 
-const POSITION_SCHEMA = { nextOffset: isCount }
+const TOTALS_SCHEMA = {
+  /** Number of acknowledged records. */
+  completed: isCount,
+  /** Number of failed deliveries. */
+  failed: isCount,
+  /** Number of offsets that were deleted from the topic before the queue processed them. */
+  lost: isCount,
+  /** The time at which `lost` last increased. */
+  lostAt: nullable(isCount),
+}
+
+/** The running totals of a queue. */
+export type QueueTotals = Infer<typeof TOTALS_SCHEMA>
+
+export const ZERO_QUEUE_TOTALS: QueueTotals = { completed: 0, failed: 0, lost: 0, lostAt: null }
+
+const DEFERRED_KEY_SCHEMA = {
+  keyHash: isCount,
+  /** The key's records from this offset up to the queue's position are undelivered, although they have no state. */
+  offset: isCount,
+  /** Number of those records at the time they were passed over. */
+  count: isCount,
+}
+
+/** A key with a long backlog, whose records the queue passed over and reads again when their turn comes. */
+export type DeferredKey = Infer<typeof DEFERRED_KEY_SCHEMA>
+
+const POSITION_SCHEMA = { nextOffset: isCount, deferred: optional(listOf(strictObject(DEFERRED_KEY_SCHEMA))) }
 
 export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHEMA> {
   readonly kind: 'place'
@@ -105,9 +137,21 @@ export type QueueRecord =
   | QueueSettingsRecord
   | QueuePositionRecord
   | QueueBlockRecord
+  | (QueueId & { readonly kind: 'totals'; readonly totals: QueueTotals })
   | (QueueId & { readonly kind: 'queue-removed' })
+  | (QueueId & { readonly kind: 'totals-removed' })
   | (QueueId & { readonly kind: 'place-removed'; readonly partition: number })
   | (QueueId & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
+
+/** Builds a position record. It has no `deferred` field if the list is empty, so that earlier versions can read it. */
+export function queuePositionRecord(
+  { topicId, queue }: QueueId,
+  partition: number,
+  nextOffset: number,
+  deferred: readonly DeferredKey[],
+): QueuePositionRecord {
+  return { kind: 'place', topicId, queue, partition, nextOffset, ...(deferred.length === 0 ? null : { deferred }) }
+}
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
@@ -137,6 +181,10 @@ export const queueRecordCodec = {
         throw new UnreadableRecordError('the push settings and their credentials are not stored together')
       return { kind, topicId, queue, settings: complete, createdAt, ...(pushCredentials && { pushCredentials }) }
     }
+    if (kind === 'totals' && numbers.length === 0) {
+      if (value === null) return { kind: 'totals-removed', topicId, queue }
+      return { kind, topicId, queue, totals: parseStoredJson(kind, value, TOTALS_SCHEMA) }
+    }
     if (kind === 'place' && numbers.length === 1) {
       if (value === null) return { kind: 'place-removed', topicId, queue, partition }
       return { kind, topicId, queue, partition, ...parseStoredJson(kind, value, POSITION_SCHEMA) }
@@ -157,6 +205,9 @@ function keyOf(record: QueueRecord): string {
     case 'queue':
     case 'queue-removed':
       return `queue/${name}`
+    case 'totals':
+    case 'totals-removed':
+      return `totals/${name}`
     case 'place':
     case 'place-removed':
       return `place/${name}/${record.partition}`
@@ -169,31 +220,38 @@ function keyOf(record: QueueRecord): string {
 function valueOf(record: QueueRecord): Uint8Array | null {
   switch (record.kind) {
     case 'queue-removed':
+    case 'totals-removed':
     case 'place-removed':
     case 'block-removed':
       return null
+    case 'totals':
+      return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
       const { settings, createdAt, pushCredentials } = record
       return encoder.encode(JSON.stringify({ settings: storedSettings(settings), createdAt, pushCredentials }))
     }
     case 'place':
-      return encoder.encode(JSON.stringify({ nextOffset: record.nextOffset }))
+      return encoder.encode(JSON.stringify({ nextOffset: record.nextOffset, deferred: record.deferred }))
     case 'block':
       return encoder.encode(JSON.stringify({ runs: record.runs }))
   }
 }
 
-const OPTIONAL_SETTING_DEFAULTS = { order: 'none', deleteDone: false, deadLetterExpired: false, push: null } as const
+const OPTIONAL_SETTING_DEFAULTS = { order: 'none', deleteDone: false, deadLetterExpired: false, paused: false, ratePerS: null, inFlightMax: null, push: null } as const
 
 /**
  * Omits newer settings that have their default values, so that brokers at an earlier feature level can read the record.
  */
-function storedSettings({ order, deleteDone, deadLetterExpired, push, ...settings }: QueueSettings): object {
+function storedSettings(all: QueueSettings): object {
+  const { order, deleteDone, deadLetterExpired, paused, ratePerS, inFlightMax, push, ...settings } = all
   return {
     ...settings,
     ...(order === 'none' ? null : { order }),
     ...(deleteDone ? { deleteDone } : null),
     ...(deadLetterExpired ? { deadLetterExpired } : null),
+    ...(paused ? { paused } : null),
+    ...(ratePerS === null ? null : { ratePerS }),
+    ...(inFlightMax === null ? null : { inFlightMax }),
     ...(push === null ? null : { push }),
   }
 }

@@ -30,6 +30,12 @@ export interface QueueSettings {
   readonly deadLetter: string | null
   /** Whether a record whose TTL expires before it is acknowledged becomes dead. Otherwise it is skipped. */
   readonly deadLetterExpired: boolean
+  /** Whether delivery is stopped. Leased records can still be settled. */
+  readonly paused: boolean
+  /** Maximum number of deliveries per second across all receivers, or null for no limit. */
+  readonly ratePerS: number | null
+  /** Maximum number of leased records across all receivers, or null for no limit. */
+  readonly inFlightMax: number | null
   /** The endpoint to which the broker sends the records, or null if the queue does not push. */
   readonly push: PushSettings | null
 }
@@ -43,6 +49,9 @@ export const DEFAULT_QUEUE_SETTINGS: QueueSettings = {
   deleteDone: false,
   deadLetter: null,
   deadLetterExpired: false,
+  paused: false,
+  ratePerS: null,
+  inFlightMax: null,
   push: null,
 }
 

@@ -1,5 +1,6 @@
 // Decides the outcome of delivered records: acknowledged, retried, dead, released or extended. A receipt is valid while
-// its record is held by the lease that it names. Both a `nack` and an expired lease count as a failed attempt.
+// its record is held by the lease that it names. Both a `nack` and an expired lease count as a failed attempt. After
+// its lease has expired, a receipt can still acknowledge the record until the record is redelivered or dead.
 
 import { isBugInjected } from '../../base/index.ts'
 import type {
@@ -10,13 +11,12 @@ import type {
   QueueSettlement,
 } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
+import { LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, DEAD_RECORDS_RETAINED_MAX, type QueueSettings } from './settings.ts'
-
-const LEASE_EXPIRED = 'the lease expired'
 
 export function decideSettleReceipts(
   queue: QueueState,
@@ -25,18 +25,23 @@ export function decideSettleReceipts(
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const lost: number[] = []
+  let settled = 0
   let count = 0
   for (; count < receipts.length && !draft.isFull; count++) {
     const { partition, offset, lease } = receipts[count]
     const unacknowledged = draft.get(partition, offset)
     const isTaken = NARU_INJECT_BUGS && isBugInjected('ack-lapsed-lease') && settlement.kind === 'ack'
-    if (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken)) {
+    const isLateAck = settlement.kind === 'ack' && unacknowledged?.lease === lease && unacknowledged.state !== 'dead'
+    if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
+      settled++
       draft.set(partition, offset, applySettlement(unacknowledged, settlement, settings, timer))
     } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
     }
   }
-  return { records: draft.records(), reply: { kind: 'settled', count, lost }, isLazy: settlement.kind === 'extend' }
+  const { kind } = settlement
+  const counts = { completed: kind === 'ack' ? settled : 0, failed: kind === 'nack' ? settled : 0 }
+  return { records: draft.records(), reply: { kind: 'settled', count, lost }, isLazy: kind === 'extend', counts }
 }
 
 /**
@@ -58,7 +63,8 @@ function applySettlement(
     case 'ack':
       return null
     case 'nack': {
-      const { delayMs, isDead, reason } = settlement
+      const { delayMs, isDead } = settlement
+      const reason = truncateReason(settlement.reason)
       return isDead
         ? markDeadInGroup(unacknowledged, reason, timer)
         : failDelivery(unacknowledged, settings, { delayMs, reason, timer, death: timer })
@@ -116,19 +122,22 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueD
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const reply = { kind: 'time-taken' } as const
+  const counts = { failed: 0 }
   for (const { partition, block, runs } of queue.timers.get(timer) ?? []) {
-    if (draft.isFull) return { records: draft.records(), reply, timers: [queue.refireTimer(timer)] }
+    if (draft.isFull) return { records: draft.records(), reply, counts, timers: [queue.refireTimer(timer)] }
     // Include the block number in the name of the group of dead records. This keeps the name unique if a later decision
     // handles the remaining blocks of this timer.
-    const failure = { delayMs: null, reason: LEASE_EXPIRED, timer, death: `${timer}.${block}` }
+    const failure = { delayMs: null, reason: LEASE_EXPIRED_REASON, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
-      const unacknowledged =
-        run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
+      if (run.state === 'leased') counts.failed += run.count
+      const next = run.state === 'leased' ? failDelivery(run, settings, failure) : ready(run, run.attempts, run.reason)
+      // Keep the name of an expired lease, so that a late acknowledgement is recognized.
+      const unacknowledged = next.state === 'dead' ? next : { ...next, lease: run.lease }
       for (let i = 0; i < run.count; i++) draft.set(partition, run.offset + i, unacknowledged)
     }
   }
-  return { records: draft.records(), reply }
+  return { records: draft.records(), reply, counts }
 }
 
 export function decideDeadLetterCopied(
@@ -155,7 +164,7 @@ export function decideDeadLetterCopied(
  */
 export function decideSettleDeadRecords(
   queue: QueueState,
-  { kind, limit, from, until, gone }: SettleDeadRecordsCommand,
+  { kind, limit, from, until, only, gone }: SettleDeadRecordsCommand,
 ): QueueDecision {
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const { settings } = queue.record!
@@ -181,6 +190,7 @@ export function decideSettleDeadRecords(
     const isMissing = (offset: number): boolean => gone.get(partition)?.has(offset) === true
     const isWanted = (offset: number, unacknowledged: UnacknowledgedRecord): boolean => {
       if (offset < first || offset >= end || isMissing(offset)) return false
+      if (only !== undefined && only.get(partition)?.has(offset) !== true) return false
       if (!isAwaitingDeadLetterCopy(unacknowledged, settings)) return true
       uncopied++
       return false

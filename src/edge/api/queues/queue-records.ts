@@ -1,7 +1,7 @@
 // Routes that return queue records. POST …/receive leases records to a receiver until it acknowledges them or the lease
 // expires. GET …/records lists the records that were delivered but not acknowledged.
 
-import { limits } from '../../../core/base/index.ts'
+import { limits, schema } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
@@ -22,7 +22,7 @@ import {
 } from '../../http/index.ts'
 
 const RECEIVE_PARAMETERS = ['limit', 'wait', 'lease', 'maxBytes', 'ack']
-const PEEK_PARAMETERS = ['state', 'limit', 'maxBytes']
+const PEEK_PARAMETERS = ['state', 'partition', 'offset', 'limit', 'maxBytes']
 const PEEK_RECORDS_DEFAULT = 100
 const encoder = new TextEncoder()
 const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
@@ -116,7 +116,7 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
 function deliveryResponse(
   path: DataPathDeps,
   topic: string,
-  { parts, full, ready, waiting }: QueueDelivery,
+  { parts, full, ready, waiting, isAlone }: QueueDelivery,
   receiveCall: ReceiveCall,
   share: ResponseMemoryReservation,
   caller: AuthenticatedCaller,
@@ -128,7 +128,7 @@ function deliveryResponse(
   path.broker.throughput.recordFetch('queue', topic, count, out.length)
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
-  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}}`)
+  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${isAlone ? ',"alone":true' : ''}}`)
   return share.json()
 }
 
@@ -142,6 +142,10 @@ export async function peekQueue(
   if (query instanceof Problem) return problemResponse(query)
   const state = query.oneOf('state', UNACKNOWLEDGED_STATES, 'dead')
   if (state instanceof Problem) return problemResponse(state)
+  const partition = query.integer('partition', -1, 0, schema.PARTITION_NUMBER_MAX)
+  if (partition instanceof Problem) return problemResponse(partition)
+  const firstOffset = query.integer('offset', 0, 0, Number.MAX_SAFE_INTEGER)
+  if (firstOffset instanceof Problem) return problemResponse(firstOffset)
   const recordsMax = query.integer('limit', PEEK_RECORDS_DEFAULT, 1, limits.QUEUE_RECORDS_MAX)
   if (recordsMax instanceof Problem) return problemResponse(recordsMax)
   const bytesMax = query.size('maxBytes', limits.FETCH_BYTES_DEFAULT, limits.FETCH_BYTES_MAX)
@@ -149,7 +153,7 @@ export async function peekQueue(
   const share = path.responseMemory.reserve(call)
   try {
     if (!share.admits(Math.min(bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemResponse(share.refusal())
-    const seen = await path.broker.queues.peek({ topic, queue, state, recordsMax, bytesMax })
+    const seen = await path.broker.queues.peek({ topic, queue, state, partition: partition < 0 ? undefined : partition, firstOffset, recordsMax, bytesMax })
     if ('kind' in seen) return queueErrorResponse(seen, topic)
     const out = share.buffer()
     out.append(RECORDS_JSON_PREFIX)

@@ -1,7 +1,7 @@
 // Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
-import type { AppendTimeRange, QueueServiceRefusal, QueueSettlement } from '../../../core/queues/index.ts'
+import type { DeadRecordSelection, QueueServiceRefusal, QueueSettlement } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   Problem,
@@ -11,7 +11,10 @@ import {
   type ProblemCode,
 } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
+import { createTopicOfQueue } from './topic-creation.ts'
+import { queueListOperation } from './queue-list.ts'
 import {
+  DiscardRequestSchema,
   QueueAckRequestSchema,
   QueueDeletedSchema,
   ExtendLeaseRequestSchema,
@@ -62,6 +65,7 @@ const SETTLE_PROBLEMS: readonly ProblemCode[] = ['malformed', 'invalid', 'lease-
 const settleResponses = { 200: { about: 'The number of records affected.', shape: QueueSettlementResponseSchema } }
 
 export const queueOperations: readonly ControlOperation[] = [
+  queueListOperation,
   {
     id: 'listQueues',
     method: 'GET',
@@ -106,6 +110,7 @@ export const queueOperations: readonly ControlOperation[] = [
       'queue-differs',
       'limit-reached',
       'unsupported',
+      'no-leader',
     ],
     run: putQueue,
   },
@@ -120,6 +125,30 @@ export const queueOperations: readonly ControlOperation[] = [
     responses: { 200: { about: 'The queue was deleted.', shape: QueueDeletedSchema } },
     problems: DEAD_RECORD_PROBLEMS,
     run: deleteQueue,
+  },
+  {
+    id: 'pauseQueue',
+    method: 'POST',
+    path: `${QUEUE_PATH}/pause`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Pause a queue',
+    responses: { 200: { about: 'The paused queue.', shape: QueueSchema } },
+    problems: [...QUEUE_WRITE_PROBLEMS, 'unsupported'],
+    run: (path, call) => setPaused(path, call, true),
+  },
+  {
+    id: 'resumeQueue',
+    method: 'POST',
+    path: `${QUEUE_PATH}/resume`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Resume a paused queue',
+    responses: { 200: { about: 'The resumed queue.', shape: QueueSchema } },
+    problems: QUEUE_WRITE_PROBLEMS,
+    run: (path, call) => setPaused(path, call, false),
   },
   {
     id: 'ackRecords',
@@ -207,6 +236,19 @@ export const queueOperations: readonly ControlOperation[] = [
     run: redrive,
   },
   {
+    id: 'discardRecords',
+    method: 'POST',
+    path: `${QUEUE_PATH}/discard`,
+    leader: 'queue',
+    needs: ALTER_PERMISSIONS,
+    tag: 'queues',
+    summary: 'Discard chosen dead records',
+    body: { shape: DiscardRequestSchema, isOptional: false },
+    responses: settleResponses,
+    problems: ['malformed', 'invalid', ...DEAD_RECORD_PROBLEMS],
+    run: discardRecords,
+  },
+  {
     id: 'discardDead',
     method: 'DELETE',
     path: `${QUEUE_PATH}/dead`,
@@ -256,8 +298,19 @@ async function getQueue({ broker }: ControlPathDeps, { address, caller }: Contro
   return jsonResponse(queueView(described, topic, topicVisibilityFor(caller)))
 }
 
-async function putQueue(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+async function setPaused(
+  { broker }: ControlPathDeps,
+  { address, caller }: ControlRequestContext,
+  paused: boolean,
+): Promise<Response> {
+  const described = await broker.queues.setPaused(address, paused)
+  if ('kind' in described) return queueErrorResponse(described, address.topic)
+  return jsonResponse(queueView(described, address.topic, topicVisibilityFor(caller)))
+}
+
+async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { broker } = path
+  const { address, caller, body } = call
   const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { from: text = 'earliest', ...settings } = given
@@ -279,13 +332,26 @@ async function putQueue(path: ControlPathDeps, { address, caller, body }: Contro
   const unfit = await validateDeadLetterTopic(path, caller, own)
   if (settings.deadLetter === undefined && unfit?.code === 'invalid' && isValidResourceName(queue)) {
     const known = await broker.queues.describe(address)
-    if ('kind' in known && known.kind === 'unknown-queue') return problemResponse(unfit)
+    const isNew = broker.image.topicNamed(topic) === null || ('kind' in known && known.kind === 'unknown-queue')
+    if (isNew) return problemResponse(unfit)
   }
+  const handled = await createTopicOfQueue(path, call)
+  if (handled !== null) return handled
   const deadLetterIfNew = unfit === null ? own : null
   const put = await broker.queues.put({ topic, queue, settings: omitUndefined(settings), deadLetterIfNew, from })
-  return 'queue' in put && 'isNew' in put
-    ? jsonResponse(queueView(put.queue, topic, topicVisibilityFor(caller)), put.isNew ? 201 : 200)
-    : queueErrorResponse(put, topic)
+  if ('kind' in put) return queueErrorResponse(put, topic)
+  const view = queueView(put.queue, topic, topicVisibilityFor(caller))
+  if (put.isNew && settings.deadLetter === undefined && unfit !== null) view.warnings = [missingDeadLetterWarning(caller, own)]
+  return jsonResponse(view, put.isNew ? 201 : 200)
+}
+
+/** Explains that a new queue has no dead-letter topic because the caller lacks a permission on the default one. */
+function missingDeadLetterWarning(caller: AuthenticatedCaller, topic: string): string {
+  const action = caller.mayOnTopic('write', topic) ? 'create' : 'write'
+  return (
+    `The queue has no dead-letter topic, because you do not have the \`${action}\` permission for topic "${topic}". ` +
+    'Dead records stay in the queue and are not copied. Grant the permission, then set "deadLetter" on the queue.'
+  )
 }
 
 /** Returns an error if the topic `name` cannot be used as a dead-letter topic, otherwise null. */
@@ -357,7 +423,12 @@ function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext
   })
   if (from instanceof Problem) return problemResponse(from)
   if (until instanceof Problem) return problemResponse(until)
-  return settleDead(path, address, 'redrive', given.limit ?? Infinity, omitUndefined({ from, until }))
+  return settleDead(path, address, 'redrive', given.limit ?? Infinity, omitUndefined({ from, until, records: given.records }))
+}
+
+function discardRecords(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {
+  const given = parseJsonWithSchema(DiscardRequestSchema, body)
+  return given instanceof Problem ? problemResponse(given) : settleDead(path, address, 'discard-dead', Infinity, given)
 }
 
 async function settleDead(
@@ -365,7 +436,7 @@ async function settleDead(
   address: ControlRequestContext['address'],
   kind: 'redrive' | 'discard-dead',
   limit: number,
-  range: AppendTimeRange = {},
+  range: DeadRecordSelection = {},
 ): Promise<Response> {
   const done = await broker.queues.settleDead(address, kind, limit, range)
   return 'kind' in done ? queueErrorResponse(done, address.topic) : jsonResponse({ count: done.count })

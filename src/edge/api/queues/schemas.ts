@@ -26,6 +26,9 @@ export const ReceiptSchema = z
 const Delay = z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX)
 const Lease = z.int().min(limits.QUEUE_LEASE_MS_MIN).max(limits.QUEUE_LEASE_MS_MAX)
 
+/** The lowest `ratePerS`, which is less than one delivery per day. */
+const RATE_PER_S_MIN = 0.00001
+
 export const UNACKNOWLEDGED_STATES = [
   'ready',
   'leased',
@@ -88,6 +91,23 @@ const settings = {
       'If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the ' +
         'default), the queue skips the expired record.',
     ),
+  ratePerS: z
+    .number()
+    .min(RATE_PER_S_MIN)
+    .max(limits.QUEUE_RATE_PER_S_MAX)
+    .nullable()
+    .optional()
+    .describe(
+      'Maximum number of deliveries per second across all receivers, including redeliveries. 0.5 allows one ' +
+        'delivery every two seconds. Null (the default) means no limit.',
+    ),
+  inFlightMax: z
+    .int()
+    .min(1)
+    .max(limits.QUEUE_IN_FLIGHT_MAX)
+    .nullable()
+    .optional()
+    .describe('Maximum number of leased records across all receivers. Null (the default) means no limit.'),
 }
 
 export const QueuePutRequestSchema = z.strictObject({ from: z.string().optional(), ...settings })
@@ -120,16 +140,32 @@ export const QueueNackRequestSchema = z
     dead: z.boolean().optional().describe('If true, mark the records as dead immediately instead of retrying them.'),
     reason: z
       .string()
-      .max(limits.QUEUE_REASON_CHARS_MAX)
       .optional()
-      .describe('Reason for the failure. It is shown when the record is inspected.'),
+      .describe(
+        'Reason for the failure. It is shown when the record is inspected, truncated to ' +
+          `${limits.QUEUE_REASON_CHARS_MAX} characters.`,
+      ),
   })
   .openapi('QueueNack')
 export const ExtendLeaseRequestSchema = z
   .strictObject({ receipts, leaseMs: Lease.describe('New lease duration in milliseconds, counted from now.') })
   .openapi('QueueExtend')
 
+const recordLocations = z
+  .array(z.strictObject({ partition: PartitionNumberSchema, offset: Offset.describe('Offset of the record.') }))
+  .min(1)
+  .max(limits.QUEUE_RECORDS_MAX)
+
+export const DiscardRequestSchema = z
+  .strictObject({
+    records: recordLocations.describe('The dead records to discard. Records that are not dead are ignored.'),
+  })
+  .openapi('QueueDiscard')
+
 const redrive = {
+  records: recordLocations
+    .optional()
+    .describe('Requeue only these dead records. Records that are not dead are ignored.'),
   limit: z
     .int()
     .min(1)
@@ -191,9 +227,15 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
 
 const counts = {
   backlog: Count.nullable().describe(
-    'Number of records that have not been delivered yet, estimated from the distance to the end of each ' +
-      'partition. Null if a partition leader is unavailable.',
+    'Number of records that the queue has yet to deliver for the first time. Null if a partition leader is ' +
+      'unavailable.',
   ),
+  isEstimate: z
+    .boolean()
+    .describe(
+      'True if `backlog` is an upper bound, because the backlog is too long to count. It then includes offsets ' +
+        'without a deliverable record, such as transaction markers, expired records and records with other tags.',
+    ),
   ready: Count.describe('Number of records that are ready for redelivery.'),
   leased: Count.describe('Number of records that are leased to receivers.'),
   waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
@@ -228,6 +270,9 @@ export const QueueSchema = z
     deadLetterExpired: z
       .boolean()
       .describe('True if records whose TTL expires are dead-lettered instead of being skipped.'),
+    paused: z.boolean().describe('True if the queue is paused and delivers no records.'),
+    ratePerS: z.number().nullable().describe('Maximum number of deliveries per second, or null for no limit.'),
+    inFlightMax: z.int().nullable().describe('Maximum number of leased records, or null for no limit.'),
     deadLetter: TopicNameSchema.nullable()
       .optional()
       .describe(
@@ -242,13 +287,23 @@ export const QueueSchema = z
           'is none.',
       ),
     ...counts,
+    completed: Count.describe('Total number of records that receivers have acknowledged.'),
+    failed: Count.describe('Total number of failed deliveries, by `nack` or lease expiry. Each attempt counts.'),
+    lost: Count.describe(
+      'Total number of records that retention or a trim deleted before the queue processed them. Deleted records ' +
+        'are counted by offset, so the number can include records that the queue would have skipped.',
+    ),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('Defaults that could not be applied. Present only in the response that creates the queue.'),
     partitions: z
       .array(
         z.object({
           partition: PartitionNumberSchema,
-          nextOffset: Offset.describe('Offset of the first record that has not been delivered yet.'),
+          nextOffset: Offset.describe('Offset of the first record that the queue has not read yet.'),
           firstHeld: Offset.nullable().describe(
-            'Lowest offset that has been delivered but not acknowledged. Null if there is none.',
+            'Lowest offset that the queue has read but that is not acknowledged. Null if there is none.',
           ),
           isFull: z
             .boolean()
@@ -266,6 +321,12 @@ export const QueueSchema = z
 export const QueueListSchema = z
   .object({ queues: z.array(QueueSchema).describe('The queues of the topic, ordered by name.') })
   .openapi('QueueList')
+export const QueuePageSchema = z
+  .object({
+    queues: z.array(QueueSchema).describe('The queues on this page, ordered by `<topic>/<queue>`.'),
+    after: z.string().nullable().describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
+  })
+  .openapi('QueuePage')
 export type QueueView = z.output<typeof QueueSchema>
 
 export const ReceivedRecordSchema = FetchedRecordSchema.extend({
@@ -290,6 +351,13 @@ export const QueueReceiveResponseSchema = z
         'every offset that the queue has not read yet, even if the offset has no record to deliver.',
     ),
     waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
+    alone: z
+      .literal(true)
+      .optional()
+      .describe(
+        'Present if the response has one record whose last attempt ended without a response. The record may have ' +
+          'crashed its receiver, so process no other record at the same time.',
+      ),
     full: z
       .array(PartitionNumberSchema)
       .optional()
@@ -339,10 +407,10 @@ export function queueView(
   const { queue, settings: given, places } = described
   const createdAt = new Date(described.createdAt).toISOString()
   const oldestAt = described.oldestAt === null ? null : new Date(described.oldestAt).toISOString()
-  const partitions = places.map(({ partition, nextOffset, firstHeld, backlog, held }) => {
+  const partitions = places.map(({ partition, nextOffset, firstHeld, backlog, isEstimate, held }) => {
     const { ready, leased, waiting, dead } = held
     const isFull = ready + leased + waiting + dead >= limits.QUEUE_HELD_MAX
-    return { partition, nextOffset, firstHeld, isFull, backlog, ready, leased, waiting, dead }
+    return { partition, nextOffset, firstHeld, isFull, backlog, isEstimate, ready, leased, waiting, dead }
   })
   const sums = { backlog: 0 as number | null, ready: 0, leased: 0, waiting: 0, dead: 0 }
   for (const { backlog, ready, leased, waiting, dead } of partitions) {
@@ -355,5 +423,7 @@ export function queueView(
   const { tags, backoffMs, deadLetter, push: _push, ...rest } = given
   const isVisible = deadLetter === null || isTopicVisible(deadLetter)
   const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isVisible && { deadLetter }) }
-  return { topic, queue, ...about, createdAt, oldestAt, ...sums, partitions }
+  const isEstimate = partitions.some((partition) => partition.isEstimate)
+  const { completed = 0, failed = 0, lost = 0 } = described.totals ?? {}
+  return { topic, queue, ...about, createdAt, oldestAt, ...sums, isEstimate, completed, failed, lost, partitions }
 }

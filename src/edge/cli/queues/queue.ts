@@ -1,14 +1,15 @@
-// `naru queue`: creates, lists, describes and deletes the queues of a topic, receives records manually and redrives
-// dead records.
+// `naru queue`: creates, lists, describes, pauses and deletes queues, receives records manually, and redrives or
+// discards dead records.
 
-import { type Command, Option } from 'commander'
-import type { HeldRecords, QueueList, Settled } from '../../../../openapi/client/types.gen.ts'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import type { QueueView } from '../../api/queues/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { remoteSubcommands } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
+import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 
 interface QueueCommandOptions {
@@ -27,11 +28,21 @@ interface CreateOptions extends QueueCommandOptions {
   /** The dead-letter topic, or false if dead records are not copied to any topic. */
   deadLetter?: string | false
   deadLetterExpired?: boolean
+  /** The limit, or false to remove it. */
+  ratePerS?: number | false
+  /** The limit, or false to remove it. */
+  inFlightMax?: number | false
+}
+
+interface RecordLocation {
+  partition: number
+  offset: number
 }
 
 interface RedriveOptions extends QueueCommandOptions {
   from?: string
   until?: string
+  record?: RecordLocation[]
   limit?: number
 }
 
@@ -50,7 +61,7 @@ export const queuePath = (topic: string, queue: string): string =>
   `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
 
 export function addQueueCommand(program: Command): void {
-  const group = program.command('queue').description('create, list, describe, receive from, redrive and delete queues')
+  const group = program.command('queue').description('create, list, describe, pause, receive from, redrive and delete queues')
   const sub = remoteSubcommands(group)
 
   sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
@@ -90,17 +101,25 @@ export function addQueueCommand(program: Command): void {
       '--dead-letter-expired',
       'dead-letter records whose TTL expires before they are acknowledged, instead of skipping them',
     )
+    .option('--rate-per-s <number>', 'maximum deliveries per second across all workers, such as 10 or 0.5', parseRate)
+    .option('--no-rate-per-s', 'remove the rate limit')
+    .option('--in-flight-max <number>', 'maximum number of leased records across all workers', parseNonNegativeIntegerOption)
+    .option('--no-in-flight-max', 'remove the in-flight limit')
     .addHelpText(
       'after',
-      '\nExample:\n  naru topic create mail\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000',
+      '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000',
     )
     .action(create)
 
-  sub('list <topic>', 'list the queues of a topic').action(async (topic: string, options: QueueCommandOptions) => {
-    const path = `/v1/topics/${encodeURIComponent(topic)}/queues`
-    const { queues } = await new ApiClient(options).call<QueueList>('GET', path)
-    return options.json === true ? printJson(queues) : printQueues(queues)
-  })
+  sub('list [topic]', 'list the queues of a topic, or of all topics').action(list)
+
+  sub('pause <topic> <queue>', 'stop delivering records; leased records can still be acknowledged').action(
+    (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'pause', options),
+  )
+
+  sub('resume <topic> <queue>', 'restart the delivery of a paused queue').action(
+    (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'resume', options),
+  )
 
   sub('describe <topic> <queue>', 'show the settings of a queue and its record counts by state').action(
     async (topic: string, queue: string, options: QueueCommandOptions) =>
@@ -149,11 +168,20 @@ export function addQueueCommand(program: Command): void {
       'maximum number of dead-lettered records to return to the queue',
       parseNonNegativeIntegerOption,
     )
+    .option('--record <partition:offset>', 'requeue only this dead record; can be repeated', addRecordLocation)
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
-      const { from, until, limit } = options
+      const { from, until, limit, record: records } = options
       const path = `${queuePath(topic, queue)}/redrive`
-      const done = await new ApiClient(options).call<Settled>('POST', path, { from, until, limit })
+      const done = await new ApiClient(options).call<Settled>('POST', path, { from, until, limit, records })
       return options.json === true ? printJson(done) : print(`returned ${formatRecordCount(done.count)} to the queue\n`)
+    })
+
+  sub('discard <topic> <queue>', 'remove dead records from the queue, so that they can no longer be redriven')
+    .requiredOption('--record <partition:offset>', 'the dead record to discard; can be repeated', addRecordLocation)
+    .action(async (topic: string, queue: string, options: QueueCommandOptions & { record: RecordLocation[] }) => {
+      const path = `${queuePath(topic, queue)}/discard`
+      const done = await new ApiClient(options).call<Settled>('POST', path, { records: options.record })
+      return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
     })
 
   sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
@@ -169,8 +197,31 @@ async function create(topic: string, queue: string, options: CreateOptions): Pro
   const { from, tags, leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetterExpired } = options
   const deadLetter = options.deadLetter === false ? null : options.deadLetter
   const settings = { leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetter, deadLetterExpired }
-  const body = { from, tags: tags?.split(','), ...settings }
-  await printQueue(options, await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body))
+  const [ratePerS, inFlightMax] = [options.ratePerS, options.inFlightMax].map((limit) => (limit === false ? null : limit))
+  const body = { from, tags: tags?.split(','), ...settings, ratePerS, inFlightMax }
+  const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
+  for (const warning of view.warnings ?? []) warn(warning)
+  await printQueue(options, view)
+}
+
+async function list(topic: string | undefined, options: QueueCommandOptions): Promise<void> {
+  const api = new ApiClient(options)
+  if (topic !== undefined) {
+    const { queues } = await api.call<QueueList>('GET', `/v1/topics/${encodeURIComponent(topic)}/queues`)
+    return options.json === true ? printJson(queues) : printQueues(queues, false)
+  }
+  const queues: QueuePage['queues'] = []
+  for (let after: string | null = ''; after !== null; ) {
+    const page: QueuePage = await api.call<QueuePage>('GET', `/v1/queues?${new URLSearchParams({ after })}`)
+    queues.push(...page.queues)
+    after = page.after
+  }
+  return options.json === true ? printJson(queues) : printQueues(queues, true)
+}
+
+async function setPaused(topic: string, queue: string, action: 'pause' | 'resume', options: QueueCommandOptions): Promise<void> {
+  const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/${action}`)
+  return options.json === true ? printJson(view) : print(`${action}d ${queue}\n`)
 }
 
 async function printQueue(options: QueueCommandOptions, view: QueueView): Promise<void> {
@@ -179,19 +230,39 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   const attempts = attemptsMax === 0 ? 'unlimited attempts' : `${attemptsMax} attempts`
   const only = tags.length === 0 ? '' : `, tags ${tags.join(',')}`
   const ordered = order === 'key' ? ', ordered by key' : ''
-  const about = `lease ${leaseMs} ms, ${attempts}, backoff ${backoffMs.join(',')} ms${only}${ordered}`
+  const about = `lease ${leaseMs} ms, ${attempts}, backoff ${backoffMs.join(',')} ms${only}${ordered}${formatControls(view)}`
   await print(`${topic}/${queue}  (${about})\n\n`)
   await printTable(
     ['PARTITION', 'NEXT', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD'],
-    view.partitions.map((at) => [at.partition, at.nextOffset, at.backlog, at.ready, at.leased, at.waiting, at.dead]),
+    view.partitions.map((at) => [at.partition, at.nextOffset, formatCount(at.backlog, at.isEstimate), at.ready, at.leased, at.waiting, at.dead]),
   )
 }
 
-function printQueues(queues: readonly QueueView[]): Promise<void> {
+function formatControls({ ratePerS, inFlightMax, paused }: QueueView): string {
+  const rate = typeof ratePerS === 'number' ? `, at most ${ratePerS} per second` : ''
+  const inFlight = typeof inFlightMax === 'number' ? `, at most ${inFlightMax} in flight` : ''
+  return `${rate}${inFlight}${paused ? ', paused' : ''}`
+}
+
+function printQueues(queues: QueueList['queues'], hasTopic: boolean): Promise<void> {
   return printTable(
-    ['QUEUE', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD'],
-    queues.map(({ queue, backlog, ready, leased, waiting, dead }) => [queue, backlog, ready, leased, waiting, dead]),
+    [...(hasTopic ? ['TOPIC'] : []), 'QUEUE', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD', 'STATE'],
+    queues.map(({ topic, queue, backlog, isEstimate, ready, leased, waiting, dead, paused }) => {
+      const counts = [formatCount(backlog, isEstimate), ready, leased, waiting, dead]
+      return [...(hasTopic ? [topic] : []), queue, ...counts, paused ? 'paused' : 'active']
+    }),
   )
+}
+
+function parseRate(text: string): number {
+  if (!/^\d*\.?\d+$/.test(text)) throw new InvalidArgumentError('It must be a number such as 10 or 0.5.')
+  return Number(text)
+}
+
+function addRecordLocation(text: string, earlier: readonly RecordLocation[] = []): RecordLocation[] {
+  const parts = /^(\d{1,5}):(\d{1,15})$/.exec(text)
+  if (parts === null) throw new InvalidArgumentError('It must be a partition and an offset, such as 0:17.')
+  return [...earlier, { partition: Number(parts[1]), offset: Number(parts[2]) }]
 }
 
 function parseNonNegativeIntegers(text: string): number[] {

@@ -2,11 +2,12 @@
 // Settling a record, or the expiry of its lease, frees capacity for another.
 //
 // On unsubscribe, unacknowledged records are released and the delivery does not count as an attempt. If the connection
-// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered.
+// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered. Such a
+// record is redelivered only to a receiver that has no other record, and that receiver gets no other until it settles it.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import type { QueueDelivery, DeliveryReceipt, QueueSettlement } from '../../../core/queues/index.ts'
+import { CONNECTION_LOST_REASON, type QueueDelivery, type DeliveryReceipt, type QueueSettlement } from '../../../core/queues/index.ts'
 import { ByteWriter, Problem, type ResourceOwner, type RecordsJsonWriter } from '../../wire/index.ts'
 import {
   toQueueOutputBatches,
@@ -41,7 +42,7 @@ const CONNECTION_LOST_NACK: QueueSettlement = {
   kind: 'nack',
   delayMs: null,
   isDead: false,
-  reason: 'the connection of the receiver ended',
+  reason: CONNECTION_LOST_REASON,
 }
 /**
  * Maximum stored bytes per delivery. A delivery must fit in one frame, and records can be larger as JSON than on disk.
@@ -64,6 +65,8 @@ export class PushQueueReceiver implements ActiveSubscription {
    * the queue's latest response, which is at most `RECEIVE_WAIT_MS` old.
    */
   #fullPartitions: readonly number[] = []
+  /** Whether the receiver must settle all its records before it gets more, because one has to be processed alone. */
+  #isDraining = false
   #isRunning = false
   #isClosed = false
   #endWait = (): void => {}
@@ -101,10 +104,18 @@ export class PushQueueReceiver implements ActiveSubscription {
   /** Sends an empty delivery as a heartbeat, and frees the credit of expired leases. */
   beat(): void {
     this.#outlet.sendDelivery(this, '[]', this.#fullPartitions)
+    this.#dropExpiredLeases()
+    this.resume()
+  }
+
+  #dropExpiredLeases(): void {
     const nowMs = this.#broker.nowMs()
     for (const [text, { leasedUntil }] of this.#unacknowledged)
-      if (leasedUntil < nowMs) this.#unacknowledged.delete(text)
-    this.resume()
+      if (leasedUntil <= nowMs) this.#unacknowledged.delete(text)
+  }
+
+  get #hasCapacity(): boolean {
+    return this.#unacknowledged.size < (this.#isDraining ? 1 : this.#credit)
   }
 
   close(isLost: boolean): void {
@@ -155,7 +166,7 @@ export class PushQueueReceiver implements ActiveSubscription {
   async #run(): Promise<void> {
     this.#isRunning = true
     const { topic, queue, leaseMs } = this.#op
-    while (!this.#isClosed && this.#outlet.isWritable && this.#unacknowledged.size < this.#credit) {
+    while (!this.#isClosed && this.#outlet.isWritable && this.#hasCapacity) {
       const delivery = await this.#broker.queues.receive(
         { topic, queue },
         {
@@ -176,8 +187,16 @@ export class PushQueueReceiver implements ActiveSubscription {
     this.#isRunning = false
   }
 
-  #deliver({ parts, full }: QueueDelivery): void {
+  #deliver({ parts, full, isAlone }: QueueDelivery): void {
     this.#fullPartitions = full
+    this.#isDraining = isAlone
+    if (isAlone) this.#dropExpiredLeases()
+    if (isAlone && this.#unacknowledged.size > 0) {
+      const receipts = parts.flatMap(({ partition, lease, attempts }) => {
+        return Array.from(attempts.keys(), (offset) => ({ partition, offset, lease }))
+      })
+      return void this.#applySettlement(receipts, RELEASE)
+    }
     const out = new ByteWriter()
     const count = writeQueueRecords(
       this.#records,

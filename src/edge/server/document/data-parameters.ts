@@ -13,6 +13,7 @@ import {
   AbsoluteTimeTextSchema,
   TimestampSchema,
   UntilPositionSchema,
+  PartitionNumberSchema,
 } from '../../wire/index.ts'
 import { UNACKNOWLEDGED_STATES } from '../../api/queues/index.ts'
 import type { QueryParameter } from '../../http/index.ts'
@@ -383,6 +384,12 @@ export const queueReceiveParameters: readonly QueryParameter[] = [
 
 export const queuePeekParameters: readonly QueryParameter[] = [
   { name: 'state', about: 'State of the records to return.', shape: z.enum(UNACKNOWLEDGED_STATES).default('dead') },
+  { name: 'partition', about: 'Return only records of this partition.', shape: PartitionNumberSchema },
+  {
+    name: 'offset',
+    about: 'Return only records at or after this offset. Use it with `partition` to get one record or the next page.',
+    shape: z.int().min(0).max(Number.MAX_SAFE_INTEGER),
+  },
   {
     name: 'limit',
     about: 'Maximum number of records to return.',

@@ -91,8 +91,8 @@ test('preserves per-key order under random deliveries, acks, nacks, timeouts and
         } else if (one.kind === 'pass') {
           rig.pass(one.ms)
           const held = rig.machine.queue(TEST_QUEUE_NAME)!.partitions.get(0)
-          for (const { offset, lease } of [...inHand.values()]) {
-            if (held?.at(offset)?.lease !== lease) inHand.delete(offset)
+          for (const offset of [...inHand.keys()]) {
+            if (held?.at(offset)?.state !== 'leased') inHand.delete(offset)
           }
         } else if (one.kind === 'load') {
           rig.reload()

@@ -90,6 +90,7 @@ export class QueueMachineRig {
         recordsMax,
         redeliveries: again,
         gone: [],
+        logStartOffset: 0,
         expired,
         next: fresh,
       },
@@ -171,6 +172,7 @@ export class QueueMachineRig {
         isRemoved: (_, partition) => this.removed.has(partition),
       },
       queueCount: () => machine.count,
+      supportsControls: () => true,
     })
     return machine
   }

@@ -14,7 +14,8 @@ describe('queue delivery', () => {
     expect(rig.state()).toBe('next 3 ready 0 leased 0 waiting 0 dead 0')
     expect(rig.timerCount).toBe(0)
     rig.compact()
-    expect(rig.log.filter(({ value }) => value !== null)).toHaveLength(2)
+    const keys = rig.log.filter(({ value }) => value !== null).map(({ key }) => Buffer.from(key!).toString().split('/')[0])
+    expect(keys).toEqual(['queue', 'place', 'totals'])
   })
 
   test('redelivers a released record immediately without counting an attempt', () => {

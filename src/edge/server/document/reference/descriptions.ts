@@ -147,6 +147,14 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
 
     // Queues
     listQueues: 'Returns every queue of a topic with its settings and record counts.',
+    listAllQueues: 'Returns a page of the queues of all topics that the caller may read, with their settings and record counts.',
+    pauseQueue:
+      'Stops the delivery of records to all receivers until the queue is resumed. Producers can still add records, ' +
+      'and leased records can still be settled. The request is idempotent.',
+    resumeQueue: 'Restarts the delivery of a paused queue. The request is idempotent.',
+    discardRecords:
+      'Removes the given dead records from the queue, so that they can no longer be requeued. Copies that were ' +
+      'written to a dead-letter topic stay in that topic.',
     getQueue:
       'Returns the settings of a queue and its record counts, in total and per partition. Records are ' +
       'counted by state: not yet delivered, ready for delivery, leased to a receiver, waiting for a retry, ' +
@@ -154,7 +162,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     putQueue:
       'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each ' +
       'record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. ' +
-      'Several queues on one topic each receive every record. The request is idempotent.',
+      'Several queues on one topic each receive every record. A missing topic is created if automatic topic ' +
+      'creation is enabled and the caller has the `create` permission. The request is idempotent.',
     deleteQueue:
       'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
       '`copies-pending` while dead records are still being copied to the dead-letter topic.',
@@ -183,7 +192,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'processing takes longer than expected.',
     redrive:
       'Makes the dead (dead-lettered) records of a queue available for delivery again and resets their ' +
-      'attempt counts. To requeue only some of them, set `from`, `until` or `limit`. Copies that were ' +
+      'attempt counts. To requeue only some of them, set `records`, `from`, `until` or `limit`. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',
     discardDead:
       'Removes all dead (dead-lettered) records from the queue, so that they can no longer be requeued. ' +

@@ -1,0 +1,22 @@
+// The reasons that a queue stores for failed deliveries. The constants are stored and compared, so their values must not
+// change.
+
+import { limits } from '../../base/index.ts'
+import type { UnacknowledgedRecord } from './records.ts'
+
+export const LEASE_EXPIRED_REASON = 'the lease expired'
+export const CONNECTION_LOST_REASON = 'the connection of the receiver ended'
+
+/**
+ * Whether the last delivery of a record failed without a response from its receiver. The record may have crashed that
+ * receiver, so it is redelivered alone and cannot use up the attempts of other records.
+ */
+export function hasUnexplainedFailure({ reason }: UnacknowledgedRecord): boolean {
+  return reason === LEASE_EXPIRED_REASON || reason === CONNECTION_LOST_REASON
+}
+
+/** Shortens a receiver's reason to the stored length, without splitting a surrogate pair. */
+export function truncateReason(reason: string | null): string | null {
+  if (reason === null || reason.length <= limits.QUEUE_REASON_CHARS_MAX) return reason
+  return `${reason.slice(0, limits.QUEUE_REASON_CHARS_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`
+}
