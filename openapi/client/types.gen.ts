@@ -1295,11 +1295,15 @@ export type GroupReset = {
     dryRun?: boolean;
 };
 
-export type QueueList = {
+export type QueuePage = {
     /**
-     * The queues of the topic, ordered by name.
+     * The queues on this page, ordered by `<topic>/<queue>`.
      */
     queues: Array<Queue>;
+    /**
+     * Pagination token to pass as `after` for the next page. Null on the last page.
+     */
+    after: string | null;
 };
 
 export type Queue = {
@@ -1340,6 +1344,18 @@ export type Queue = {
      */
     deadLetterExpired: boolean;
     /**
+     * True if the queue is paused and delivers no records.
+     */
+    paused: boolean;
+    /**
+     * Maximum number of deliveries per second, or null for no limit.
+     */
+    ratePerS: number | null;
+    /**
+     * Maximum number of leased records, or null for no limit.
+     */
+    inFlightMax: number | null;
+    /**
      * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
@@ -1352,9 +1368,13 @@ export type Queue = {
      */
     oldestAt: string | null;
     /**
-     * Number of records that have not been delivered yet, estimated from the distance to the end of each partition. Null if a partition leader is unavailable.
+     * Number of records that the queue has yet to deliver for the first time. Null if a partition leader is unavailable.
      */
     backlog: number | null;
+    /**
+     * True if `backlog` is an upper bound, because the backlog is too long to count. It then includes offsets without a deliverable record, such as transaction markers, expired records and records with other tags.
+     */
+    isEstimate: boolean;
     /**
      * Number of records that are ready for redelivery.
      */
@@ -1372,6 +1392,22 @@ export type Queue = {
      */
     dead: number;
     /**
+     * Total number of records that receivers have acknowledged.
+     */
+    completed: number;
+    /**
+     * Total number of failed deliveries, by `nack` or lease expiry. Each attempt counts.
+     */
+    failed: number;
+    /**
+     * Total number of records that retention or a trim deleted before the queue processed them. Deleted records are counted by offset, so the number can include records that the queue would have skipped.
+     */
+    lost: number;
+    /**
+     * Defaults that could not be applied. Present only in the response that creates the queue.
+     */
+    warnings?: Array<string>;
+    /**
      * Position and record counts of the queue in each partition.
      */
     partitions: Array<{
@@ -1380,11 +1416,11 @@ export type Queue = {
          */
         partition: number;
         /**
-         * Offset of the first record that has not been delivered yet.
+         * Offset of the first record that the queue has not read yet.
          */
         nextOffset: number;
         /**
-         * Lowest offset that has been delivered but not acknowledged. Null if there is none.
+         * Lowest offset that the queue has read but that is not acknowledged. Null if there is none.
          */
         firstHeld: number | null;
         /**
@@ -1392,9 +1428,13 @@ export type Queue = {
          */
         isFull: boolean;
         /**
-         * Number of records that have not been delivered yet, estimated from the distance to the end of each partition. Null if a partition leader is unavailable.
+         * Number of records that the queue has yet to deliver for the first time. Null if a partition leader is unavailable.
          */
         backlog: number | null;
+        /**
+         * True if `backlog` is an upper bound, because the backlog is too long to count. It then includes offsets without a deliverable record, such as transaction markers, expired records and records with other tags.
+         */
+        isEstimate: boolean;
         /**
          * Number of records that are ready for redelivery.
          */
@@ -1412,6 +1452,13 @@ export type Queue = {
          */
         dead: number;
     }>;
+};
+
+export type QueueList = {
+    /**
+     * The queues of the topic, ordered by name.
+     */
+    queues: Array<Queue>;
 };
 
 /**
@@ -1454,6 +1501,14 @@ export type QueuePut = {
      * If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the default), the queue skips the expired record.
      */
     deadLetterExpired?: boolean;
+    /**
+     * Maximum number of deliveries per second across all receivers, including redeliveries. 0.5 allows one delivery every two seconds. Null (the default) means no limit.
+     */
+    ratePerS?: number | null;
+    /**
+     * Maximum number of leased records across all receivers. Null (the default) means no limit.
+     */
+    inFlightMax?: number | null;
 };
 
 export type QueueDeleted = {
@@ -1495,7 +1550,7 @@ export type QueueNack = {
      */
     dead?: boolean;
     /**
-     * Reason for the failure. It is shown when the record is inspected.
+     * Reason for the failure. It is shown when the record is inspected, truncated to 200 characters.
      */
     reason?: string;
 };
@@ -1521,9 +1576,38 @@ export type QueueRedrive = {
      */
     until?: string;
     /**
+     * Requeue only these dead records. Records that are not dead are ignored.
+     */
+    records?: Array<{
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+    }>;
+    /**
      * Maximum number of dead records to requeue. Defaults to all.
      */
     limit?: number;
+};
+
+export type QueueDiscard = {
+    /**
+     * The dead records to discard. Records that are not dead are ignored.
+     */
+    records: Array<{
+        /**
+         * Partition number, starting at 0.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+    }>;
 };
 
 export type ScheduledList = {
@@ -4142,6 +4226,10 @@ export type Received = {
      */
     waiting: number;
     /**
+     * Present if the response has one record whose last attempt ended without a response. The record may have crashed its receiver, so process no other record at the same time.
+     */
+    alone?: true;
+    /**
      * Partitions that deliver no new records because they have reached the limit of unacknowledged and dead records.
      */
     full?: Array<number>;
@@ -5853,6 +5941,72 @@ export type ResetGroupOffsetsResponses = {
 
 export type ResetGroupOffsetsResponse = ResetGroupOffsetsResponses[keyof ResetGroupOffsetsResponses];
 
+export type ListAllQueuesData = {
+    body?: never;
+    path?: never;
+    query?: {
+        /**
+         * Return only queues for which `<topic>/<queue>` contains this text, ignoring case.
+         */
+        q?: string;
+        /**
+         * Pagination token: the `after` value of the previous page.
+         */
+        after?: string;
+        /**
+         * Maximum number of queues to return.
+         */
+        limit?: number;
+    };
+    url: '/v1/queues';
+};
+
+export type ListAllQueuesErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListAllQueuesError = ListAllQueuesErrors[keyof ListAllQueuesErrors];
+
+export type ListAllQueuesResponses = {
+    /**
+     * One page of queues.
+     */
+    200: QueuePage;
+};
+
+export type ListAllQueuesResponse = ListAllQueuesResponses[keyof ListAllQueuesResponses];
+
 export type ListQueuesData = {
     body?: never;
     path: {
@@ -6132,6 +6286,138 @@ export type PutQueueResponses = {
 };
 
 export type PutQueueResponse = PutQueueResponses[keyof PutQueueResponses];
+
+export type PauseQueueData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/pause';
+};
+
+export type PauseQueueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type PauseQueueError = PauseQueueErrors[keyof PauseQueueErrors];
+
+export type PauseQueueResponses = {
+    /**
+     * The paused queue.
+     */
+    200: Queue;
+};
+
+export type PauseQueueResponse = PauseQueueResponses[keyof PauseQueueResponses];
+
+export type ResumeQueueData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/resume';
+};
+
+export type ResumeQueueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ResumeQueueError = ResumeQueueErrors[keyof ResumeQueueErrors];
+
+export type ResumeQueueResponses = {
+    /**
+     * The resumed queue.
+     */
+    200: Queue;
+};
+
+export type ResumeQueueResponse = ResumeQueueResponses[keyof ResumeQueueResponses];
 
 export type AckRecordsData = {
     body: QueueAck;
@@ -6612,6 +6898,84 @@ export type RedriveResponses = {
 };
 
 export type RedriveResponse = RedriveResponses[keyof RedriveResponses];
+
+export type DiscardRecordsData = {
+    body: QueueDiscard;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/discard';
+};
+
+export type DiscardRecordsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type DiscardRecordsError = DiscardRecordsErrors[keyof DiscardRecordsErrors];
+
+export type DiscardRecordsResponses = {
+    /**
+     * The number of records affected.
+     */
+    200: Settled;
+};
+
+export type DiscardRecordsResponse = DiscardRecordsResponses[keyof DiscardRecordsResponses];
 
 export type DiscardDeadData = {
     body?: never;
@@ -11980,6 +12344,14 @@ export type GetQueueRecordsData = {
          * State of the records to return.
          */
         state?: 'ready' | 'leased' | 'waiting' | 'dead';
+        /**
+         * Partition number, starting at 0.
+         */
+        partition?: number;
+        /**
+         * Return only records at or after this offset. Use it with `partition` to get one record or the next page.
+         */
+        offset?: number;
         /**
          * Maximum number of records to return.
          */

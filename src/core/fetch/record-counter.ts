@@ -79,7 +79,8 @@ export class RecordCounter {
     const { reader } = position
     try {
       // Archived records are not read, because each count would then download them again.
-      const isAffordable = position.offset >= reader.sealedEnd && reader.bytesBetween(position.offset, end) <= this.#bytesLeft
+      const isAffordable =
+        position.offset >= reader.sealedEnd && reader.bytesBetween(position.offset, end) <= this.#bytesLeft
       while (isAffordable && position.offset < end && this.#bytesLeft > 0) {
         if (session.ready() === null) {
           if (!session.isPending) break
@@ -107,7 +108,8 @@ export class RecordCounter {
       if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || lastOffsetOf(bytes, at) < from) continue
       const first = this.#firstOrdinal(bytes, at, from)
       total.isEstimate ||= first === null
-      const count = wanted === null ? recordCountOf(bytes, at) - (first ?? 0) : countTagged(bytes, at, first ?? 0, wanted)
+      const count =
+        wanted === null ? recordCountOf(bytes, at) - (first ?? 0) : countTagged(bytes, at, first ?? 0, wanted)
       if (count > 0) total.firstOffset ??= Math.max(from, baseOffsetOf(bytes, at))
       total.count += count
     }
@@ -131,7 +133,9 @@ function emptyCount(): RecordCount {
 
 /** Adds offsets that were not read to a count, as one record each. */
 function addUnreadOffsets(total: RecordCount, from: number, end: number): RecordCount {
-  return from >= end ? total : { count: total.count + end - from, isEstimate: true, firstOffset: total.firstOffset ?? from }
+  return from >= end
+    ? total
+    : { count: total.count + end - from, isEstimate: true, firstOffset: total.firstOffset ?? from }
 }
 
 /** Counts the records of a batch, starting at index `first`, that have one of the wanted tags. */

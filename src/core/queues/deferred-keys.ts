@@ -51,7 +51,10 @@ export async function readDeferredKey(
   if (slice === null || 'kind' in bounds) return null
   const end = Math.min(slice.nextOffset, state.nextOffset ?? 0)
   const found = slice.offsets.filter((offset, i) => offset < end && slice.keyHashes[i] === keyHash)
-  const countMax = Math.max(0, Math.min(limits.QUEUE_RECORDS_PER_KEY_MAX, limits.QUEUE_HELD_MAX - state.unacknowledgedCount))
+  const countMax = Math.max(
+    0,
+    Math.min(limits.QUEUE_RECORDS_PER_KEY_MAX, limits.QUEUE_HELD_MAX - state.unacknowledgedCount),
+  )
   const read = { from, nextOffset: found.at(countMax) ?? end, offsets: found.slice(0, countMax) }
   return { kind: 'resume-key', ...name, partition, keyHash, ...read, logStartOffset: bounds.logStartOffset }
 }

@@ -106,7 +106,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
     const submitted = this.#coordinator.submit(command)
     const mayFindLoss =
       command.kind === 'resume-key' ||
-      (command.kind === 'take' && (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
+      (command.kind === 'take' &&
+        (command.gone.length > 0 || (command.next?.from ?? Infinity) < command.logStartOffset))
     return mayFindLoss ? submitted.then((reply) => this.#logLoss(command, reply)) : submitted
   }
 
@@ -149,7 +150,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal> {
     const key = queueKey(name)
     let feed = this.#feeds.get(key)
-    if (feed === undefined) this.#feeds.set(key, (feed = new QueueDispatcher(name, this, this.#context, () => this.#rateLimiterOf(key))))
+    if (feed === undefined)
+      this.#feeds.set(key, (feed = new QueueDispatcher(name, this, this.#context, () => this.#rateLimiterOf(key))))
     const { timers } = this.#context
     this.#idleTimer ??= timers.at(timers.nowMs() + IDLE_FEED_CHECK_MS, this)
     return feed.receive(request)
@@ -259,7 +261,11 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
       this.#feeds.delete(key)
     }
     if (this.#rateLimiters.size > 0) {
-      const limited = new Set(this.views().filter(({ settings }) => settings.ratePerS !== null).map(queueKey))
+      const limited = new Set(
+        this.views()
+          .filter(({ settings }) => settings.ratePerS !== null)
+          .map(queueKey),
+      )
       for (const key of this.#rateLimiters.keys()) if (!limited.has(key)) this.#rateLimiters.delete(key)
     }
     const { timers } = this.#context

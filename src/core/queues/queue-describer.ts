@@ -81,7 +81,12 @@ export class QueueDescriber {
       const unread = await counter.count({ topicId, partition, from, end: bounds.visibleEnd, ...filters })
       // Records of deferred keys may have expired or been deleted since they were counted.
       const isEstimate = unread.isEstimate || deferredCount > 0
-      return { ...position, backlog: unread.count + deferredCount, isEstimate, oldestOffset: firstLive ?? unread.firstOffset }
+      return {
+        ...position,
+        backlog: unread.count + deferredCount,
+        isEstimate,
+        oldestOffset: firstLive ?? unread.firstOffset,
+      }
     })
     return { ...view, places: await Promise.all(positions) }
   }

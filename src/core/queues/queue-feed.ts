@@ -55,7 +55,12 @@ export class QueueDispatcher {
   #source: QueueRecordPrefetcher | null = null
   #isRunning = false
 
-  constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: QueueDispatcherContext, rateLimiter: () => DeliveryRateLimiter) {
+  constructor(
+    name: QueueId,
+    coordinator: QueueDispatcherCoordinator,
+    context: QueueDispatcherContext,
+    rateLimiter: () => DeliveryRateLimiter,
+  ) {
     this.#rateLimiter = rateLimiter
     this.#name = name
     this.#coordinator = coordinator
@@ -141,7 +146,9 @@ export class QueueDispatcher {
     const tokens = ratePerS === null ? Infinity : this.#rateLimiter().available(ratePerS, this.#context.timers.nowMs())
     let allowance = Math.min(queue.leasableCount, tokens)
     if (allowance === 0)
-      return this.#parkUntilAllowed(ratePerS !== null && tokens === 0 ? this.#rateLimiter().nextTokenAtMs(ratePerS) : Infinity)
+      return this.#parkUntilAllowed(
+        ratePerS !== null && tokens === 0 ? this.#rateLimiter().nextTokenAtMs(ratePerS) : Infinity,
+      )
     const receivers = this.#receivers.splice(0, RECEIVERS_PER_ROUND)
     let recordsMax = 0
     for (const { ask } of receivers) recordsMax += ask.recordsMax
@@ -161,7 +168,9 @@ export class QueueDispatcher {
     if (resumed === 'advanced' || (resumed === 'none' && findResumableKeys(queue).length > 0)) return null
     // Store the position after skipped records, so that they count as processed.
     await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped, settings.leaseMs, false)))
-    return this.#source === source ? this.#park(source, resumed === 'failed') : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
+    return this.#source === source
+      ? this.#park(source, resumed === 'failed')
+      : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
   }
 
   /** Reads the next records of each deferred key whose turn has come, and marks them as ready. */
@@ -220,7 +229,14 @@ export class QueueDispatcher {
     this.#source?.reportLeaseResult(parts.length > 0)
     if (receiver.isFinished) await this.#releaseLeases(parts)
     else if (parts.length === 0) this.#receivers.unshift(receiver)
-    else this.#respond(receiver, this.#delivery(parts, all.some(({ isAlone }) => isAlone)))
+    else
+      this.#respond(
+        receiver,
+        this.#delivery(
+          parts,
+          all.some(({ isAlone }) => isAlone),
+        ),
+      )
     return refusal
   }
 

@@ -142,7 +142,12 @@ export class QueueRecordPrefetcher {
    * Returns the next candidate records, or null if there are none. A result without records only reports skipped
    * offsets. Pass `mayBeAlone` as false if the receiver already gets other records.
    */
-  async find(queue: QueueState, recordsMax: number, bytesMax: number, mayBeAlone: boolean): Promise<LeaseCandidates | null> {
+  async find(
+    queue: QueueState,
+    recordsMax: number,
+    bytesMax: number,
+    mayBeAlone: boolean,
+  ): Promise<LeaseCandidates | null> {
     const takesExpired = this.#takesExpired
     const bounds = { recordsMax, bytesMax, takesExpired }
     for (const [partition, offsets] of this.#ready) {

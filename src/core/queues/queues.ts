@@ -507,7 +507,8 @@ export class QueueService implements CoordinatedService {
 
 function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number, Set<number>> {
   const offsets = new Map<number, Set<number>>()
-  for (const { partition, offset } of records) offsets.set(partition, (offsets.get(partition) ?? new Set<number>()).add(offset))
+  for (const { partition, offset } of records)
+    offsets.set(partition, (offsets.get(partition) ?? new Set<number>()).add(offset))
   return offsets
 }
 

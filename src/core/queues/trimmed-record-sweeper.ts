@@ -102,7 +102,12 @@ export class TrimmedRecordSweeper implements TimerListener {
   }
 
   /** Returns the offsets of tracked records that can no longer be delivered. */
-  async #findGone(queue: QueueState, state: QueuePartition, route: TopicRoutingTable, logStartOffset: number): Promise<number[]> {
+  async #findGone(
+    queue: QueueState,
+    state: QueuePartition,
+    route: TopicRoutingTable,
+    logStartOffset: number,
+  ): Promise<number[]> {
     const { deadLetterExpired } = queue.record!.settings
     const isCompacted = route.config.cleanup !== 'delete'
     const gone: number[] = []
@@ -119,7 +124,12 @@ export class TrimmedRecordSweeper implements TimerListener {
   }
 
   /** Reads the lowest of the ascending offsets, and returns those for which the topic has no record. */
-  async #findMissing(route: TopicRoutingTable, partition: number, offsets: number[], takesExpired: boolean): Promise<number[]> {
+  async #findMissing(
+    route: TopicRoutingTable,
+    partition: number,
+    offsets: number[],
+    takesExpired: boolean,
+  ): Promise<number[]> {
     const { fetchPath } = this.#context
     const bounds = { recordsMax: limits.QUEUE_HELD_MAX, bytesMax: Infinity, takesExpired }
     const missing: number[] = []

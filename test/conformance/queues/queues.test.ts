@@ -303,7 +303,7 @@ forEachTarget((target) => {
     expectProblem(await sendJson(target(), 'PUT', `${at}/x`, { leaseMs: 1 }), 422, 'invalid')
     expectProblem(await sendJson(target(), 'PUT', `${at}/x`, { from: 'yesterday' }), 400, 'malformed')
     expectProblem(await sendJson(target(), 'PUT', '/v1/topics/none/queues/x', { ratePerS: 0 }), 422, 'invalid')
-    expectProblem(await sendJson(target(), 'POST', '/v1/topics/none/queues/x/pause', {}), 404, 'unknown-topic')
+    expectProblem(await sendJson(target(), 'POST', '/v1/topics/none/queues/x/redrive', {}), 404, 'unknown-topic')
     expectProblem(await sendJson(target(), 'PUT', '/v1/topics/__groups/queues/x', {}), 403, 'internal-topic')
     for (const query of ['limit=0', 'lease=5', 'lease=999ms', 'lease=13h', 'ack=never', 'wait=1d']) {
       expectProblem(await sendRequest(target(), 'POST', `${queue.path}/receive?${query}`), 400, 'malformed')

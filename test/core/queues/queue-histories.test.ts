@@ -139,7 +139,8 @@ class RandomQueueHistory {
       if (lost.includes(i)) continue
       // A crash can undo the latest delivery, after which a late acknowledgement of the previous one is valid.
       const mayBeLateAck = settlement.kind === 'ack' && this.#deliveredBeforeCrash.has(offset)
-      if (told.attempt > attempt && !told.isDone && !mayBeLateAck) throw new Error(`${settlement.kind} by a lapsed receipt of ${offset}`)
+      if (told.attempt > attempt && !told.isDone && !mayBeLateAck)
+        throw new Error(`${settlement.kind} by a lapsed receipt of ${offset}`)
       told.isDone ||= settlement.kind === 'ack'
     }
   }

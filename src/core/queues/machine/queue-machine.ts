@@ -5,7 +5,13 @@ import { type TopicId, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView } from './commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
-import { decidePutQueue, decideDeleteQueue, decideRotatePushSecret, decideSetPaused, queuePartitionTombstones } from './lifecycle.ts'
+import {
+  decidePutQueue,
+  decideDeleteQueue,
+  decideRotatePushSecret,
+  decideSetPaused,
+  queuePartitionTombstones,
+} from './lifecycle.ts'
 import { QueueState } from './queue.ts'
 import { queuePositionRecord, type QueueRecord, ZERO_QUEUE_TOTALS } from './records.ts'
 import {

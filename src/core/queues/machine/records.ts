@@ -237,7 +237,15 @@ function valueOf(record: QueueRecord): Uint8Array | null {
   }
 }
 
-const OPTIONAL_SETTING_DEFAULTS = { order: 'none', deleteDone: false, deadLetterExpired: false, paused: false, ratePerS: null, inFlightMax: null, push: null } as const
+const OPTIONAL_SETTING_DEFAULTS = {
+  order: 'none',
+  deleteDone: false,
+  deadLetterExpired: false,
+  paused: false,
+  ratePerS: null,
+  inFlightMax: null,
+  push: null,
+} as const
 
 /**
  * Omits newer settings that have their default values, so that brokers at an earlier feature level can read the record.

@@ -153,7 +153,15 @@ export async function peekQueue(
   const share = path.responseMemory.reserve(call)
   try {
     if (!share.admits(Math.min(bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemResponse(share.refusal())
-    const seen = await path.broker.queues.peek({ topic, queue, state, partition: partition < 0 ? undefined : partition, firstOffset, recordsMax, bytesMax })
+    const seen = await path.broker.queues.peek({
+      topic,
+      queue,
+      state,
+      partition: partition < 0 ? undefined : partition,
+      firstOffset,
+      recordsMax,
+      bytesMax,
+    })
     if ('kind' in seen) return queueErrorResponse(seen, topic)
     const out = share.buffer()
     out.append(RECORDS_JSON_PREFIX)

@@ -341,7 +341,8 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const put = await broker.queues.put({ topic, queue, settings: omitUndefined(settings), deadLetterIfNew, from })
   if ('kind' in put) return queueErrorResponse(put, topic)
   const view = queueView(put.queue, topic, topicVisibilityFor(caller))
-  if (put.isNew && settings.deadLetter === undefined && unfit !== null) view.warnings = [missingDeadLetterWarning(caller, own)]
+  if (put.isNew && settings.deadLetter === undefined && unfit !== null)
+    view.warnings = [missingDeadLetterWarning(caller, own)]
   return jsonResponse(view, put.isNew ? 201 : 200)
 }
 
@@ -423,7 +424,13 @@ function redrive(path: ControlPathDeps, { address, body }: ControlRequestContext
   })
   if (from instanceof Problem) return problemResponse(from)
   if (until instanceof Problem) return problemResponse(until)
-  return settleDead(path, address, 'redrive', given.limit ?? Infinity, omitUndefined({ from, until, records: given.records }))
+  return settleDead(
+    path,
+    address,
+    'redrive',
+    given.limit ?? Infinity,
+    omitUndefined({ from, until, records: given.records }),
+  )
 }
 
 function discardRecords(path: ControlPathDeps, { address, body }: ControlRequestContext): Response | Promise<Response> {

@@ -324,7 +324,10 @@ export const QueueListSchema = z
 export const QueuePageSchema = z
   .object({
     queues: z.array(QueueSchema).describe('The queues on this page, ordered by `<topic>/<queue>`.'),
-    after: z.string().nullable().describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
+    after: z
+      .string()
+      .nullable()
+      .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
   })
   .openapi('QueuePage')
 export type QueueView = z.output<typeof QueueSchema>

@@ -2,7 +2,13 @@
 // the caller has the `create` permission.
 
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
-import { type ControlPathDeps, type ControlRequestContext, isForwardedRequest, problemResponse, topicReplyResponse } from '../../http/index.ts'
+import {
+  type ControlPathDeps,
+  type ControlRequestContext,
+  isForwardedRequest,
+  problemResponse,
+  topicReplyResponse,
+} from '../../http/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 
@@ -31,6 +37,10 @@ export async function createTopicOfQueue(path: ControlPathDeps, call: ControlReq
   headers.delete('content-encoding')
   headers.delete('transfer-encoding')
   headers.set('content-length', String(body.length))
-  const copy = new Request(request.url, { method: request.method, headers, body: body.length === 0 ? null : body.slice() })
+  const copy = new Request(request.url, {
+    method: request.method,
+    headers,
+    body: body.length === 0 ? null : body.slice(),
+  })
   return path.forwardToBroker(copy, caller, leader.address)
 }

@@ -61,7 +61,9 @@ export const queuePath = (topic: string, queue: string): string =>
   `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
 
 export function addQueueCommand(program: Command): void {
-  const group = program.command('queue').description('create, list, describe, pause, receive from, redrive and delete queues')
+  const group = program
+    .command('queue')
+    .description('create, list, describe, pause, receive from, redrive and delete queues')
   const sub = remoteSubcommands(group)
 
   sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
@@ -103,12 +105,13 @@ export function addQueueCommand(program: Command): void {
     )
     .option('--rate-per-s <number>', 'maximum deliveries per second across all workers, such as 10 or 0.5', parseRate)
     .option('--no-rate-per-s', 'remove the rate limit')
-    .option('--in-flight-max <number>', 'maximum number of leased records across all workers', parseNonNegativeIntegerOption)
-    .option('--no-in-flight-max', 'remove the in-flight limit')
-    .addHelpText(
-      'after',
-      '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000',
+    .option(
+      '--in-flight-max <number>',
+      'maximum number of leased records across all workers',
+      parseNonNegativeIntegerOption,
     )
+    .option('--no-in-flight-max', 'remove the in-flight limit')
+    .addHelpText('after', '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000')
     .action(create)
 
   sub('list [topic]', 'list the queues of a topic, or of all topics').action(list)
@@ -197,7 +200,9 @@ async function create(topic: string, queue: string, options: CreateOptions): Pro
   const { from, tags, leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetterExpired } = options
   const deadLetter = options.deadLetter === false ? null : options.deadLetter
   const settings = { leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetter, deadLetterExpired }
-  const [ratePerS, inFlightMax] = [options.ratePerS, options.inFlightMax].map((limit) => (limit === false ? null : limit))
+  const [ratePerS, inFlightMax] = [options.ratePerS, options.inFlightMax].map((limit) =>
+    limit === false ? null : limit,
+  )
   const body = { from, tags: tags?.split(','), ...settings, ratePerS, inFlightMax }
   const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
   for (const warning of view.warnings ?? []) warn(warning)
@@ -211,7 +216,7 @@ async function list(topic: string | undefined, options: QueueCommandOptions): Pr
     return options.json === true ? printJson(queues) : printQueues(queues, false)
   }
   const queues: QueuePage['queues'] = []
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const page: QueuePage = await api.call<QueuePage>('GET', `/v1/queues?${new URLSearchParams({ after })}`)
     queues.push(...page.queues)
     after = page.after
@@ -219,7 +224,12 @@ async function list(topic: string | undefined, options: QueueCommandOptions): Pr
   return options.json === true ? printJson(queues) : printQueues(queues, true)
 }
 
-async function setPaused(topic: string, queue: string, action: 'pause' | 'resume', options: QueueCommandOptions): Promise<void> {
+async function setPaused(
+  topic: string,
+  queue: string,
+  action: 'pause' | 'resume',
+  options: QueueCommandOptions,
+): Promise<void> {
   const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/${action}`)
   return options.json === true ? printJson(view) : print(`${action}d ${queue}\n`)
 }
@@ -234,7 +244,15 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   await print(`${topic}/${queue}  (${about})\n\n`)
   await printTable(
     ['PARTITION', 'NEXT', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD'],
-    view.partitions.map((at) => [at.partition, at.nextOffset, formatCount(at.backlog, at.isEstimate), at.ready, at.leased, at.waiting, at.dead]),
+    view.partitions.map((at) => [
+      at.partition,
+      at.nextOffset,
+      formatCount(at.backlog, at.isEstimate),
+      at.ready,
+      at.leased,
+      at.waiting,
+      at.dead,
+    ]),
   )
 }
 

@@ -7,7 +7,12 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { CONNECTION_LOST_REASON, type QueueDelivery, type DeliveryReceipt, type QueueSettlement } from '../../../core/queues/index.ts'
+import {
+  CONNECTION_LOST_REASON,
+  type QueueDelivery,
+  type DeliveryReceipt,
+  type QueueSettlement,
+} from '../../../core/queues/index.ts'
 import { ByteWriter, Problem, type ResourceOwner, type RecordsJsonWriter } from '../../wire/index.ts'
 import {
   toQueueOutputBatches,

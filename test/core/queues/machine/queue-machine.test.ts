@@ -14,7 +14,9 @@ describe('queue delivery', () => {
     expect(rig.state()).toBe('next 3 ready 0 leased 0 waiting 0 dead 0')
     expect(rig.timerCount).toBe(0)
     rig.compact()
-    const keys = rig.log.filter(({ value }) => value !== null).map(({ key }) => Buffer.from(key!).toString().split('/')[0])
+    const keys = rig.log
+      .filter(({ value }) => value !== null)
+      .map(({ key }) => Buffer.from(key!).toString().split('/')[0])
     expect(keys).toEqual(['queue', 'place', 'totals'])
   })
 

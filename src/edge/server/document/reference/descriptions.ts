@@ -147,7 +147,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
 
     // Queues
     listQueues: 'Returns every queue of a topic with its settings and record counts.',
-    listAllQueues: 'Returns a page of the queues of all topics that the caller may read, with their settings and record counts.',
+    listAllQueues:
+      'Returns a page of the queues of all topics that the caller may read, with their settings and record counts.',
     pauseQueue:
       'Stops the delivery of records to all receivers until the queue is resumed. Producers can still add records, ' +
       'and leased records can still be settled. The request is idempotent.',

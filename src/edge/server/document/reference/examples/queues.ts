@@ -64,7 +64,11 @@ export function queueExamples(): Examples {
     },
     getQueue: { parameters, status: 200, response: exampleQueue('leased') },
     listQueues: { parameters: { topic: 'emails' }, status: 200, response: { queues: [exampleQueue('leased')] } },
-    listAllQueues: { parameters: { q: 'emails' }, status: 200, response: { queues: [exampleQueue('leased')], after: null } },
+    listAllQueues: {
+      parameters: { q: 'emails' },
+      status: 200,
+      response: { queues: [exampleQueue('leased')], after: null },
+    },
     releaseRecords: {
       parameters,
       body: { receipts: ['0.0.2xcav3wpwgov2n4e4axadg.iil4fxuq'] },
@@ -112,7 +116,12 @@ export function queueExamples(): Examples {
       status: 200,
       response: { count: 1 },
     },
-    discardRecords: { parameters, body: { records: [{ partition: 0, offset: 2 }] }, status: 200, response: { count: 1 } },
+    discardRecords: {
+      parameters,
+      body: { records: [{ partition: 0, offset: 2 }] },
+      status: 200,
+      response: { count: 1 },
+    },
     discardDead: { parameters, status: 200, response: { count: 1 } },
     deleteQueue: {
       parameters,
