@@ -2,8 +2,8 @@
 
 import type { TopicId } from '../../base/index.ts'
 import type { PushUpdate } from './push-settings.ts'
-import type { QueueTotals } from './records.ts'
 import type { QueueSettings } from './settings.ts'
+import type { QueueTotals } from './totals.ts'
 
 export interface QueueId {
   readonly topicId: TopicId

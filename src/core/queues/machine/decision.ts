@@ -1,6 +1,7 @@
 import type { StateMachineDecision } from '../../machine/index.ts'
 import type { QueueCommand, QueueRefusal, QueueReply } from './commands.ts'
-import type { QueueRecord, QueueTotals } from './records.ts'
+import type { QueueRecord } from './records.ts'
+import type { QueueTotals } from './totals.ts'
 
 export interface QueueDecision extends StateMachineDecision<QueueRecord, QueueReply, QueueCommand> {
   /** The amounts to add to the queue's totals. */

@@ -5,7 +5,8 @@ import type { PutQueueCommand, QueueView, RotatePushSecretCommand } from './comm
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
-import { type QueueSettingsRecord, type QueueRecord, ZERO_QUEUE_TOTALS } from './records.ts'
+import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
+import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 
 /** Maximum number of blocks of unacknowledged-record state that one decision deletes. */

@@ -13,7 +13,8 @@ import {
   queuePartitionTombstones,
 } from './lifecycle.ts'
 import { QueueState } from './queue.ts'
-import { queuePositionRecord, type QueueRecord, ZERO_QUEUE_TOTALS } from './records.ts'
+import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import {
   decideDeadLetterCopied,
   decideSettleDeadRecords,

@@ -9,13 +9,13 @@ import { KeyOrderIndex } from './key-order-index.ts'
 import {
   type DeferredKey,
   OFFSETS_PER_QUEUE_BLOCK,
-  type QueueTotals,
   type QueueBlockRecord,
   type UnacknowledgedRecord,
   type UnacknowledgedOffsetRange,
   type QueueSettingsRecord,
 } from './records.ts'
 import type { QueueSettings } from './settings.ts'
+import type { QueueTotals } from './totals.ts'
 
 type Change = TimerChange<QueueCommand>
 type Counts = Record<UnacknowledgedState, number>

@@ -14,6 +14,7 @@ import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../..
 import type { QueueId } from './commands.ts'
 import { PUSH_FORMATS, type PushCredentials } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
+import { type QueueTotals, TOTALS_SCHEMA } from './totals.ts'
 
 const { isBoolean, isCount, isNumber, isString, listOf, nullable, oneOf, optional, strictObject } = schema
 
@@ -87,22 +88,6 @@ export interface QueueSettingsRecord extends QueueId {
   /** Present if and only if `settings.push` is not null. */
   readonly pushCredentials?: PushCredentials
 }
-
-const TOTALS_SCHEMA = {
-  /** Number of acknowledged records. */
-  completed: isCount,
-  /** Number of failed deliveries. */
-  failed: isCount,
-  /** Number of offsets that were deleted from the topic before the queue processed them. */
-  lost: isCount,
-  /** The time at which `lost` last increased. */
-  lostAt: nullable(isCount),
-}
-
-/** The running totals of a queue. */
-export type QueueTotals = Infer<typeof TOTALS_SCHEMA>
-
-export const ZERO_QUEUE_TOTALS: QueueTotals = { completed: 0, failed: 0, lost: 0, lostAt: null }
 
 const DEFERRED_KEY_SCHEMA = {
   keyHash: isCount,
