@@ -1,14 +1,14 @@
 // `naru key`: generates an admin key offline and manages the API keys of a running cluster. A secret is printed only
 // once, to a file or pipe. It is never printed to a terminal, where it would remain in the scrollback.
 
-import { fchmodSync, fstatSync } from 'node:fs'
+import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
 import type { KeyList, NewKey } from '../../../openapi/client/types.gen.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { hostRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption } from './duration.ts'
-import { CommandError, isTerminal, print, printJson, printTable } from './output.ts'
+import { CommandError, isTerminal, print, printJson, printTable, tryPrint } from './output.ts'
 import { ApiClient } from './api-client.ts'
 import { remoteSubcommands } from './remote-command.ts'
 
@@ -26,6 +26,8 @@ interface GrantOptions {
 }
 
 const FILE_MODE = 0o600
+/** The text with which every API key starts. */
+const KEY_PREFIX = 'naru_'
 
 export function addKeyCommand(program: Command): void {
   const key = program.command('key').description('create, list, rotate and revoke API keys')
@@ -33,7 +35,7 @@ export function addKeyCommand(program: Command): void {
     .command('new')
     .description('generate an admin key for --admin-key-file, without a running broker')
     .addHelpText('after', '\nExample:\n  naru key new > admin.key && naru serve --admin-key-file admin.key')
-    .action(() => printSecret(generateApiKey((bytes) => hostRandom.fill(bytes))))
+    .action(() => printSecret(`${generateApiKey((bytes) => hostRandom.fill(bytes))}\n`))
 
   const sub = remoteSubcommands(key, { json: false })
 
@@ -65,7 +67,13 @@ export function addKeyCommand(program: Command): void {
         grants,
         quota: quota && parseQuotas(quota),
       })
-      await printSecret(created.key)
+      await printSecret(`${created.key}\n`).catch(async (error: Error) => {
+        const outcome = await remote.call('DELETE', `/v1/keys/${created.id}`).then(
+          () => 'The new key was revoked, because its secret is lost.',
+          () => `The secret of the new key is lost. Run naru key revoke ${created.id}`,
+        )
+        throw new CommandError(`${error.message}. ${outcome}`)
+      })
       const { access } = await remote.call<WhoAmIView>('GET', '/v1/whoami')
       if (access === 'open') {
         process.stderr.write(
@@ -91,14 +99,29 @@ export function addKeyCommand(program: Command): void {
     .addHelpText('after', '\nExample:\n  naru key rotate ID --overlap 1h > shop-new.key')
     .action(async (id: string, options: KeyOptions & { overlap?: number }) => {
       failIfTerminal()
-      const path = `/v1/keys/${encodeURIComponent(id)}/rotate`
-      const created = await new ApiClient(options).call<NewKey>('POST', path, { overlapMs: options.overlap })
-      await printSecret(created.key)
+      await rotateKey(new ApiClient(options), id, options.overlap)
     })
 
   sub('revoke <id>', 'revoke an API key permanently').action(async (id: string, options: KeyOptions) => {
     await new ApiClient(options).call('DELETE', `/v1/keys/${encodeURIComponent(id)}`)
     await print(`revoked ${id}\n`)
+  })
+}
+
+/**
+ * Rotates a key and prints its new secret. A rotation cannot be undone, so the constant prefix of the key is written
+ * first. That write detects a full disk or a closed pipe while the old secret is still valid.
+ */
+async function rotateKey(remote: ApiClient, id: string, overlapMs: number | undefined): Promise<void> {
+  const path = `/v1/keys/${encodeURIComponent(id)}`
+  // Fails before any output if the key does not exist or the caller may not manage keys.
+  await remote.call('GET', path)
+  await printSecret(KEY_PREFIX).catch((error: Error) => {
+    throw new CommandError(`${error.message}. Key ${id} was not rotated, and its secret remains valid.`)
+  })
+  const { key } = await remote.call<NewKey>('POST', `${path}/rotate`, { overlapMs })
+  await printSecret(`${key.slice(KEY_PREFIX.length)}\n`).catch((error: Error) => {
+    throw new CommandError(`${error.message}. Key ${id} was rotated, but its new secret is lost. Rotate it again.`)
   })
 }
 
@@ -137,10 +160,12 @@ function failIfTerminal(): void {
 
 /**
  * Prints a secret. If standard output is a file, first restricts it to its owner, because shell redirection usually
- * creates world-readable files.
+ * creates world-readable files. Throws if the text could not be written.
  */
 async function printSecret(text: string): Promise<void> {
   failIfTerminal()
-  if (fstatSync(1).isFile()) fchmodSync(1, FILE_MODE)
-  await print(`${text}\n`)
+  const isFile = fstatSync(1).isFile()
+  if (isFile) fchmodSync(1, FILE_MODE)
+  if (!(await tryPrint(text))) throw new CommandError('cannot write to standard output: the pipe is closed')
+  if (isFile) fsyncSync(1)
 }
