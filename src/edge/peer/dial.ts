@@ -1,18 +1,20 @@
 // Opens outgoing WebSocket connections to other brokers.
 
-import { connect } from 'node:net'
 import type { Clock, Random } from '../../core/ports/index.ts'
 import { classifyTlsError } from '../host/index.ts'
 import { DialerHandshake } from './trust/handshake.ts'
 import { type RequestedChannel, isTlsOrLoopback, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
 import { EphemeralKeyExchange } from './trust/frame-cipher.ts'
+import { needsLookup, type PeerResolver, portOf, probeTcp, systemResolver } from './resolver.ts'
 import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 
 export const PEER_PATH = '/v1/peer'
 export const PEER_PROTOCOL = 'naru.peer'
 
 const CONNECTION_FAILED = 'the connection failed or was lost'
+/** The WebSocket close code of a connection that failed without a close frame. */
+const ABNORMAL_CLOSURE = 1006
 const INTRODUCTION_TIMEOUT_MS = 5_000
 /** Timeout for a TCP probe. It can be short, because a refused connection takes only one round trip. */
 const PROBE_TIMEOUT_MS = 500
@@ -24,6 +26,8 @@ export interface PeerDialDeps {
   currentSecrets(): readonly string[]
   /** Returns the client certificate and trusted CAs for each connection. If null, only the system's CAs are trusted. */
   readonly tls: (() => Bun.TLSOptions) | null
+  /** Defaults to the system's DNS resolver. */
+  readonly resolver?: PeerResolver
 }
 
 /** Opens one channel to the broker at `address`. Frames are encrypted unless the address is loopback or uses TLS. */
@@ -34,25 +38,34 @@ export function dialPeer(
   channel: RequestedChannel,
   owner: PeerSocketOwner,
 ): PeerSocket {
-  const { clock, random, tls } = deps
-  const options = { protocols: [PEER_PROTOCOL], ...(tls && { tls: tls() }) }
-  const raw = new WebSocket(socketUrl(address), options as unknown as string[])
-  raw.binaryType = 'arraybuffer'
+  const { clock, random, tls, resolver = systemResolver } = deps
   const exchange = isTlsOrLoopback(address) ? null : new EphemeralKeyExchange()
   const dialing = new DialerHandshake(self, deps.currentSecrets(), channel, generateNonce(random), exchange)
-  const socket = new PeerSocket(adaptWebSocket(raw), dialing, owner, clock.monotonic())
-  raw.addEventListener('open', () => raw.send(dialing.hello))
-  raw.addEventListener('message', ({ data }: MessageEvent<string | ArrayBuffer>) => {
-    if (typeof data === 'string') socket.onText(data, clock.monotonic())
-    else socket.onBinary(new Uint8Array(data), clock.monotonic())
-  })
-  let failure = CONNECTION_FAILED
-  raw.addEventListener('error', (event) => {
-    failure = describeDialError(address, (event as ErrorEvent).error)
-  })
-  raw.addEventListener('close', ({ code, reason }) => {
-    socket.markClosed({ code, reason: reason === '' ? failure : reason })
-  })
+  const connection = new OutgoingWebSocket()
+  const socket = new PeerSocket(connection, dialing, owner, clock.monotonic())
+  const url = socketUrl(address)
+  const open = (target: URL, options: Bun.WebSocketOptions): void => {
+    const raw = connection.open(target, { ...options, protocols: [PEER_PROTOCOL] })
+    if (raw === null) return
+    raw.addEventListener('open', () => raw.send(dialing.hello))
+    raw.addEventListener('message', ({ data }: MessageEvent<string | ArrayBuffer>) => {
+      if (typeof data === 'string') socket.onText(data, clock.monotonic())
+      else socket.onBinary(new Uint8Array(data), clock.monotonic())
+    })
+    let failure = CONNECTION_FAILED
+    raw.addEventListener('error', (event) => {
+      failure = describeDialError(address, (event as ErrorEvent).error)
+    })
+    raw.addEventListener('close', ({ code, reason }) => {
+      socket.markClosed({ code, reason: reason === '' ? failure : reason })
+    })
+  }
+  if (needsLookup(url)) {
+    resolver.resolve(url).then(
+      (target) => open(target, { headers: { host: url.host }, tls: { ...tls?.(), serverName: url.hostname } }),
+      () => socket.markClosed({ code: ABNORMAL_CLOSURE, reason: `the host name ${url.hostname} does not resolve` }),
+    )
+  } else open(url, { ...(tls && { tls: tls() }) })
   return socket
 }
 
@@ -104,23 +117,43 @@ export function generateNonce(random: Random): string {
 }
 
 /** Converts a broker's HTTP or HTTPS address to the URL of its peer WebSocket endpoint. */
-function socketUrl(address: string): string {
+function socketUrl(address: string): URL {
   const url = new URL(PEER_PATH, address)
   url.protocol = url.protocol === 'https:' ? 'wss:' : 'ws:'
-  return url.href
+  return url
 }
 
-function adaptWebSocket(raw: WebSocket): RawPeerSocket {
-  return {
-    sendText: (text) => raw.send(text),
-    sendBytes(bytes) {
-      if (raw.readyState !== WebSocket.OPEN) return false
-      raw.send(bytes as Uint8Array<ArrayBuffer>)
-      return true
-    },
-    bufferedBytes: () => raw.bufferedAmount,
-    close: (code, reason) => raw.close(code, reason),
-    remoteAddress: '',
+/** An outgoing WebSocket that opens once its host name has been resolved. */
+class OutgoingWebSocket implements RawPeerSocket {
+  readonly remoteAddress = ''
+  #raw: WebSocket | null = null
+  #isClosed = false
+
+  /** Starts connecting. Returns null if the socket has already been closed. */
+  open(url: URL, options: Bun.WebSocketOptions): WebSocket | null {
+    if (this.#isClosed) return null
+    this.#raw = new WebSocket(url, options as unknown as string[])
+    this.#raw.binaryType = 'arraybuffer'
+    return this.#raw
+  }
+
+  sendText(text: string): void {
+    this.#raw?.send(text)
+  }
+
+  sendBytes(bytes: Uint8Array): boolean {
+    if (this.#raw?.readyState !== WebSocket.OPEN) return false
+    this.#raw.send(bytes as Uint8Array<ArrayBuffer>)
+    return true
+  }
+
+  bufferedBytes(): number {
+    return this.#raw?.bufferedAmount ?? 0
+  }
+
+  close(code: number, reason: string): void {
+    this.#isClosed = true
+    this.#raw?.close(code, reason)
   }
 }
 
@@ -128,17 +161,8 @@ function adaptWebSocket(raw: WebSocket): RawPeerSocket {
  * Resolves to true if the host refuses TCP connections to `address`, which proves that no broker is listening there.
  * False is inconclusive, because a host that is down or partitioned does not respond at all.
  */
-export function isConnectionRefused(address: string): Promise<boolean> {
-  const { hostname, port, protocol } = new URL(address)
-  const portNumber = Number(port) || (protocol === 'https:' ? 443 : 80)
-  return new Promise((resolve) => {
-    const socket = connect({ host: hostname.replace(/^\[|\]$/g, ''), port: portNumber, timeout: PROBE_TIMEOUT_MS })
-    const end = (isRefused: boolean): void => {
-      socket.destroy()
-      resolve(isRefused)
-    }
-    socket.once('connect', () => end(false))
-    socket.once('timeout', () => end(false))
-    socket.once('error', (error: NodeJS.ErrnoException) => end(error.code === 'ECONNREFUSED'))
-  })
+export async function isConnectionRefused(address: string, resolver = systemResolver): Promise<boolean> {
+  const url = await resolver.resolve(new URL(address)).catch(() => null)
+  if (url === null) return false
+  return (await probeTcp(url.hostname.replace(/^\[|\]$/g, ''), portOf(url), PROBE_TIMEOUT_MS)) === 'ECONNREFUSED'
 }

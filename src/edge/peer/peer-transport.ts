@@ -20,6 +20,7 @@ import { PeerRetryScheduler } from './retry-scheduler.ts'
 import { dialPeer, type PeerDialDeps, performPeerIntroduction, isConnectionRefused, generateNonce } from './dial.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
 import { type PeerHello, isLoopback, isPeerAddress, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
+import { type PeerResolver, systemResolver } from './resolver.ts'
 import { PeerLink } from './link.ts'
 import { PendingHandshakes } from './pending-sockets.ts'
 import { HandshakeFailureReporter } from './handshake-failures.ts'
@@ -107,6 +108,10 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     return null
   }
 
+  get resolver(): PeerResolver {
+    return this.#options.resolver ?? systemResolver
+  }
+
   get upCount(): number {
     return [...this.#links.values()].filter(({ isUp }) => isUp).length
   }
@@ -124,7 +129,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
 
   refusesConnections(nodeId: number): Promise<boolean> {
     const address = this.#options.book.addressOf(nodeId)
-    return address === null || this.#isClosed ? Promise.resolve(false) : isConnectionRefused(address)
+    return address === null || this.#isClosed ? Promise.resolve(false) : isConnectionRefused(address, this.resolver)
   }
 
   /** Records a broker's address and connects to it if the link is not up. */

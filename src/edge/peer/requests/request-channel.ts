@@ -4,6 +4,7 @@
 import type { Peer, PeerListener } from '../../../core/ports/index.ts'
 import { isTlsOrLoopback } from '../trust/hello.ts'
 import type { PeerTransport } from '../peer-transport.ts'
+import { PeerHttpClient } from './http-client.ts'
 import { ForwardedRequestServer } from './request-server.ts'
 import { ForwardedRequestClient } from './request-client.ts'
 import {
@@ -17,11 +18,13 @@ const SEND_RETRY_INTERVAL_MS = 5
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
+  readonly #http: PeerHttpClient
   readonly #client = new ForwardedRequestClient(this)
   readonly #server = new ForwardedRequestServer(this)
 
   constructor(transport: PeerTransport) {
     this.#transport = transport
+    this.#http = new PeerHttpClient(transport.resolver)
     transport.listen('request', this)
   }
 
@@ -30,12 +33,9 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     this.#server.handler = handler
   }
 
-  /**
-   * Forwards a request over the peer link. Returns null if the address is loopback or uses TLS, in which case the
-   * caller uses HTTP.
-   */
-  fetch(url: URL, init: RequestInit): Promise<Response> | null {
-    if (isTlsOrLoopback(url.href)) return null
+  /** Forwards a request over HTTP if the address is loopback or uses TLS, and otherwise over the peer link. */
+  fetch(url: URL, init: RequestInit): Promise<Response> {
+    if (isTlsOrLoopback(url.href)) return this.#http.fetch(url, init)
     return this.#client.fetch(this.#transport.nodeAt(url.origin) ?? 0, url.pathname + url.search, init)
   }
 

@@ -22,10 +22,8 @@ import {
 } from '../../http/index.ts'
 import { ResponseRelay } from './relay.ts'
 
-/**
- * Sends a request to another broker over the peer channel. Returns null if the caller should use plain HTTP instead.
- */
-export type PeerRequestSender = (url: URL, init: RequestInit) => Promise<Response> | null
+/** Sends a request to another broker, over HTTP or the peer channel. */
+export type PeerRequestSender = (url: URL, init: RequestInit) => Promise<Response>
 
 export interface ForwardedRequestDeps {
   readonly bodies: RequestBodyReader
@@ -41,11 +39,17 @@ export interface ForwardedRequestDeps {
 const NOT_SENT_ERROR_CODES = new Set([
   'ConnectionRefused',
   'FailedToOpenSocket',
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
   'DEPTH_ZERO_SELF_SIGNED_CERT',
   'SELF_SIGNED_CERT_IN_CHAIN',
   'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
   'ERR_TLS_CERT_ALTNAME_INVALID',
   'CERT_HAS_EXPIRED',
+  'CERT_NOT_YET_VALID',
+  'UNABLE_TO_GET_ISSUER_CERT',
+  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
 ])
 /**
  * Request headers that are not forwarded: hop-by-hop headers, headers that this broker has already checked, and
@@ -217,6 +221,7 @@ export class ForwardedRequest extends Deadline {
       redirect: 'manual',
       decompress: false,
       timeout: false,
+      proxy: false,
       ...(tls && { tls }),
     }
     return this.#context.sendPeerRequest?.(url, init as RequestInit) ?? fetch(url, init as RequestInit)

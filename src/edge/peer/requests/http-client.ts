@@ -1,0 +1,37 @@
+// Sends HTTP requests to other brokers, at their current IP address and never through a proxy.
+
+import { needsLookup, type PeerResolver } from '../resolver.ts'
+
+export class PeerHttpClient {
+  readonly #resolver: PeerResolver
+  /** One connection pool per host name, so that the trusted CAs are not processed again for each request. */
+  readonly #sessions = new Map<string, Bun.FetchSession>()
+  /** The TLS options with which the sessions were created. */
+  #tls: BunFetchRequestInit['tls']
+
+  constructor(resolver: PeerResolver) {
+    this.#resolver = resolver
+  }
+
+  async fetch(url: URL, { tls, ...init }: BunFetchRequestInit): Promise<Response> {
+    const session = this.#sessionFor(url, tls)
+    if (!needsLookup(url)) return session.fetch(url, init)
+    const headers = new Headers(init.headers)
+    headers.set('host', url.host)
+    return session.fetch(await this.#resolver.resolve(url), { ...init, headers })
+  }
+
+  #sessionFor(url: URL, tls: BunFetchRequestInit['tls']): Bun.FetchSession {
+    if (tls !== this.#tls) {
+      for (const session of this.#sessions.values()) session.close()
+      this.#sessions.clear()
+      this.#tls = tls
+    }
+    let session = this.#sessions.get(url.hostname)
+    if (session === undefined) {
+      session = new Bun.FetchSession({ proxy: false, tls: needsLookup(url) ? { ...tls, serverName: url.hostname } : tls })
+      this.#sessions.set(url.hostname, session)
+    }
+    return session
+  }
+}
