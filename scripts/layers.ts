@@ -373,7 +373,7 @@ const LAYERS: readonly Layer[] = [
     'edge/host': {
       summary: 'The ports implemented on Bun, and the data folder lock',
       imports: ['core/base', 'core/ports'],
-      packages: ['bun', 'croner', 'node'],
+      packages: ['bun', 'croner', 'node', 'zod'],
     },
     'edge/wire': {
       summary: 'Formats shared by all transports: record bodies, JSON, problems and cursors',

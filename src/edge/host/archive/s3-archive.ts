@@ -1,8 +1,14 @@
-// An archive in S3-compatible storage, using Bun's S3 client. Each call is one request that transfers at most one
-// object. Retries are left to the broker, which has the context of the call.
+// An archive in S3-compatible storage. Each call is one request that transfers at most one object. Retries are left to
+// the broker, which has the context of the call.
+//
+// Bun's S3 client is not used, because it adds the session token in the environment to credentials from any source.
 
+import { z } from 'zod'
 import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
-import { readSecretFile } from '../secret-file.ts'
+import { classifyTlsError } from '../tls-errors.ts'
+import { AwsCredentialProvider } from './aws-credentials.ts'
+import { type AwsEnvironment, awsDomainOf, createAwsSession, parseXml, readAwsError } from './aws-http.ts'
+import { encodeAwsComponent, formatCanonicalQuery, signS3Request } from './aws-signature.ts'
 
 const LIST_PAGE_SIZE = 1_000
 /** Stops a listing whose server returns empty truncated pages without end. */
@@ -12,21 +18,32 @@ const MESSAGE_CHARS_MAX = 300
 export interface S3Settings {
   /** The archive URL: `s3://bucket` or `s3://bucket/prefix`. */
   readonly archive: string
-  /** The endpoint URL. If empty, the AWS endpoint of the region is used. */
+  /** The endpoint URL. If empty, it comes from the environment, or else is the AWS endpoint of the region. */
   readonly archiveEndpoint: string
+  /** The region of the bucket. If empty, it comes from the environment, or else is `us-east-1`. */
   readonly archiveRegion: string
   /** The path of the credentials file. If empty, credentials come from the environment. */
   readonly archiveKeyFile: string
+  /** Whether the bucket name is part of the host name instead of the path. */
+  readonly archiveVirtualHost?: boolean
 }
 
-/** Matches a line of the credentials file. The variable names are those of the AWS tools. */
-const KEY_LINE = /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*=\s*"?([^"\s]+)"?\s*$/
+const REGION_VARIABLES = ['AWS_REGION', 'AWS_DEFAULT_REGION']
+const ENDPOINT_VARIABLES = ['S3_ENDPOINT', 'AWS_ENDPOINT', 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL']
+
+const ListedObjectSchema = z.object({ Key: z.string(), Size: z.coerce.number().default(0) })
+const ListingSchema = z.object({
+  ListBucketResult: z.object({
+    Contents: z.union([z.array(ListedObjectSchema), ListedObjectSchema.transform((one) => [one])]).default([]),
+    IsTruncated: z.string().default('false'),
+    NextContinuationToken: z.string().default(''),
+  }),
+})
 
 /**
  * Prefixes of the error codes that mean the storage rejected the request. All other errors are treated as transient.
  */
 const REJECTION_CODE_PREFIXES = [
-  'ERR_S3_',
   'AccessDenied',
   'AccountProblem',
   'AllAccessDisabled',
@@ -47,37 +64,50 @@ const REJECTION_CODE_PREFIXES = [
 
 export class S3Archive implements ArchiveStorage {
   readonly address: string
-  readonly #settings: S3Settings
-  readonly #bucket: string
+  /** The URL of the bucket, without a trailing slash. */
+  readonly #bucketUrl: string
+  readonly #region: string
   /** The prefix of all object keys. It is empty or ends with a slash. */
   readonly #prefix: string
-  /** The S3 client. Null if the credentials must be loaded or reloaded. */
-  #client: Bun.S3Client | null = null
+  readonly #environment: AwsEnvironment
+  readonly #credentials: AwsCredentialProvider
+  #session: Bun.FetchSession | null = null
 
-  constructor(settings: S3Settings) {
-    const { hostname, pathname } = new URL(settings.archive)
+  constructor(settings: S3Settings, environment: AwsEnvironment = process.env) {
+    const { hostname: bucket, pathname } = new URL(settings.archive)
     const path = pathname.replace(/^\/+|\/+$/g, '')
-    this.#settings = settings
-    this.#bucket = hostname
+    const firstSet = (names: readonly string[]): string | undefined => names.map((name) => environment[name]).find(Boolean)
+    const region = settings.archiveRegion || (firstSet(REGION_VARIABLES) ?? 'us-east-1')
+    const endpoint =
+      settings.archiveEndpoint || (firstSet(ENDPOINT_VARIABLES) ?? `https://s3.${region}.${awsDomainOf(region)}`)
+    const base = (endpoint.includes('://') ? endpoint : `https://${endpoint}`).replace(/\/+$/, '')
+    this.#bucketUrl = settings.archiveVirtualHost === true ? base.replace('://', `://${bucket}.`) : `${base}/${bucket}`
+    this.#region = region
     this.#prefix = path === '' ? '' : `${path}/`
+    this.#environment = environment
+    this.#credentials = new AwsCredentialProvider(settings.archiveKeyFile, region, environment, (url, init) =>
+      this.#fetch(url, init),
+    )
     this.address = settings.archive
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    await this.#attempt(name, (client, key) => client.write(key, bytes))
+    const headers = { 'content-type': 'application/octet-stream' }
+    await this.#request('PUT', this.#objectPath(name), headers, bytes)
   }
 
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
+    if (end <= start) return new Uint8Array(0)
     try {
-      const bytes = await this.#attempt(name, (client, key) => client.file(key).slice(start, end).arrayBuffer())
-      // Reject a response that is longer than the requested range. Its bytes would fail checksum validation, and
-      // readers would then skip intact records as corrupt.
-      if (bytes.byteLength > end - start)
+      const { status, bytes } = await this.#request('GET', this.#objectPath(name), { range: `bytes=${start}-${end - 1}` })
+      // Reject a response that is not the requested range. Its bytes would fail checksum validation, and readers would
+      // then skip intact records as corrupt.
+      if (bytes.length > end - start || (status !== 206 && start > 0))
         throw new ArchiveError(
           'unavailable',
           `the S3 server ignored the Range header in a request for part of the object ${name}`,
         )
-      return new Uint8Array(bytes)
+      return bytes
     } catch (error) {
       if (error instanceof ArchiveError && error.message.startsWith('InvalidRange')) return new Uint8Array(0)
       throw error
@@ -85,7 +115,7 @@ export class S3Archive implements ArchiveStorage {
   }
 
   async remove(name: string): Promise<void> {
-    await this.#attempt(name, (client, key) => client.delete(key)).catch((error: unknown) => {
+    await this.#request('DELETE', this.#objectPath(name)).catch((error: unknown) => {
       if (!(error instanceof ArchiveError && error.code === 'not-found')) throw error
     })
   }
@@ -96,61 +126,66 @@ export class S3Archive implements ArchiveStorage {
    * until it has keys or a final page.
    */
   async list(prefix: string, after: string): Promise<readonly ListedObject[]> {
-    const options: Bun.S3ListObjectsOptions = { prefix: this.#prefix + prefix, maxKeys: LIST_PAGE_SIZE }
-    if (after !== '') options.startAfter = this.#prefix + after
+    const query = new URLSearchParams({ 'list-type': '2', 'max-keys': `${LIST_PAGE_SIZE}`, prefix: this.#prefix + prefix })
+    if (after !== '') query.set('start-after', this.#prefix + after)
     for (let pages = 0; pages < EMPTY_PAGES_MAX; pages++) {
-      const page = await this.#attempt(prefix, (client) => client.list(options))
-      const { contents = [], isTruncated = false, nextContinuationToken: token = '' } = page
-      if (contents.length > 0 || (!isTruncated && token === '')) {
-        return contents.map(({ key, size = 0 }) => ({ name: key.slice(this.#prefix.length), bytes: size }))
+      const { bytes } = await this.#request('GET', `/?${formatCanonicalQuery(query)}`)
+      const page = parseXml(ListingSchema, new TextDecoder().decode(bytes))?.ListBucketResult
+      if (page === undefined) throw new ArchiveError('unavailable', 'the response is not an S3 object listing')
+      const { Contents: contents, IsTruncated: isTruncated, NextContinuationToken: token } = page
+      if (contents.length > 0 || (isTruncated !== 'true' && token === '')) {
+        return contents.map(({ Key, Size }) => ({ name: Key.slice(this.#prefix.length), bytes: Size }))
       }
-      if (token === '' || token === options.continuationToken) {
+      if (token === '' || token === query.get('continuation-token')) {
         throw new ArchiveError('unavailable', 'the S3 object listing is truncated but has no new continuation token')
       }
-      options.continuationToken = token
+      query.set('continuation-token', token)
     }
     throw new ArchiveError('unavailable', `the S3 object listing returned ${EMPTY_PAGES_MAX} empty pages in a row`)
   }
 
-  async #attempt<T>(name: string, run: (client: Bun.S3Client, key: string) => Promise<T>): Promise<T> {
-    this.#client ??= new Bun.S3Client(this.#options())
+  #objectPath(name: string): string {
+    return `/${(this.#prefix + name).split('/').map(encodeAwsComponent).join('/')}`
+  }
+
+  /** Sends a signed request for a path in the bucket and reads the response. Throws `ArchiveError` if it fails. */
+  async #request(
+    method: string,
+    path: string,
+    headers: Record<string, string> = {},
+    body: Uint8Array | null = null,
+  ): Promise<{ status: number; bytes: Uint8Array }> {
     try {
-      return await run(this.#client, this.#prefix + name)
-    } catch (error) {
-      const failure = archiveError(error)
-      // Reload the credentials on the next call, because they may have been rotated.
-      if (failure.code === 'refused') this.#client = null
+      const url = this.#bucketUrl + path
+      const credentials = await this.#credentials.get()
+      const signed = signS3Request(method, new URL(url), this.#region, credentials, Date.now())
+      const response = await this.#fetch(url, {
+        method,
+        // A range refers to the stored bytes, so the response must not be compressed.
+        headers: { ...headers, ...signed, 'accept-encoding': 'identity' },
+        body: body as Uint8Array<ArrayBuffer> | null,
+      })
+      if (response.ok) return { status: response.status, bytes: new Uint8Array(await response.arrayBuffer()) }
+      const { code, message } = await readAwsError(response)
+      const failure = archiveError(code || (response.status === 403 ? 'Forbidden' : `status ${response.status}`), message)
+      if (failure.code === 'refused') this.#credentials.invalidate()
       throw failure
+    } catch (error) {
+      if (error instanceof ArchiveError) throw error
+      const tls = classifyTlsError(error)
+      if (tls !== null) throw archiveError('TLS', tls.cause)
+      throw archiveError('failed', error instanceof Error ? error.message : String(error))
     }
   }
 
-  #options(): Bun.S3Options {
-    const { archiveEndpoint: endpoint, archiveRegion: region, archiveKeyFile } = this.#settings
-    const where = { bucket: this.#bucket, region, ...(endpoint === '' ? null : { endpoint }) }
-    if (archiveKeyFile === '') return where
-    const read = readSecretFile(archiveKeyFile)
-    if (read.kind === 'unusable') throw new ArchiveError('refused', `--archive-key-file: ${read.why}`)
-    const keys = new Map(read.text.split('\n').flatMap((line) => parseCredentialLine(line)))
-    const accessKeyId = keys.get('AWS_ACCESS_KEY_ID')
-    const secretAccessKey = keys.get('AWS_SECRET_ACCESS_KEY')
-    const sessionToken = keys.get('AWS_SESSION_TOKEN')
-    if (accessKeyId === undefined || secretAccessKey === undefined) {
-      throw new ArchiveError('refused', '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
-    }
-    return { ...where, accessKeyId, secretAccessKey, ...(sessionToken === undefined ? null : { sessionToken }) }
+  #fetch(url: string, init: RequestInit): Promise<Response> {
+    this.#session ??= createAwsSession(this.#environment)
+    return this.#session.fetch(url, { ...init, redirect: 'manual' })
   }
 }
 
-function parseCredentialLine(line: string): [string, string][] {
-  const [, name, value] = KEY_LINE.exec(line) ?? []
-  return name === undefined ? [] : [[name, value]]
-}
-
-/** Converts an S3 error to an `ArchiveError`. Only the code and message are kept, because they contain no secrets. */
-function archiveError(error: unknown): ArchiveError {
-  if (error instanceof ArchiveError) return error
-  const code = error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : 'failed'
-  const detail = error instanceof Error ? error.message : String(error)
+/** Builds the error for an S3 error code and message. The rest of an error response can contain secrets. */
+function archiveError(code: string, detail: string): ArchiveError {
   const message = `${code}: ${detail}`.slice(0, MESSAGE_CHARS_MAX)
   if (code === 'NoSuchKey') return new ArchiveError('not-found', message)
   return new ArchiveError(

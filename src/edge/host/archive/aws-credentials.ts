@@ -1,0 +1,152 @@
+// Finds the credentials for S3. All parts of the credentials come from the first of these sources that is configured:
+// the key file, an access key in the environment, or a web identity token that AWS STS exchanges for a temporary key.
+
+import { readFileSync } from 'node:fs'
+import { z } from 'zod'
+import { ArchiveError } from '../../../core/ports/index.ts'
+import { readSecretFile } from '../secret-file.ts'
+import { type AwsEnvironment, awsDomainOf, parseXml, readAwsError } from './aws-http.ts'
+
+export interface AwsCredentials {
+  readonly accessKeyId: string
+  readonly secretAccessKey: string
+  readonly sessionToken?: string
+}
+
+type AwsFetch = (url: string, init: RequestInit) => Promise<Response>
+
+interface RoleSession {
+  readonly credentials: AwsCredentials
+  readonly expiresAtMs: number
+}
+
+/** Matches a line of the key file, in the syntax of a shell script or of the AWS credentials file. */
+const KEY_LINE =
+  /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*=\s*["']?([^"'\s]+)["']?\s*$/
+/** How long before their expiry temporary credentials are renewed. */
+const RENEWAL_MARGIN_MS = 5 * 60_000
+const STS_TIMEOUT_MS = 10_000
+
+const AssumeRoleResponseSchema = z.object({
+  AssumeRoleWithWebIdentityResponse: z.object({
+    AssumeRoleWithWebIdentityResult: z.object({
+      Credentials: z.object({
+        AccessKeyId: z.string().trim(),
+        SecretAccessKey: z.string().trim(),
+        SessionToken: z.string().trim(),
+        Expiration: z.coerce.date(),
+      }),
+    }),
+  }),
+})
+
+export class AwsCredentialProvider {
+  readonly #keyFile: string
+  readonly #region: string
+  readonly #environment: AwsEnvironment
+  readonly #fetch: AwsFetch
+  /** The last valid content of the key file. It is used while the file is being rewritten. */
+  #fromFile: AwsCredentials | null = null
+  #session: RoleSession | null = null
+  #pendingSession: Promise<RoleSession> | null = null
+
+  constructor(keyFile: string, region: string, environment: AwsEnvironment, fetch: AwsFetch) {
+    this.#fetch = fetch
+    this.#keyFile = keyFile
+    this.#region = region
+    this.#environment = environment
+  }
+
+  /** Returns the current credentials. Throws `ArchiveError` if there are none. */
+  async get(): Promise<AwsCredentials> {
+    if (this.#keyFile !== '') return this.#readKeyFile()
+    const environment = this.#environment
+    const credentials = pickCredentials(environment, 'S3') ?? pickCredentials(environment, 'AWS')
+    if (credentials !== null) return credentials
+    const { AWS_WEB_IDENTITY_TOKEN_FILE: tokenFile, AWS_ROLE_ARN: role } = environment
+    if (tokenFile && role) return this.#sessionCredentials(tokenFile, role)
+    throw new ArchiveError(
+      'refused',
+      'no S3 credentials: set --archive-key-file, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or ' +
+        'AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN',
+    )
+  }
+
+  /** Discards the cached credentials after the storage has rejected them. */
+  invalidate(): void {
+    this.#fromFile = null
+    this.#session = null
+  }
+
+  #readKeyFile(): AwsCredentials {
+    const read = readSecretFile(this.#keyFile)
+    const lines = read.kind === 'secret' ? read.text.split('\n') : []
+    const variables = Object.fromEntries(lines.map((line) => KEY_LINE.exec(line)?.slice(1) ?? [])) as AwsEnvironment
+    this.#fromFile = pickCredentials(variables, 'AWS') ?? this.#fromFile
+    if (this.#fromFile !== null) return this.#fromFile
+    if (read.kind === 'unusable') throw new ArchiveError('refused', `--archive-key-file: ${read.why}`)
+    throw new ArchiveError('refused', '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
+  }
+
+  async #sessionCredentials(tokenFile: string, role: string): Promise<AwsCredentials> {
+    const previous = this.#session
+    if (previous !== null && Date.now() < previous.expiresAtMs - RENEWAL_MARGIN_MS) return previous.credentials
+    try {
+      this.#pendingSession ??= this.#assumeRole(tokenFile, role).finally(() => (this.#pendingSession = null))
+      this.#session = await this.#pendingSession
+      return this.#session.credentials
+    } catch (error) {
+      if (previous !== null && Date.now() < previous.expiresAtMs) return previous.credentials
+      throw error
+    }
+  }
+
+  /** Calls `AssumeRoleWithWebIdentity`. The token file is read each time, because Kubernetes replaces it regularly. */
+  async #assumeRole(tokenFile: string, role: string): Promise<RoleSession> {
+    const environment = this.#environment
+    const endpoint =
+      environment['AWS_ENDPOINT_URL_STS'] ||
+      environment['AWS_ENDPOINT_URL'] ||
+      `https://sts.${this.#region}.${awsDomainOf(this.#region)}`
+    const body = new URLSearchParams({
+      Action: 'AssumeRoleWithWebIdentity',
+      Version: '2011-06-15',
+      RoleArn: role,
+      RoleSessionName: environment['AWS_ROLE_SESSION_NAME'] || 'naru',
+      WebIdentityToken: readTokenFile(tokenFile),
+    })
+    const init = { method: 'POST', body, signal: AbortSignal.timeout(STS_TIMEOUT_MS) }
+    const response = await this.#fetch(endpoint, init)
+    if (response.ok) {
+      const answer = parseXml(AssumeRoleResponseSchema, await response.text())?.AssumeRoleWithWebIdentityResponse
+      if (answer === undefined) throw new ArchiveError('unavailable', `the STS response for ${role} has no credentials`)
+      const { AccessKeyId, SecretAccessKey, SessionToken, Expiration } = answer.AssumeRoleWithWebIdentityResult.Credentials
+      const credentials = { accessKeyId: AccessKeyId, secretAccessKey: SecretAccessKey, sessionToken: SessionToken }
+      return { credentials, expiresAtMs: Expiration.getTime() }
+    }
+    const { code, message } = await readAwsError(response)
+    const isRejected = [400, 403].includes(response.status) && !/Throttling|IDPCommunicationError/.test(code)
+    throw new ArchiveError(
+      isRejected ? 'refused' : 'unavailable',
+      `STS returned no credentials for ${role}: ${code || `status ${response.status}`} ${message.slice(0, 200)}`.trim(),
+    )
+  }
+}
+
+/** Returns the credentials in the variables that start with `prefix`, or null if they are incomplete. */
+function pickCredentials(variables: AwsEnvironment, prefix: 'AWS' | 'S3'): AwsCredentials | null {
+  const accessKeyId = variables[`${prefix}_ACCESS_KEY_ID`]
+  const secretAccessKey = variables[`${prefix}_SECRET_ACCESS_KEY`]
+  const sessionToken = variables[`${prefix}_SESSION_TOKEN`]
+  if (!accessKeyId || !secretAccessKey) return null
+  return { accessKeyId, secretAccessKey, ...(sessionToken ? { sessionToken } : null) }
+}
+
+function readTokenFile(path: string): string {
+  try {
+    return readFileSync(path, 'utf8').trim()
+  } catch (error) {
+    const why = error instanceof Error ? error.message : String(error)
+    throw new ArchiveError('refused', `AWS_WEB_IDENTITY_TOKEN_FILE: ${why}`)
+  }
+}

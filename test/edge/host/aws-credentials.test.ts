@@ -1,0 +1,119 @@
+// Tests which credentials the S3 archive sends, against a server that stands in for S3 and STS.
+
+import { afterAll, beforeEach, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { signS3Request } from '../../../src/edge/host/archive/aws-signature.ts'
+import { S3Archive } from '../../../src/edge/host/archive/s3-archive.ts'
+import { createScratchFolder } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('aws-credentials')
+const tokenFile = join(folder, 'token')
+const ROLE = { AWS_WEB_IDENTITY_TOKEN_FILE: tokenFile, AWS_ROLE_ARN: 'arn:aws:iam::1:role/naru' }
+let sessionMs = 0
+let stsStatus = 200
+let stsCalls = 0
+/** The access key id, region and session token of the last S3 request. */
+let sent: (string | null)[] = []
+
+const server = Bun.serve({
+  hostname: '127.0.0.1',
+  port: 0,
+  async fetch(request) {
+    if (request.method !== 'POST') {
+      const [, id, region] = /Credential=(\w+)\/\d+\/([^/]+)/.exec(request.headers.get('authorization')!)!
+      sent = [id, region, request.headers.get('x-amz-security-token')]
+      return new Response(null, { status: 204 })
+    }
+    stsCalls++
+    const error = '<ErrorResponse><Error><Code>InvalidIdentityToken</Code><Message>No</Message></Error></ErrorResponse>'
+    if (stsStatus !== 200) return new Response(error, { status: stsStatus })
+    const token = new URLSearchParams(await request.text()).get('WebIdentityToken')
+    return new Response(`<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/">
+      <AssumeRoleWithWebIdentityResult><Credentials>
+        <AccessKeyId>ASIA</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>for-${token}</SessionToken>
+        <Expiration>${new Date(Date.now() + sessionMs).toISOString()}</Expiration>
+      </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
+  },
+})
+beforeEach(() => {
+  stsStatus = 200
+  stsCalls = 0
+  writeFileSync(tokenFile, 'first\n')
+})
+afterAll(async () => {
+  await server.stop(true)
+  remove()
+})
+
+function open(environment: Record<string, string>, archiveKeyFile = ''): () => Promise<(string | null)[]> {
+  const settings = { archive: 's3://records', archiveEndpoint: '', archiveRegion: '', archiveKeyFile }
+  const archive = new S3Archive(settings, { AWS_ENDPOINT_URL: server.url.href, ...environment })
+  return () => archive.remove('object').then(() => sent)
+}
+
+test('an access key in the environment takes precedence over a web identity', async () => {
+  const key = { AWS_ACCESS_KEY_ID: 'ENV', AWS_SECRET_ACCESS_KEY: 's', AWS_SESSION_TOKEN: 't' }
+  expect(await open({ ...ROLE, ...key, AWS_DEFAULT_REGION: 'eu-west-1' })()).toEqual(['ENV', 'eu-west-1', 't'])
+})
+
+test('a changed key file applies to the next request, and an incomplete one keeps the previous key', async () => {
+  const keyFile = join(folder, 'key')
+  const send = open({ AWS_SESSION_TOKEN: 'unrelated' }, keyFile)
+  for (const [content, id] of [
+    ['AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s', 'ONE'],
+    ['', 'ONE'],
+    ["export AWS_ACCESS_KEY_ID='TWO'\r\nexport AWS_SECRET_ACCESS_KEY='s'\r\n", 'TWO'],
+  ]) {
+    writeFileSync(keyFile, content, { mode: 0o600 })
+    expect(await send()).toEqual([id, 'us-east-1', null])
+  }
+})
+
+test('concurrent and later requests share one web identity session', async () => {
+  sessionMs = 3_600_000
+  const send = open(ROLE)
+  await Promise.all([send(), send()])
+  expect([await send(), stsCalls]).toEqual([['ASIA', 'us-east-1', 'for-first'], 1])
+})
+
+test('a session that expires soon is renewed with the current token, and is kept while STS fails', async () => {
+  sessionMs = 240_000
+  const send = open(ROLE)
+  await send()
+  writeFileSync(tokenFile, 'second')
+  expect((await send())[2]).toBe('for-second')
+  stsStatus = 503
+  expect((await send())[2]).toBe('for-second')
+})
+
+test('reports missing credentials and a token that STS rejects', async () => {
+  stsStatus = 400
+  const failures = await Promise.all([{}, ROLE].map((environment) => open(environment)().catch((error: Error) => error)))
+  expect(failures).toMatchObject([
+    { code: 'refused', message: expect.stringContaining('no S3 credentials') },
+    { code: 'refused', message: expect.stringContaining('InvalidIdentityToken') },
+  ])
+})
+
+test("request signatures equal those of Bun's S3 client", async () => {
+  const requests: Request[] = []
+  using recorder = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch(request) {
+      requests.push(new Request(request.url, { method: request.method, headers: request.headers }))
+      return new Response('<ListBucketResult></ListBucketResult>')
+    },
+  })
+  const credentials = { accessKeyId: 'AKID', secretAccessKey: 'se/cr+et', sessionToken: 'to/ken=' }
+  const client = new Bun.S3Client({ ...credentials, bucket: 'records', region: 'eu-west-1', endpoint: recorder.url.href })
+  await client.file('a (1)/b*!.log').text()
+  await client.list({ prefix: 'a (1)/', startAfter: 'a/b', maxKeys: 5, continuationToken: '1+/=' })
+  expect(requests.length).toBe(2)
+  for (const { method, url, headers } of requests) {
+    const time = headers.get('x-amz-date')!.replace(/(....)(..)(..T..)(..)/, '$1-$2-$3:$4:')
+    const signed = signS3Request(method, new URL(url), 'eu-west-1', credentials, Date.parse(time))
+    expect(signed['authorization']).toBe(headers.get('authorization')!)
+  }
+})
