@@ -107,6 +107,10 @@ export const LOG_EVENT_CATALOGUE = {
   'admin-key-reloaded': info('The broker reloaded the admin key. The previous key is no longer valid.'),
   'admin-key-not-reloaded': error('The admin key file could not be reloaded. The previous key remains valid.', 'why'),
   'issuers-reloaded': info('The broker reloaded the trusted JWT issuers from --jwt-file.'),
+  'issuer-keys-not-fetched': warn(
+    'The public keys of a JWT issuer could not be fetched. Keys that were fetched earlier remain valid for a day.',
+    'issuer host why',
+  ),
   'issuers-not-reloaded': error(
     'The file in --jwt-file could not be reloaded. The previous JWT issuers remain trusted.',
     'why',

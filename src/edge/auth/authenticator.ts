@@ -89,6 +89,7 @@ export class RequestAuthenticator {
       validPermissions(mode, anonymous, null),
     )
     this.#latest = new AccessMetadataRefresher(clock, () => source.member.catchUp())
+    if (tokens !== null) tokens.onKeysChanged = () => this.trustChanged()
     source.onAccess = () => this.#notifyWatchers([...this.#watchers], 0)
   }
 
@@ -143,7 +144,11 @@ export class RequestAuthenticator {
     if (this.#callerCache.get(authorization)?.permissions.ended === null) return null
     const identity = await this.#tokens.verify(token, this.#source.nowMs())
     if (identity instanceof Problem) return identity
-    this.#remember(authorization, this.callerForIdentity(serializeTokenIdentity(identity)))
+    const evaluate = (access: AccessImage, nowMs: number): CallerPermissions =>
+      identity.isStillTrusted()
+        ? this.#jwtPermissions(access, identity, nowMs)
+        : invalidPermissions('token-invalid', 'The issuer, audience or signing key of the token is no longer trusted')
+    this.#remember(authorization, this.#caller(identity.principal, evaluate, serializeTokenIdentity(identity)))
     return null
   }
 
@@ -163,7 +168,7 @@ export class RequestAuthenticator {
     this.trustChanged()
   }
 
-  /** Re-evaluates all callers after the admin key file or the issuer file changed. */
+  /** Re-evaluates all callers after the admin key, the issuer file or an issuer's keys changed. */
   trustChanged(): void {
     this.#trustEpoch++
     this.#notifyWatchers([...this.#watchers], 0)

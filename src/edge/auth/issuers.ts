@@ -12,23 +12,26 @@ import { dirname, resolve } from 'node:path'
 import { z } from 'zod'
 import type { Grant } from '../../core/access/index.ts'
 import { isValidGrantList } from './identity.ts'
+import { KeySet } from './key-set.ts'
 
 export interface JwtIssuer {
   /** The required value of the `iss` claim. */
   readonly issuer: string
-  /** A value that the `aud` claim must contain. */
-  readonly audience: string
+  /** The accepted audiences. The claim `audienceClaim` must contain one of them. */
+  readonly audience: readonly string[]
+  /** The claim that contains the audience: `aud`, or for example `client_id` in Amazon Cognito access tokens. */
+  readonly audienceClaim: string
   /** The issuer's public keys: a JWKS URL or the key set itself. */
-  readonly jwks: URL | object
-  /** The path of the claim that lists the roles, such as `realm_access.roles`. */
-  readonly roles: string
+  readonly jwks: URL | KeySet
+  /** The paths of the claims that contain roles, such as `realm_access.roles`, `scope` or `sub`. */
+  readonly roles: readonly string[]
 }
 
 export interface JwtTrustConfig {
   /** The issuers, keyed by the name used in `jwt:<issuer>/…` principals. */
   readonly issuers: ReadonlyMap<string, JwtIssuer>
   readonly roles: ReadonlyMap<string, readonly Grant[]>
-  /** The raw file content, used to detect changes. */
+  /** The content of the issuer file and of its key set files, used to detect changes. */
   readonly text: string
 }
 
@@ -37,14 +40,20 @@ export interface JwtTrustConfig {
  */
 const KEYS_URL = /^https:\/\/|^http:\/\/(?:localhost|127\.0\.0\.1|\[::1\])[:/]/
 
+const NameSchema = z.string().min(1)
+const NamesSchema = z.union([NameSchema.transform((name) => [name]), z.array(NameSchema).min(1)], {
+  error: 'must be a string or a list of strings',
+})
+
 const IssuerFileSchema = z.strictObject({
   issuers: z.record(
     z.string().regex(/^[A-Za-z0-9._-]{1,64}$/, 'must have 1 to 64 letters, digits, ".", "_" or "-"'),
     z.strictObject({
       issuer: z.string().min(1),
-      audience: z.string().min(1),
+      audience: NamesSchema,
+      audienceClaim: NameSchema.default('aud'),
       jwks: z.string().min(1),
-      roles: z.string().min(1).default('roles'),
+      roles: NamesSchema.default(['roles']),
     }),
   ),
   roles: z
@@ -67,17 +76,25 @@ export function readJwtTrustConfig(path: string): JwtTrustConfig {
     throw new Error(`${path}: /${at.join('/')}: ${message}`)
   }
   const { issuers, roles } = read.data
+  const contents: unknown[] = [text]
   const named = Object.entries(issuers).map(([name, { jwks, ...issuer }]) => {
-    return [name, { ...issuer, jwks: resolveJwks(path, jwks) }] as const
+    return [name, { ...issuer, jwks: resolveJwks(path, jwks, contents) }] as const
   })
-  return { issuers: new Map(named), roles: new Map(Object.entries(roles)), text }
+  return { issuers: new Map(named), roles: new Map(Object.entries(roles)), text: JSON.stringify(contents) }
 }
 
-function resolveJwks(path: string, jwks: string): JwtIssuer['jwks'] {
+/** Parses a key set URL, or reads a key set file and appends its content to `contents`. */
+function resolveJwks(path: string, jwks: string, contents: unknown[]): JwtIssuer['jwks'] {
   if (KEYS_URL.test(jwks)) return new URL(jwks)
   if (jwks.includes('://')) throw new Error(`${path}: the key set URL ${jwks} must use https`)
   const file = resolve(dirname(path), jwks)
-  return parseJsonFile(file, readFileSync(file, 'utf8')) as object
+  const json = parseJsonFile(file, readFileSync(file, 'utf8'))
+  contents.push(json)
+  try {
+    return new KeySet(json)
+  } catch {
+    throw new Error(`${file} is not a JSON Web Key Set: expected {"keys": […]}`)
+  }
 }
 
 function parseJsonFile(path: string, text: string): unknown {

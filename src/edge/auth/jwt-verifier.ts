@@ -1,69 +1,64 @@
 // Verifies JWTs from external issuers with their public keys. The accepted algorithms are fixed and never taken from
 // the token, so shared-secret and unsigned tokens are rejected.
-//
-// If an issuer is unreachable, its cached keys stay valid for a day, so an outage does not lock out token holders. Keys
-// are refreshed every ten minutes, and when a token refers to an unknown key.
 
-import {
-  createLocalJWKSet,
-  createRemoteJWKSet,
-  customFetch,
-  decodeJwt,
-  errors,
-  type JSONWebKeySet,
-  jwtVerify,
-} from 'jose'
+import { decodeJwt, errors, exportJWK, type JWTPayload, jwtVerify, type JWTVerifyOptions } from 'jose'
 import type { Grant } from '../../core/access/index.ts'
 import { isPrincipal, TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/index.ts'
+import type { EventLogger } from '../../core/ports/index.ts'
 import { Problem } from '../wire/index.ts'
 import { credentialProblem } from './caller.ts'
 import { isRoleList, isValidGrantList, type TokenIdentity } from './identity.ts'
 import { type JwtIssuer, readJwtTrustConfig, type JwtTrustConfig } from './issuers.ts'
+import { fingerprintOf, KeySet, RemoteKeySet } from './key-set.ts'
 
-const ALGORITHMS = ['EdDSA', 'Ed25519', 'ES256', 'RS256', 'PS256']
+const ALGORITHMS = ['EdDSA', 'Ed25519', 'ES256', 'ES384', 'ES512', 'RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512']
 const SKEW_S = 30
 const DAY_MS = 24 * 60 * 60_000
-const KEYS_REFRESH_MS = 10 * 60_000
-const KEYS_TIMEOUT_MS = 5_000
-/**
- * Minimum interval between key set fetches, because an unauthenticated client can send any number of unknown key ids.
- */
-const KEYS_COOLDOWN_MS = 5_000
-const KEYS_BYTES_MAX = 1 << 20
 const GRANTS_CLAIM = 'naru'
-
-type LocalKeys = ReturnType<typeof createLocalJWKSet>
-type RemoteKeys = ReturnType<typeof createRemoteJWKSet>
+/** The claims whose string value is a space-separated list (RFC 8693, section 4.2). */
+const SCOPE_CLAIMS = new Set(['scope', 'scp'])
 
 interface LoadedIssuer extends JwtIssuer {
   readonly name: string
-  readonly keys: LocalKeys | RemoteKeys
-  refreshedAtMs: number
+  readonly keys: KeySet | RemoteKeySet
+}
+
+export interface VerifiedToken extends TokenIdentity {
+  /** Returns false once the token's issuer, audience or signing key is no longer trusted. */
+  isStillTrusted(): boolean
 }
 
 export class JwtVerifier {
+  /** Called after an issuer's key set URL has returned different keys. */
+  onKeysChanged: () => void = () => {}
   readonly #path: string
+  readonly #events: Pick<EventLogger, 'warn'>
   #trust: JwtTrustConfig
-  #issuers: readonly LoadedIssuer[]
+  #issuers: readonly LoadedIssuer[] = []
 
   /** Loads the issuer file. Throws an error with a message for the operator if it is invalid. */
-  constructor(path: string) {
+  constructor(path: string, events: Pick<EventLogger, 'warn'>) {
     this.#path = path
+    this.#events = events
     this.#trust = readJwtTrustConfig(path)
-    this.#issuers = loadIssuers(this.#trust)
+    this.#loadIssuers()
   }
 
   /**
-   * Reloads the issuer file and returns whether it changed. If it is invalid, throws and keeps the previous
-   * configuration.
+   * Reloads the issuer file and its key set files, and returns whether any changed. If one is invalid, throws and keeps
+   * the previous configuration.
    */
   renew(): boolean {
     const trust = readJwtTrustConfig(this.#path)
     if (trust.text === this.#trust.text) return false
-    const issuers = loadIssuers(trust)
     this.#trust = trust
-    this.#issuers = issuers
+    this.#loadIssuers()
     return true
+  }
+
+  /** Starts fetching the key sets that are due, so that a withdrawn key is detected even if no new token arrives. */
+  refreshKeys(nowMs: number): void {
+    for (const { keys } of this.#issuers) if (keys instanceof RemoteKeySet) keys.refreshIfDue(nowMs)
   }
 
   /**
@@ -76,69 +71,100 @@ export class JwtVerifier {
     return [...grants, ...roles.flatMap((role) => this.#trust.roles.get(role) ?? [])]
   }
 
-  async verify(token: string, nowMs: number): Promise<TokenIdentity | Problem> {
-    const issuer = this.#issuerOf(token)
-    if (issuer === null) return credentialProblem('token-invalid', 'The token was not issued by a trusted issuer')
-    if ('reload' in issuer.keys && nowMs - issuer.refreshedAtMs > KEYS_REFRESH_MS) {
-      const isFirst = issuer.refreshedAtMs === 0
-      issuer.refreshedAtMs = nowMs
-      // The first fetch is made and awaited by `jwtVerify` below.
-      if (!isFirst) issuer.keys.reload().catch(() => {})
+  async verify(token: string, nowMs: number): Promise<VerifiedToken | Problem> {
+    const claims = decodeClaims(token)
+    const candidates = this.#issuers.filter(({ issuer }) => issuer === claims.iss)
+    if (candidates.length === 0) return credentialProblem('token-invalid', 'The token was not issued by a trusted issuer')
+    const issuer = candidates.find((candidate) => acceptsClaims(candidate, claims))
+    if (issuer === undefined) return rejectedClaimProblem(candidates[0].audienceClaim)
+    const fingerprint = await verifyWithIssuer(token, issuer, nowMs)
+    if (fingerprint instanceof Problem) return fingerprint
+    const identity = identityFromClaims(issuer, claims, nowMs)
+    if (identity instanceof Problem) return identity
+    const isStillTrusted = (): boolean => {
+      const current = this.#issuers.find(({ name }) => name === issuer.name)
+      if (current === undefined || !acceptsClaims(current, claims)) return false
+      const keys = current.keys instanceof KeySet ? current.keys : current.keys.cached
+      return keys?.fingerprints.has(fingerprint) === true
     }
-    try {
-      const { payload } = await jwtVerify(token, issuer.keys as LocalKeys, {
-        algorithms: ALGORITHMS,
-        issuer: issuer.issuer,
-        audience: issuer.audience,
-        clockTolerance: SKEW_S,
-        requiredClaims: ['exp', 'sub'],
-        currentDate: new Date(nowMs),
-      })
-      return identityFromClaims(issuer, payload, nowMs)
-    } catch (error) {
-      return verificationProblem(issuer, error)
-    }
+    return { ...identity, isStillTrusted }
   }
 
-  #issuerOf(token: string): LoadedIssuer | null {
-    try {
-      const { iss } = decodeJwt(token)
-      return this.#issuers.find(({ issuer }) => issuer === iss) ?? null
-    } catch {
-      return null
-    }
+  /** Builds the issuers of the current configuration. An issuer whose URL is unchanged keeps its cached keys. */
+  #loadIssuers(): void {
+    this.#issuers = [...this.#trust.issuers].map(([name, issuer]) => {
+      const { jwks } = issuer
+      return { ...issuer, name, keys: jwks instanceof URL ? this.#openRemoteKeySet(name, jwks) : jwks }
+    })
+  }
+
+  #openRemoteKeySet(issuer: string, url: URL): RemoteKeySet {
+    const previous = this.#issuers.find(({ name }) => name === issuer)?.keys
+    if (previous instanceof RemoteKeySet && previous.url.href === url.href) return previous
+    return new RemoteKeySet(url, {
+      onChanged: () => this.onKeysChanged(),
+      onFetchFailed: (why) => this.#events.warn('issuer-keys-not-fetched', { issuer, host: url.host, why }),
+    })
   }
 }
 
-function loadIssuers({ issuers }: JwtTrustConfig): LoadedIssuer[] {
-  return [...issuers].map(([name, issuer]) => ({ ...issuer, name, keys: createKeySet(issuer), refreshedAtMs: 0 }))
-}
-
-function createKeySet({ jwks }: JwtIssuer): LocalKeys | RemoteKeys {
-  if (!(jwks instanceof URL)) return createLocalJWKSet(jwks as JSONWebKeySet)
-  return createRemoteJWKSet(jwks, {
-    timeoutDuration: KEYS_TIMEOUT_MS,
-    cooldownDuration: KEYS_COOLDOWN_MS,
-    cacheMaxAge: DAY_MS,
-    [customFetch]: boundedFetch,
-  })
-}
-
-/** Fetches a key set, and throws if the response exceeds `KEYS_BYTES_MAX`. */
-async function boundedFetch(url: string, options: RequestInit): Promise<Response> {
-  const response = await fetch(url, options)
-  const parts: Uint8Array[] = []
-  let bytes = 0
-  for await (const part of response.body ?? []) {
-    bytes += part.length
-    if (bytes > KEYS_BYTES_MAX) throw new Error(`the key set is larger than ${KEYS_BYTES_MAX} bytes`)
-    parts.push(part)
+/** Returns the claims of a token without verifying them, or no claims if the token is malformed. */
+function decodeClaims(token: string): JWTPayload {
+  try {
+    return decodeJwt(token)
+  } catch {
+    return {}
   }
-  return new Response(Buffer.concat(parts), { status: response.status })
+}
+
+function acceptsClaims({ issuer, audience, audienceClaim }: JwtIssuer, claims: JWTPayload): boolean {
+  const given: unknown[] = [claimAt(claims, audienceClaim)].flat()
+  return claims.iss === issuer && audience.some((accepted) => given.includes(accepted))
+}
+
+/** Verifies the signature and lifetime of a token. Returns the fingerprint of the key that signed it. */
+async function verifyWithIssuer(token: string, { name, keys }: LoadedIssuer, nowMs: number): Promise<string | Problem> {
+  const options = {
+    algorithms: ALGORITHMS,
+    clockTolerance: SKEW_S,
+    requiredClaims: ['exp', 'sub'],
+    currentDate: new Date(nowMs),
+  }
+  const attempt = async (current: KeySet | null): Promise<string | Problem> =>
+    current === null ? issuerUnreachableProblem(name) : verifyWithKeys(token, current, options)
+  try {
+    if (keys instanceof KeySet) return await attempt(keys)
+    return await attempt(await keys.load(nowMs)).catch(async (error: unknown) => {
+      if (!(error instanceof errors.JWKSNoMatchingKey)) throw error
+      return attempt(await keys.reload(nowMs))
+    })
+  } catch (error) {
+    return verificationProblem(error)
+  }
+}
+
+/** Returns the fingerprint of the key that signed the token. Throws if the token is invalid. */
+async function verifyWithKeys(token: string, keys: KeySet, options: JWTVerifyOptions): Promise<string> {
+  try {
+    const { key } = await jwtVerify(token, keys.findKey, options)
+    return fingerprintOf(await exportJWK(key))
+  } catch (error) {
+    if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error
+    // The key id is optional, so several keys can match while an issuer rotates its key.
+    for await (const key of error) {
+      try {
+        await jwtVerify(token, key, options)
+        return fingerprintOf(await exportJWK(key))
+      } catch (failure) {
+        if (!(failure instanceof errors.JWSSignatureVerificationFailed)) throw failure
+      }
+    }
+    throw error
+  }
 }
 
 function identityFromClaims(
-  { name, roles: path }: LoadedIssuer,
+  { name, roles: paths }: LoadedIssuer,
   claims: Record<string, unknown>,
   nowMs: number,
 ): TokenIdentity | Problem {
@@ -153,10 +179,10 @@ function identityFromClaims(
       'The token expires more than one day from now. Request a token with a shorter lifetime.',
     )
   }
-  const roles = claimAt(claims, path) ?? []
+  const roles = paths.flatMap((path) => readRoles(claims, path))
   const grants = claims[GRANTS_CLAIM] ?? []
   if (!isRoleList(roles))
-    return credentialProblem('token-invalid', `The ${path} claim of the token must be a list of roles`)
+    return credentialProblem('token-invalid', `The ${paths.join(' or ')} claim of the token must be a role or a list of roles`)
   if (!isValidGrantList(grants))
     return credentialProblem('token-invalid', `The ${GRANTS_CLAIM} claim of the token must be a list of grants`)
   return { principal, expiresAt, roles, grants }
@@ -170,6 +196,12 @@ function escapeSubject(subject: string): string {
   return subject.replace(/[^A-Za-z0-9._:/@-]/gu, (char) => `+${Buffer.from(char).toString('hex')}`)
 }
 
+/** Returns the unvalidated roles in a claim. Only scopes are split at spaces, because a role name may contain spaces. */
+function readRoles(claims: Record<string, unknown>, path: string): unknown[] {
+  const value = claimAt(claims, path) ?? []
+  return typeof value === 'string' && SCOPE_CLAIMS.has(path) ? (value.match(/[^ ]+/g) ?? []) : [value].flat()
+}
+
 function claimAt(claims: Record<string, unknown>, path: string): unknown {
   if (Object.hasOwn(claims, path)) return claims[path]
   let value: unknown = claims
@@ -180,24 +212,20 @@ function claimAt(claims: Record<string, unknown>, path: string): unknown {
   return value
 }
 
-function verificationProblem({ name }: LoadedIssuer, error: unknown): Problem {
+function verificationProblem(error: unknown): Problem {
   if (error instanceof errors.JWTExpired) return credentialProblem('token-expired', 'The token has expired')
-  if (error instanceof errors.JWTClaimValidationFailed) {
-    return credentialProblem(
-      'token-invalid',
-      `The ${error.claim} claim of the token is missing or has a value that the broker does not accept`,
-    )
-  }
-  const isTokenError =
-    error instanceof errors.JWSSignatureVerificationFailed ||
-    error instanceof errors.JWKSNoMatchingKey ||
-    error instanceof errors.JWKSMultipleMatchingKeys ||
-    error instanceof errors.JOSEAlgNotAllowed ||
-    error instanceof errors.JOSENotSupported ||
-    error instanceof errors.JWSInvalid ||
-    error instanceof errors.JWTInvalid
-  if (isTokenError)
-    return credentialProblem('token-invalid', 'The signature of the token does not match any key of its issuer')
+  if (error instanceof errors.JWTClaimValidationFailed) return rejectedClaimProblem(error.claim)
+  return credentialProblem('token-invalid', 'The signature of the token does not match any key of its issuer')
+}
+
+function rejectedClaimProblem(claim: string): Problem {
+  return credentialProblem(
+    'token-invalid',
+    `The ${claim} claim of the token is missing or has a value that the broker does not accept`,
+  )
+}
+
+function issuerUnreachableProblem(name: string): Problem {
   return new Problem(
     'issuer-unreachable',
     `The broker cannot fetch the public keys of issuer ${name} to verify the token. Retry later.`,

@@ -27,10 +27,10 @@ export function loadAdminKey({ adminKeyFile }: Config): ParsedApiKey | null {
 }
 
 /** Loads the trusted JWT issuers. Returns null if `--jwt-file` is not set, in which case no token is accepted. */
-export function loadTokenVerifier({ jwtFile }: Config): JwtVerifier | null {
+export function loadTokenVerifier({ jwtFile }: Config, events: EventLogger): JwtVerifier | null {
   if (jwtFile === '') return null
   try {
-    return new JwtVerifier(jwtFile)
+    return new JwtVerifier(jwtFile, events)
   } catch (error) {
     throw new StartupError(
       `--jwt-file: ${error instanceof Error ? error.message : String(error)}`,

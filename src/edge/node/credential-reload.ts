@@ -57,13 +57,14 @@ export function createCertificateReloader(
   }
 }
 
-/** Returns a function that reloads the file of trusted JWT issuers. */
+/** Returns a function that reloads the trusted JWT issuers and their keys. */
 export function createIssuerReloader(
   tokens: JwtVerifier,
   gate: Pick<RequestAuthenticator, 'trustChanged'>,
   events: EventLogger,
 ): () => void {
   return createFileReloader('issuers', events, () => {
+    tokens.refreshKeys(Date.now())
     const hasChanged = tokens.renew()
     if (hasChanged) gate.trustChanged()
     return hasChanged

@@ -98,19 +98,24 @@ test('every broker grants a JWT the permissions of its roles until the issuer is
     const newer = await issuer.token()
     await pollUntilTrue(
       Date.now() + 60_000,
-      async () => (await ask(1, newer, 'GET', '/v1/whoami')).status === 200,
+      async () => Bun.deepEquals(await statuses(newer, 'GET', '/v1/whoami'), [200, 200]),
       1_000,
     )
     await issuer.stop()
-    expect(await statuses(token, 'GET', '/v1/topics/orders/records')).toEqual([200, 200])
+    expect(await statuses(newer, 'GET', '/v1/topics/orders/records')).toEqual([200, 200])
+    expect(await statuses(token, 'GET', '/v1/topics/orders/records')).not.toContain(200)
+    const isClosed = (open: WebSocket) => async (): Promise<boolean> => open.readyState === WebSocket.CLOSED
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isClosed(socket))
+    const newerProtocols = ['naru.v1.json', `bearer.${Buffer.from(newer).toString('base64url')}`]
+    const newerSocket = new WebSocket(socket.url, newerProtocols)
+    await new Promise((resolve) => newerSocket.addEventListener('open', resolve))
 
     writeFileSync(jwtFile, JSON.stringify({ issuers: {}, roles }))
     for (const id of [1, 2]) process.kill(cluster.broker(id).pid, 'SIGHUP')
-    const isClosed = async (): Promise<boolean> => socket.readyState === WebSocket.CLOSED
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isClosed)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isClosed(newerSocket))
     // The brokers reload the file independently, so wait for both.
     const areShut = async (): Promise<boolean> =>
-      Bun.deepEquals(await statuses(token, 'GET', '/v1/topics/orders/records'), [401, 401])
+      Bun.deepEquals(await statuses(newer, 'GET', '/v1/topics/orders/records'), [401, 401])
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, areShut)
     const output = [1, 2].map((id) => cluster.broker(id).output).join('')
     for (const secret of [token, boss, newer, admin, String(ticket['ticket'])]) expect(output).not.toContain(secret)

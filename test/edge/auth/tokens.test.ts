@@ -18,6 +18,7 @@ const path = join(folder, 'issuers.json')
 let trustedKeys: CryptoKeyPair
 let untrustedKeys: CryptoKeyPair
 let tokens: JwtVerifier
+const events = { warn: () => {} }
 
 beforeAll(async () => {
   trustedKeys = await generateKeyPair('ES256')
@@ -25,7 +26,7 @@ beforeAll(async () => {
   const keys = { keys: [{ ...(await exportJWK(trustedKeys.publicKey)), kid: 'one', alg: 'ES256' }] }
   writeFileSync(join(folder, 'keys.json'), JSON.stringify(keys))
   writeFileSync(path, buildIssuersFile({ jwks: 'keys.json' }))
-  tokens = new JwtVerifier(path)
+  tokens = new JwtVerifier(path, events)
 })
 afterAll(() => rmSync(folder, { recursive: true }))
 
@@ -51,7 +52,8 @@ async function authenticate(token: string | Promise<string>): Promise<string> {
 test('the identity from a JWT with a fractional expiry time is unchanged after serializing and parsing', async () => {
   const identity = await tokens.verify(await signToken({ ...VALID_CLAIMS, exp: NOW_S + 600.1234567 }), NOW_MS)
   if (identity instanceof Problem) throw new Error(identity.detail)
-  expect(parseTokenIdentity(serializeTokenIdentity(identity))).toEqual(identity)
+  const { isStillTrusted: _, ...fields } = identity
+  expect(parseTokenIdentity(serializeTokenIdentity(identity))).toEqual(fields)
 })
 
 test('accepts a JWT only if it has valid claims and a trusted issuer signed it for this audience', async () => {
@@ -89,7 +91,7 @@ test('accepts a JWT only if it has valid claims and a trusted issuer signed it f
       'token-invalid',
     ],
     ['with grants that cannot be', signToken({ ...VALID_CLAIMS, naru: [{ actions: ['read'] }] }), 'token-invalid'],
-    ['with roles that are none', signToken({ ...VALID_CLAIMS, roles: 'shop' }), 'token-invalid'],
+    ['with roles that are none', signToken({ ...VALID_CLAIMS, roles: 7 }), 'token-invalid'],
   ]
   for (const [what, token, is] of cases) expect([what, await authenticate(token)]).toEqual([what, is])
 })
@@ -127,11 +129,86 @@ test('returns issuer-unreachable if the JWKS endpoint is down and no keys are ca
   const keys = await Bun.file(join(folder, 'keys.json')).text()
   const server = Bun.serve({ port: 0, fetch: () => new Response(isUp ? keys : 'down', { status: isUp ? 200 : 502 }) })
   writeFileSync(path, buildIssuersFile({ jwks: `http://127.0.0.1:${server.port}/keys` }))
-  tokens = new JwtVerifier(path)
+  tokens = new JwtVerifier(path, events)
   expect(await authenticate(signToken(VALID_CLAIMS))).toBe('issuer-unreachable')
   isUp = true
   expect(await authenticate(signToken(VALID_CLAIMS))).toBe('jwt:corp/ann')
   isUp = false
   expect(await authenticate(signToken(VALID_CLAIMS))).toBe('jwt:corp/ann')
   await server.stop(true)
+})
+
+async function verifyOrThrow(token: Promise<string>, nowMs = NOW_MS) {
+  const verified = await tokens.verify(await token, nowMs)
+  if (verified instanceof Problem) throw new Error(verified.detail)
+  return verified
+}
+
+test.each([
+  ['scope', { scope: 'openid shop' }, ['openid', 'shop']],
+  ['scp', { scp: 'shop  audit' }, ['shop', 'audit']],
+  ['scp', { scp: ['shop'] }, ['shop']],
+  ['role', { role: 'former shop staff' }, ['former shop staff']],
+  ['sub', { sub: 'system:serviceaccount:shop:web' }, ['system:serviceaccount:shop:web']],
+  [['cognito:groups', 'scope'], { 'cognito:groups': ['shop'], scope: 'audit' }, ['shop', 'audit']],
+])('reads roles from the claim %j of %j', async (roles, claims, expected) => {
+  writeFileSync(path, buildIssuersFile({ jwks: 'keys.json', roles }))
+  tokens = new JwtVerifier(path, events)
+  expect((await verifyOrThrow(signToken({ ...VALID_CLAIMS, ...claims }))).roles).toEqual(expected)
+})
+
+test('selects the entry of an issuer by audience, which can be in another claim than aud', async () => {
+  const entry = { issuer: ISSUER, jwks: 'keys.json' }
+  const issuers = {
+    web: { ...entry, audience: ['web', 'mobile'] },
+    jobs: { ...entry, audience: 'jobs' },
+    cognito: { ...entry, audience: 'app', audienceClaim: 'client_id' },
+  }
+  writeFileSync(path, JSON.stringify({ issuers }))
+  tokens = new JwtVerifier(path, events)
+  const { aud: _, ...claims } = VALID_CLAIMS
+  const audiences = [{ aud: 'mobile' }, { aud: 'jobs' }, { client_id: 'app' }, { aud: 'app' }, { client_id: 'web' }, {}]
+  expect(await Promise.all(audiences.map((more) => authenticate(signToken({ ...claims, ...more }))))).toEqual([
+    'jwt:web/ann',
+    'jwt:jobs/ann',
+    'jwt:cognito/ann',
+    'token-invalid',
+    'token-invalid',
+    'token-invalid',
+  ])
+})
+
+test.each(['RS384', 'RS512', 'ES384', 'EdDSA'])('accepts a token without a key id that is signed with %s', async (alg) => {
+  const pairs = await Promise.all([generateKeyPair(alg), generateKeyPair(alg)])
+  const keys = await Promise.all(pairs.map(({ publicKey }) => exportJWK(publicKey)))
+  writeFileSync(join(folder, 'two-keys.json'), JSON.stringify({ keys }))
+  writeFileSync(path, buildIssuersFile({ jwks: 'two-keys.json' }))
+  tokens = new JwtVerifier(path, events)
+  const verified = await verifyOrThrow(signToken(VALID_CLAIMS, pairs[1].privateKey, { alg, kid: undefined }))
+  expect(verified.isStillTrusted()).toBe(true)
+})
+
+test('stops trusting a verified token if its key is withdrawn from the JWKS URL, but not during an outage', async () => {
+  let keys: string | null = await Bun.file(join(folder, 'keys.json')).text()
+  using server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch: () => new Response(keys, { status: keys === null ? 502 : 200 }),
+  })
+  writeFileSync(path, buildIssuersFile({ jwks: server.url.href }))
+  const failed = Promise.withResolvers<void>()
+  tokens = new JwtVerifier(path, { warn: () => failed.resolve() })
+  const verified = await verifyOrThrow(signToken(VALID_CLAIMS))
+  keys = null
+  writeFileSync(path, buildIssuersFile({ jwks: server.url.href }, { roles: {} }))
+  expect(tokens.renew()).toBe(true)
+  tokens.refreshKeys(NOW_MS + 11 * 60_000)
+  await failed.promise
+  expect(await authenticate(signToken(VALID_CLAIMS))).toBe('jwt:corp/ann')
+  expect(verified.isStillTrusted()).toBe(true)
+  keys = '{"keys":[]}'
+  const changed = new Promise<void>((resolve) => (tokens.onKeysChanged = resolve))
+  tokens.refreshKeys(NOW_MS + 22 * 60_000)
+  await changed
+  expect(verified.isStillTrusted()).toBe(false)
 })
