@@ -64,6 +64,11 @@ const hostNames = list.refine((names) => names.every((name) => HOST_NAME.test(na
   error: 'expected host names without ports, such as naru.example.org, *.example.org or naru.*',
 })
 
+const network = z.union([z.ipv4(), z.ipv6(), z.cidrv4(), z.cidrv6()])
+const networks = list.refine((entries) => entries.every((entry) => network.safeParse(entry).success), {
+  error: 'expected IP addresses or CIDR ranges, such as 127.0.0.1 or 10.0.0.0/8',
+})
+
 const ARCHIVE_URL = /^(?:file:\/\/\/[^?#]+|s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](?:\/[A-Za-z0-9!_.*()/-]*)?)$/
 
 interface Setting {
@@ -178,6 +183,14 @@ export const SETTINGS = {
     about:
       'Comma-separated origins, such as https://app.example.org, whose web pages may read from and write to ' +
       'the broker (CORS). Use * for any origin. Pages served by the broker itself are always allowed.',
+  },
+  trustedProxies: {
+    schema: networks,
+    argument: 'addresses',
+    default: [],
+    about:
+      'Comma-separated IP addresses or CIDR ranges of reverse proxies, such as 10.0.0.0/8. For requests from these ' +
+      'addresses, quotas and the audit log use the client address in the Forwarded or X-Forwarded-For header.',
   },
 
   // Cluster membership and replication.
@@ -313,13 +326,23 @@ export const SETTINGS = {
     schema: z.union([z.literal(''), z.url({ protocol: /^https?$/, error: 'expected an http:// or https:// URL' })]),
     argument: 'url',
     default: '',
-    about: 'Endpoint URL of the archive, for S3-compatible storage other than AWS S3.',
+    about:
+      'Endpoint URL of the archive, for S3-compatible storage other than AWS S3. Without this setting, the broker ' +
+      'uses AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL.',
+  },
+  archiveVirtualHost: {
+    schema: flag,
+    argument: 'true|false',
+    default: false,
+    about: 'Put the bucket name in the host name of S3 requests (virtual-hosted style) instead of in the path.',
   },
   archiveRegion: {
     schema: z.string().regex(/^[A-Za-z0-9-]{1,64}$/),
     argument: 'name',
     default: 'us-east-1',
-    about: 'Region of the archive bucket. Use auto for Cloudflare R2.',
+    about:
+      'Region of the archive bucket. Use auto for Cloudflare R2. Without this setting, AWS_REGION or ' +
+      'AWS_DEFAULT_REGION takes precedence over the default.',
   },
   archiveKeyFile: {
     schema: z.string(),
@@ -327,8 +350,8 @@ export const SETTINGS = {
     default: '',
     about:
       'File with the S3 credentials for the archive, as the lines AWS_ACCESS_KEY_ID=… and ' +
-      'AWS_SECRET_ACCESS_KEY=…. The broker rereads the file if the credentials are rejected. Without this ' +
-      'setting, the broker uses the environment variables of the same names.',
+      'AWS_SECRET_ACCESS_KEY=…. Changes take effect with the next request. Without this setting, the broker uses ' +
+      'the environment variables of the same names, or AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN.',
   },
   archiveCacheBytes: {
     ...numericSetting('bytes', 16 * MIB, 1024 * 1024 * MIB),

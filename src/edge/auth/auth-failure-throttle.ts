@@ -1,6 +1,6 @@
-// Throttles addresses that present many invalid credentials. Verifying one costs a signature check or a controller
-// request, so such an address is temporarily rejected before verification. Clients behind a proxy share an address, so
-// credentials that this broker already recognizes are still accepted, and repeating one invalid key counts only once.
+// Tracks addresses that present many invalid credentials, so that their further failures are answered with 429 and
+// Retry-After. Valid credentials are always accepted, because clients behind a proxy or NAT share an address.
+// Repeating one invalid key counts only once.
 
 const WINDOW_MS = 60_000
 /** Maximum number of distinct invalid credentials per address and window. */
@@ -20,7 +20,7 @@ export class AuthFailureThrottle {
     this.#nowMs = nowMs
   }
 
-  /** Returns how long the address must wait before a new credential is verified, or 0 if it is not throttled. */
+  /** Returns how long the address remains throttled, or 0 if it is not throttled. */
   waitMs(address: string): number {
     const tries = this.#tries.get(address)
     if (tries === undefined || tries.presentedCredentials.size < TRIES_MAX) return 0

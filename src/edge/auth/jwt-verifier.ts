@@ -74,7 +74,8 @@ export class JwtVerifier {
   async verify(token: string, nowMs: number): Promise<VerifiedToken | Problem> {
     const claims = decodeClaims(token)
     const candidates = this.#issuers.filter(({ issuer }) => issuer === claims.iss)
-    if (candidates.length === 0) return credentialProblem('token-invalid', 'The token was not issued by a trusted issuer')
+    if (candidates.length === 0)
+      return credentialProblem('token-invalid', 'The token was not issued by a trusted issuer')
     const issuer = candidates.find((candidate) => acceptsClaims(candidate, claims))
     if (issuer === undefined) return rejectedClaimProblem(candidates[0].audienceClaim)
     const fingerprint = await verifyWithIssuer(token, issuer, nowMs)
@@ -182,7 +183,10 @@ function identityFromClaims(
   const roles = paths.flatMap((path) => readRoles(claims, path))
   const grants = claims[GRANTS_CLAIM] ?? []
   if (!isRoleList(roles))
-    return credentialProblem('token-invalid', `The ${paths.join(' or ')} claim of the token must be a role or a list of roles`)
+    return credentialProblem(
+      'token-invalid',
+      `The ${paths.join(' or ')} claim of the token must be a role or a list of roles`,
+    )
   if (!isValidGrantList(grants))
     return credentialProblem('token-invalid', `The ${GRANTS_CLAIM} claim of the token must be a list of grants`)
   return { principal, expiresAt, roles, grants }

@@ -11,7 +11,7 @@ import {
   NEWEST_FEATURE_LEVEL,
 } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
-import type { Disk, EventLogger, Meter } from '../../core/ports/index.ts'
+import type { ArchiveStorage, Disk, EventLogger, Meter } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
@@ -32,7 +32,7 @@ import {
   preferNewestListener,
   restrictFolderPermissions,
 } from '../host/index.ts'
-import { RequestAuthenticator } from '../auth/index.ts'
+import { RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import { type HttpServer, startHttpServer, SpanExporter, Tracer } from '../server/index.ts'
 import {
   EventLog,
@@ -102,12 +102,10 @@ export async function serve(config: Config): Promise<void> {
   const lines = createHostEventSink(format, (line) => void process.stderr.write(line), Date.now)
   const log = new EventLog(metrics, lines)
   const { events } = log
-  // A broker connects only to other brokers, and never through a proxy.
-  process.env['NO_PROXY'] = '*'
   // Restricts all new files to the owner, including those that the lock database creates.
   process.umask(0o077)
   const adminKey = loadAdminKey(config)
-  const tokens = loadTokenVerifier(config)
+  const tokens = loadTokenVerifier(config, events)
   const audit = openAuditLog(config, hostClock, metrics)
   const certificates = loadCertificates(config)
   const error = checkFolderAccess(config.data)
@@ -179,7 +177,8 @@ export async function serve(config: Config): Promise<void> {
   broker = await startBroker(disk, loop, config, maxPartitionsFor(filesMax), link, events, metrics, halt)
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
-  const push = startPush({ broker, gate, audit, clock, events, meter: metrics }, config)
+  const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
+  const push = startPush({ broker, gate, audit, proxies, clock, events, meter: metrics }, config)
   sockets.openToClients(push)
   registerAllMetrics(metrics, broker, disk, link, config)
   metrics.gauge('naru_http_connections', () => connections.count)
@@ -193,6 +192,7 @@ export async function serve(config: Config): Promise<void> {
     monitor,
     gate,
     audit,
+    proxies,
     ...createQuotas(config, hostClock),
     events,
     push,
@@ -260,6 +260,11 @@ function createSpanExporter(
   return endpoint === '' ? null : new SpanExporter({ endpoint, collector, clusterId, nodeId, version, events, meter })
 }
 
+/** Opens the archive. The region in the AWS environment variables takes precedence over the setting's default. */
+function openConfiguredArchive(config: Config): ArchiveStorage {
+  return openArchive(config.sources.archiveRegion === 'default' ? { ...config, archiveRegion: '' } : config)
+}
+
 async function openDisk(files: HostDisk, events: EventLogger): Promise<JournaledDisk> {
   return wrapStartupErrors(() =>
     JournaledDisk.open(files, { codec: hostCodec, random: hostRandom, events }, isSegmentPath),
@@ -325,7 +330,7 @@ async function startBroker(
         scrub: { intervalMs: config.scrubIntervalMs, bytesPerS: config.scrubBytesPerS },
         ...(config.archive === ''
           ? null
-          : { archive: { archive: openArchive(config), cacheBytes: config.archiveCacheBytes } }),
+          : { archive: { archive: openConfiguredArchive(config), cacheBytes: config.archiveCacheBytes } }),
       },
       ...(link === null ? null : { cluster: link.cluster }),
       metadataSnapshotBytes: config.metadataSnapshotBytes,
@@ -335,7 +340,7 @@ async function startBroker(
 }
 
 function startPush(
-  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'clock' | 'events' | 'meter'>,
+  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter'>,
   config: Config,
 ): PushServer {
   return new PushServer({

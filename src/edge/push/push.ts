@@ -4,7 +4,7 @@
 import { InvariantViolationError, limits, yieldToEventLoop } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { Clock, EventLogger, Meter } from '../../core/ports/index.ts'
-import type { AuditLog, AuthenticatedCaller, RequestAuthenticator } from '../auth/index.ts'
+import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import {
   fetchSessionCursor,
   COMMON_RESPONSE_HEADERS,
@@ -31,6 +31,8 @@ export interface PushServerOptions {
   readonly gate: RequestAuthenticator
   /** The audit log in which denied requests are recorded. */
   readonly audit?: AuditLog | null
+  /** The reverse proxies whose forwarding headers identify the client. Null if there are none. */
+  readonly proxies?: TrustedProxies | null
   readonly clock: Clock
   readonly meter: Meter
   readonly nodeId: number
@@ -45,11 +47,14 @@ export interface PushServerOptions {
 
 export interface PushSocketData {
   readonly caller: AuthenticatedCaller
+  /** The client's address according to a trusted proxy. Absent if no proxies are trusted. */
+  readonly clientAddress?: string | undefined
   socket: PushSocket | null
 }
 
 /** The part of Bun's server that upgrades a request to a WebSocket. */
 export interface PushUpgradeServer {
+  requestIP?(request: Request): { readonly address: string } | null
   upgrade(request: Request, options: { data: PushSocketData; headers?: Record<string, string> }): boolean
 }
 
@@ -129,7 +134,9 @@ export class PushServer {
     const refusal = this.#checkAdmission()
     if (refusal !== null) return refusal
     const headers = protocol === '' ? {} : { headers: { 'sec-websocket-protocol': protocol } }
-    if (server.upgrade(request, { data: { caller, socket: null }, ...headers })) return null
+    const { proxies } = this.#options
+    const clientAddress = proxies?.resolveClientAddress(server.requestIP?.(request)?.address ?? '', request.headers)
+    if (server.upgrade(request, { data: { caller, clientAddress, socket: null }, ...headers })) return null
     return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
   }
 
@@ -203,8 +210,8 @@ export class PushServer {
     return {
       ...createWebSocketSettings(idleS),
       open: (raw) => {
-        const { caller } = raw.data
-        const socket = new PushSocket(this.#context, caller, raw)
+        const { caller, clientAddress } = raw.data
+        const socket = new PushSocket(this.#context, caller, raw, clientAddress)
         raw.data.socket = socket
         this.#sockets.add(socket)
         this.#context.pulse.start()

@@ -83,6 +83,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     gate: deps.gate,
     quotas: deps.quotas ?? null,
     strangers: deps.strangers ?? null,
+    proxies: deps.proxies ?? null,
     audit: deps.audit ?? null,
     uploads: {
       requestBytesMax: config.requestBytesMax,

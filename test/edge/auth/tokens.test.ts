@@ -178,15 +178,18 @@ test('selects the entry of an issuer by audience, which can be in another claim 
   ])
 })
 
-test.each(['RS384', 'RS512', 'ES384', 'EdDSA'])('accepts a token without a key id that is signed with %s', async (alg) => {
-  const pairs = await Promise.all([generateKeyPair(alg), generateKeyPair(alg)])
-  const keys = await Promise.all(pairs.map(({ publicKey }) => exportJWK(publicKey)))
-  writeFileSync(join(folder, 'two-keys.json'), JSON.stringify({ keys }))
-  writeFileSync(path, buildIssuersFile({ jwks: 'two-keys.json' }))
-  tokens = new JwtVerifier(path, events)
-  const verified = await verifyOrThrow(signToken(VALID_CLAIMS, pairs[1].privateKey, { alg, kid: undefined }))
-  expect(verified.isStillTrusted()).toBe(true)
-})
+test.each(['RS384', 'RS512', 'ES384', 'EdDSA'])(
+  'accepts a token without a key id that is signed with %s',
+  async (alg) => {
+    const pairs = await Promise.all([generateKeyPair(alg), generateKeyPair(alg)])
+    const keys = await Promise.all(pairs.map(({ publicKey }) => exportJWK(publicKey)))
+    writeFileSync(join(folder, 'two-keys.json'), JSON.stringify({ keys }))
+    writeFileSync(path, buildIssuersFile({ jwks: 'two-keys.json' }))
+    tokens = new JwtVerifier(path, events)
+    const verified = await verifyOrThrow(signToken(VALID_CLAIMS, pairs[1].privateKey, { alg, kid: undefined }))
+    expect(verified.isStillTrusted()).toBe(true)
+  },
+)
 
 test('stops trusting a verified token if its key is withdrawn from the JWKS URL, but not during an outage', async () => {
   let keys: string | null = await Bun.file(join(folder, 'keys.json')).text()

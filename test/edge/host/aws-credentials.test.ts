@@ -89,7 +89,9 @@ test('a session that expires soon is renewed with the current token, and is kept
 
 test('reports missing credentials and a token that STS rejects', async () => {
   stsStatus = 400
-  const failures = await Promise.all([{}, ROLE].map((environment) => open(environment)().catch((error: Error) => error)))
+  const failures = await Promise.all(
+    [{}, ROLE].map((environment) => open(environment)().catch((error: Error) => error)),
+  )
   expect(failures).toMatchObject([
     { code: 'refused', message: expect.stringContaining('no S3 credentials') },
     { code: 'refused', message: expect.stringContaining('InvalidIdentityToken') },
@@ -107,7 +109,12 @@ test("request signatures equal those of Bun's S3 client", async () => {
     },
   })
   const credentials = { accessKeyId: 'AKID', secretAccessKey: 'se/cr+et', sessionToken: 'to/ken=' }
-  const client = new Bun.S3Client({ ...credentials, bucket: 'records', region: 'eu-west-1', endpoint: recorder.url.href })
+  const client = new Bun.S3Client({
+    ...credentials,
+    bucket: 'records',
+    region: 'eu-west-1',
+    endpoint: recorder.url.href,
+  })
   await client.file('a (1)/b*!.log').text()
   await client.list({ prefix: 'a (1)/', startAfter: 'a/b', maxKeys: 5, continuationToken: '1+/=' })
   expect(requests.length).toBe(2)

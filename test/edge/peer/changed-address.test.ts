@@ -18,7 +18,11 @@ test('a broker connects to the new address of a peer whose old address no longer
     const [one, two] = [make(1, { resolver }).start(), make(2).start()]
     const port = Number(new URL(two.address).port)
     let silentConnections = 0
-    using _silent = Bun.listen({ hostname: '127.0.0.2', port, socket: { open: () => void silentConnections++, data() {} } })
+    using _silent = Bun.listen({
+      hostname: '127.0.0.2',
+      port,
+      socket: { open: () => void silentConnections++, data() {} },
+    })
     one.transport.know(2, `http://${NAME}:${port}`)
     await waitForCondition(() => one.complaints.some((line) => line.includes(`${NAME} does not resolve`)))
     addresses = ['127.0.0.2']

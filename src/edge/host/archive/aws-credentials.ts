@@ -120,7 +120,8 @@ export class AwsCredentialProvider {
     if (response.ok) {
       const answer = parseXml(AssumeRoleResponseSchema, await response.text())?.AssumeRoleWithWebIdentityResponse
       if (answer === undefined) throw new ArchiveError('unavailable', `the STS response for ${role} has no credentials`)
-      const { AccessKeyId, SecretAccessKey, SessionToken, Expiration } = answer.AssumeRoleWithWebIdentityResult.Credentials
+      const { AccessKeyId, SecretAccessKey, SessionToken, Expiration } =
+        answer.AssumeRoleWithWebIdentityResult.Credentials
       const credentials = { accessKeyId: AccessKeyId, secretAccessKey: SecretAccessKey, sessionToken: SessionToken }
       return { credentials, expiresAtMs: Expiration.getTime() }
     }

@@ -21,7 +21,9 @@ export function awsDomainOf(region: string): string {
 /** Creates a connection pool that follows the proxy variables, and trusts `AWS_CA_BUNDLE` besides the default CAs. */
 export function createAwsSession({ AWS_CA_BUNDLE: bundle }: AwsEnvironment): Bun.FetchSession {
   if (!bundle) return new Bun.FetchSession()
-  return new Bun.FetchSession({ tls: { ca: [...getCACertificates('default'), readFileSync(bundle, 'utf8')].join('\n') } })
+  return new Bun.FetchSession({
+    tls: { ca: [...getCACertificates('default'), readFileSync(bundle, 'utf8')].join('\n') },
+  })
 }
 
 /** Parses an XML document. Returns null if it is malformed or does not match the schema. */

@@ -43,7 +43,10 @@ export function signS3Request(
   const key = scope.reduce(hmacSha256, Buffer.from(`AWS4${secretAccessKey}`))
   const signature = hmacSha256(key, [ALGORITHM, time, scope.join('/'), digest].join('\n')).toString('hex')
   const credential = [accessKeyId, ...scope].join('/')
-  return { ...headers, authorization: `${ALGORITHM} Credential=${credential}, SignedHeaders=${names}, Signature=${signature}` }
+  return {
+    ...headers,
+    authorization: `${ALGORITHM} Credential=${credential}, SignedHeaders=${names}, Signature=${signature}`,
+  }
 }
 
 function hmacSha256(key: Buffer, text: string): Buffer {

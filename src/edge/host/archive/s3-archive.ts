@@ -76,7 +76,8 @@ export class S3Archive implements ArchiveStorage {
   constructor(settings: S3Settings, environment: AwsEnvironment = process.env) {
     const { hostname: bucket, pathname } = new URL(settings.archive)
     const path = pathname.replace(/^\/+|\/+$/g, '')
-    const firstSet = (names: readonly string[]): string | undefined => names.map((name) => environment[name]).find(Boolean)
+    const firstSet = (names: readonly string[]): string | undefined =>
+      names.map((name) => environment[name]).find(Boolean)
     const region = settings.archiveRegion || (firstSet(REGION_VARIABLES) ?? 'us-east-1')
     const endpoint =
       settings.archiveEndpoint || (firstSet(ENDPOINT_VARIABLES) ?? `https://s3.${region}.${awsDomainOf(region)}`)
@@ -99,7 +100,9 @@ export class S3Archive implements ArchiveStorage {
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
     if (end <= start) return new Uint8Array(0)
     try {
-      const { status, bytes } = await this.#request('GET', this.#objectPath(name), { range: `bytes=${start}-${end - 1}` })
+      const { status, bytes } = await this.#request('GET', this.#objectPath(name), {
+        range: `bytes=${start}-${end - 1}`,
+      })
       // Reject a response that is not the requested range. Its bytes would fail checksum validation, and readers would
       // then skip intact records as corrupt.
       if (bytes.length > end - start || (status !== 206 && start > 0))
@@ -126,7 +129,11 @@ export class S3Archive implements ArchiveStorage {
    * until it has keys or a final page.
    */
   async list(prefix: string, after: string): Promise<readonly ListedObject[]> {
-    const query = new URLSearchParams({ 'list-type': '2', 'max-keys': `${LIST_PAGE_SIZE}`, prefix: this.#prefix + prefix })
+    const query = new URLSearchParams({
+      'list-type': '2',
+      'max-keys': `${LIST_PAGE_SIZE}`,
+      prefix: this.#prefix + prefix,
+    })
     if (after !== '') query.set('start-after', this.#prefix + after)
     for (let pages = 0; pages < EMPTY_PAGES_MAX; pages++) {
       const { bytes } = await this.#request('GET', `/?${formatCanonicalQuery(query)}`)
@@ -167,7 +174,10 @@ export class S3Archive implements ArchiveStorage {
       })
       if (response.ok) return { status: response.status, bytes: new Uint8Array(await response.arrayBuffer()) }
       const { code, message } = await readAwsError(response)
-      const failure = archiveError(code || (response.status === 403 ? 'Forbidden' : `status ${response.status}`), message)
+      const failure = archiveError(
+        code || (response.status === 403 ? 'Forbidden' : `status ${response.status}`),
+        message,
+      )
       if (failure.code === 'refused') this.#credentials.invalidate()
       throw failure
     } catch (error) {

@@ -29,7 +29,10 @@ export class PeerHttpClient {
     }
     let session = this.#sessions.get(url.hostname)
     if (session === undefined) {
-      session = new Bun.FetchSession({ proxy: false, tls: needsLookup(url) ? { ...tls, serverName: url.hostname } : tls })
+      session = new Bun.FetchSession({
+        proxy: false,
+        tls: needsLookup(url) ? { ...tls, serverName: url.hostname } : tls,
+      })
       this.#sessions.set(url.hostname, session)
     }
     return session

@@ -76,9 +76,9 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #stalledAtMs = 0
   #stalledBytes = 0
 
-  constructor(context: PushContext, caller: AuthenticatedCaller, raw: RawClientSocket) {
+  constructor(context: PushContext, caller: AuthenticatedCaller, raw: RawClientSocket, address = raw.remoteAddress) {
     this.#context = context
-    this.#caller = new SocketAuthContext(context, caller, raw.remoteAddress, () => this.reauthorize())
+    this.#caller = new SocketAuthContext(context, caller, address, () => this.reauthorize())
     this.#raw = raw
     this.#sendQueue = new SocketSendQueue(
       raw,

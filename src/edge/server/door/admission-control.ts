@@ -3,7 +3,13 @@
 // is checked again asynchronously.
 
 import { ADMIN_PRINCIPAL } from '../../../core/cluster/index.ts'
-import type { AuditLog, RequestAuthenticator, QuotaRegistry, AuthFailureThrottle } from '../../auth/index.ts'
+import type {
+  AuditLog,
+  RequestAuthenticator,
+  QuotaRegistry,
+  AuthFailureThrottle,
+  TrustedProxies,
+} from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { type RouteLabel, type HttpRequestContext, FORWARDED_HEADER } from '../../http/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
@@ -21,6 +27,8 @@ export interface AdmissionDeps {
   /** Null if no quotas are enforced. */
   readonly quotas?: QuotaRegistry | null
   readonly strangers?: AuthFailureThrottle | null
+  /** The reverse proxies whose forwarding headers identify the client. Null if there are none. */
+  readonly proxies?: TrustedProxies | null
   /** Null if audit logging is disabled. */
   readonly audit?: AuditLog | null
 }
@@ -45,8 +53,11 @@ export class AdmissionController {
   readonly #isStandalone: () => boolean
 
   /** `isStandalone` returns true if no other broker could have newer metadata. */
-  constructor({ gate, quotas = null, strangers = null, audit = null }: AdmissionDeps, isStandalone: () => boolean) {
-    this.#deps = { gate, quotas, strangers, audit }
+  constructor(
+    { gate, quotas = null, strangers = null, proxies = null, audit = null }: AdmissionDeps,
+    isStandalone: () => boolean,
+  ) {
+    this.#deps = { gate, quotas, strangers, proxies, audit }
     this.#isStandalone = isStandalone
   }
 
@@ -62,18 +73,13 @@ export class AdmissionController {
   async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<AdmissionResult> {
     const { gate, strangers } = this.#deps
     const key = requestInfo.headers[FORWARDED_HEADER] === undefined ? extractCredential(requestInfo.headers) : undefined
-    if (strangers === null || typeof key !== 'string' || !(gate.authenticate(key) instanceof Problem)) {
-      return this.#applyQuotas(
-        await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone()),
-        found,
-        requestInfo,
-      )
-    }
-    const address = clientAddressOf(requestInfo)
-    const waitMs = strangers.waitMs(address)
-    if (waitMs > 0) return { caller: gate.unauthorizedCaller, denied: tooManyAttemptsProblem(waitMs) }
     const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone())
-    if (admission.denied?.code === 'token-invalid') strangers.recordFailure(address, key)
+    if (strangers !== null && typeof key === 'string' && admission.denied?.code === 'token-invalid') {
+      const address = this.#clientAddressOf(requestInfo)
+      const waitMs = strangers.waitMs(address)
+      if (waitMs > 0) return { caller: gate.unauthorizedCaller, denied: tooManyAttemptsProblem(waitMs) }
+      strangers.recordFailure(address, key)
+    }
     return this.#applyQuotas(admission, found, requestInfo)
   }
 
@@ -95,7 +101,7 @@ export class AdmissionController {
     const requestId = response.headers.get(REQUEST_ID_HEADER)
     const audited = {
       principal: caller.principal,
-      address: clientAddressOf({ request, connection }),
+      address: this.#clientAddressOf({ request, connection }),
       action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
       resource: { ...resourceOf(found), ...(location !== null && { made: location }) },
       status,
@@ -121,7 +127,7 @@ export class AdmissionController {
     const { quota, isFree } = caller.permissions
     // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
     if (!quotas.needsTracking(quota, isFree)) return { caller, denied }
-    const who = caller.isAnonymous ? `${caller.principal} ${clientAddressOf(requestInfo)}` : caller.principal
+    const who = caller.isAnonymous ? `${caller.principal} ${this.#clientAddressOf(requestInfo)}` : caller.principal
     const allowance = quotas.of(who, quota)
     const sends = PRODUCE_ROUTES.has(found?.route.label ?? 'control')
     const over =
@@ -131,6 +137,11 @@ export class AdmissionController {
       (!isFree && isLongRunningRequest(found, requestInfo.queryText) ? allowance.waitingRefusal() : null)
     if (over === null) allowance.take('requests', 1)
     return { caller: caller.withQuota(allowance), denied: over }
+  }
+
+  #clientAddressOf({ request, connection }: Pick<AuthRequestInfo, 'request' | 'connection'>): string {
+    const peer = connection?.requestIP(request)?.address ?? ''
+    return this.#deps.proxies?.resolveClientAddress(peer, request.headers) ?? peer
   }
 }
 
@@ -152,10 +163,6 @@ function resourceOf(found: RouteMatch | null): Record<string, string | number> {
     if (value !== null && value !== '' && !(name === 'broker' && value === 0)) named[name] = value
   }
   return named
-}
-
-function clientAddressOf({ request, connection }: Pick<AuthRequestInfo, 'request' | 'connection'>): string {
-  return connection?.requestIP(request)?.address ?? ''
 }
 
 function tooManyAttemptsProblem(waitMs: number): Problem {

@@ -1,0 +1,117 @@
+// Tests credentials that change or fail while a broker runs: replaced signing keys, invalid tokens from a shared proxy
+// address, an unreachable issuer, and a new API key that cannot be written.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { exportJWK, generateKeyPair, SignJWT } from 'jose'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
+import { hostRandom } from '../../../src/edge/host/index.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('changing-credentials')
+const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+const adminFile = join(folder, 'admin.key')
+const auditFile = join(folder, 'audit.log')
+const failingIssuer = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('', { status: 502 }) })
+let signingKey: CryptoKey
+let broker: BrokerProcess
+
+async function replaceSigningKey(): Promise<void> {
+  const { privateKey, publicKey } = await generateKeyPair('ES256')
+  signingKey = privateKey
+  writeFileSync(join(folder, 'keys.json'), JSON.stringify({ keys: [{ ...(await exportJWK(publicKey)), kid: 'k' }] }))
+}
+
+function signToken(claims: object = {}): Promise<string> {
+  return new SignJWT({ iss: 'corp', aud: 'naru', sub: 'ann', jti: crypto.randomUUID(), ...claims })
+    .setProtectedHeader({ alg: 'ES256', kid: 'k' })
+    .setExpirationTime('10m')
+    .sign(signingKey)
+}
+
+async function statusWith(token: string, headers: Record<string, string> = {}): Promise<number> {
+  return (await fetch(`${broker.url}/v1/whoami`, { headers: { ...headers, authorization: `Bearer ${token}` } })).status
+}
+
+async function openSocket(token: string, headers: Record<string, string> = {}): Promise<WebSocket> {
+  const options = { headers: { ...headers, authorization: `Bearer ${token}` } }
+  const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, options as unknown as string[])
+  await new Promise((resolve) => socket.addEventListener('open', resolve))
+  return socket
+}
+
+async function runKeyCommand(line: string): Promise<{ code: number; out: string; err: string }> {
+  const env = { ...process.env, NARU_SERVER: broker.url, NARU_KEY_FILE: adminFile }
+  const child = Bun.spawn(['sh', '-c', `"$0" key ${line}`, binaryPath()], { env, cwd: folder, stderr: 'pipe' })
+  return { out: await child.stdout.text(), err: await child.stderr.text(), code: await child.exited }
+}
+
+const waitUntil = (probe: () => boolean | Promise<boolean>): Promise<void> =>
+  pollUntilTrue(Date.now() + 30_000, async () => probe())
+
+beforeAll(async () => {
+  await replaceSigningKey()
+  const issuers = {
+    corp: { issuer: 'corp', audience: 'naru', jwks: 'keys.json' },
+    down: { issuer: 'down', audience: 'naru', jwks: failingIssuer.url.href },
+  }
+  writeFileSync(join(folder, 'issuers.json'), JSON.stringify({ issuers }))
+  writeFileSync(adminFile, admin, { mode: 0o600 })
+  const flags = ['--admin-key-file', adminFile, '--jwt-file', join(folder, 'issuers.json'), '--audit-file', auditFile]
+  broker = await BrokerProcess.start({
+    data: join(folder, 'data'),
+    flags,
+    environment: { NARU_TRUSTED_PROXIES: '127.0.0.0/8' },
+  })
+})
+afterAll(async () => {
+  await broker.kill()
+  await failingIssuer.stop(true)
+  remove()
+})
+
+test('replacing the key in a JWKS file rejects its tokens and closes their WebSockets after SIGHUP', async () => {
+  const old = await signToken()
+  const socket = await openSocket(old)
+  await replaceSigningKey()
+  process.kill(broker.pid, 'SIGHUP')
+  await waitUntil(async () => (await statusWith(await signToken())) === 200)
+  expect(await statusWith(old)).toBe(401)
+  await waitUntil(() => socket.readyState === WebSocket.CLOSED)
+})
+
+test('a failed fetch of the key set is logged with its cause', async () => {
+  expect(await statusWith(await signToken({ iss: 'down' }))).toBe(503)
+  await waitUntil(() => /issuer-keys-not-fetched.*status 502/.test(broker.output))
+})
+
+test('invalid tokens throttle only further invalid tokens from the same client behind a trusted proxy', async () => {
+  const client = { 'x-forwarded-for': '192.0.2.1' }
+  for (let i = 0; i < 20; i++) expect(await statusWith(await signToken({ aud: 'other' }), client)).toBe(401)
+  expect(await statusWith(await signToken({ aud: 'other' }), client)).toBe(429)
+  expect(await statusWith(await signToken(), client)).toBe(200)
+  expect(await statusWith(await signToken({ aud: 'other' }), { forwarded: 'for=192.0.2.2' })).toBe(401)
+  const socket = await openSocket(await signToken(), { 'x-forwarded-for': '192.0.2.3' })
+  socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['orders'] }))
+  await waitUntil(() => ['192.0.2.2', '192.0.2.3'].every((address) => readFileSync(auditFile).includes(address)))
+  socket.close()
+})
+
+test.if(existsSync('/dev/full'))(
+  'naru key rotate and create change nothing if they cannot write the secret',
+  async () => {
+    const old = (await runKeyCommand('create shop --actions read --topics orders')).out.trim()
+    const id = old.split('_')[1]
+    expect(await runKeyCommand(`rotate ${id} > /dev/full`)).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(/ENOSPC.*was not rotated/),
+    })
+    expect(await statusWith(old)).toBe(200)
+    expect((await runKeyCommand('create lost --actions read --topics orders > /dev/full')).code).toBe(1)
+    expect((await runKeyCommand('list')).out).not.toContain('lost')
+    expect((await runKeyCommand(`rotate ${id} > new.key`)).code).toBe(0)
+    const rotated = readFileSync(join(folder, 'new.key'), 'utf8').trim()
+    expect([await statusWith(old), await statusWith(rotated)]).toEqual([401, 200])
+  },
+)
