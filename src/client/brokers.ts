@@ -32,10 +32,10 @@ interface Result<Data> {
 }
 
 /**
- * An API key or JWT, or a function that returns one. The function is called for every request and connection, so a
- * rotated key takes effect immediately.
+ * An API key or JWT, or a function that returns one or a promise of one. The function is called for every request and
+ * connection, so a rotated key takes effect immediately. If it throws, the request is retried.
  */
-export type ApiKeySource = string | (() => string)
+export type ApiKeySource = string | (() => string | Promise<string>)
 
 /**
  * Tracks the current broker of one producer or consumer. Each has its own instance, because each follows its own leader
@@ -140,19 +140,36 @@ export class BrokerSelector {
    * The WebSocket subprotocol that carries the API key, because browsers cannot set headers on a WebSocket. Empty if
    * there is no key.
    */
-  get keyProtocols(): string[] {
-    const key = this.#currentKey
+  async keyProtocols(signal: AbortSignal): Promise<string[]> {
+    const key = await this.#resolveKey(signal)
     return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
   }
 
-  #addAuthorization(request: Request): Request {
-    const key = this.#currentKey
+  /** Whether the key comes from a function, so that a new connection may present a new key. */
+  get canRenewKey(): boolean {
+    return typeof this.#key === 'function'
+  }
+
+  async #addAuthorization(request: Request): Promise<Request> {
+    const key = await this.#resolveKey(request.signal)
     if (key !== null) request.headers.set('authorization', `Bearer ${key}`)
     return request
   }
 
-  get #currentKey(): string | null {
-    return typeof this.#key === 'function' ? this.#key() : (this.#key ?? null)
+  /** Returns the current key. Stops waiting for an async key function when `signal` aborts. */
+  #resolveKey(signal: AbortSignal): string | null | Promise<string> {
+    const key = typeof this.#key === 'function' ? this.#key() : (this.#key ?? null)
+    if (key === null || typeof key === 'string') return key
+    return new Promise((resolve, reject) => {
+      const abort = (): void => reject(new Error(`the key function did not finish: ${errorMessageOf(signal.reason)}`))
+      signal.addEventListener('abort', abort)
+      if (signal.aborted) abort()
+      Promise.resolve(key)
+        .finally(() => signal.removeEventListener('abort', abort))
+        .then(resolve, (cause: unknown) => {
+          reject(new Error(`the key function failed: ${errorMessageOf(cause)}`, { cause }))
+        })
+    })
   }
 
   /**

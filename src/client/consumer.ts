@@ -20,6 +20,8 @@ import { type ConsumerTransportLoop, type ConsumerTransportContext, FrameTooSmal
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
+import { checkSchemaOption, type StandardSchema } from './schema.ts'
+import { type InvalidRecordCallback, validateBatch } from './consumer/batch-validation.ts'
 import { PrefetchBuffer, type RecordBatch, type Reset } from './consumer/prefetch-buffer.ts'
 import { type GroupOptions, Membership } from './consumer/membership.ts'
 import type { ConsumedRecord } from './consumer/consumed-record.ts'
@@ -29,10 +31,13 @@ import { parseWithValueParser } from './consumer/value-parser.ts'
 export type Transport = 'websocket' | 'events' | 'poll'
 
 /** Options for {@link Consumer}. */
-export interface ConsumerOptions extends GroupOptions {
+export interface ConsumerOptions<T = unknown> extends GroupOptions {
   /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
   brokers: string | readonly string[]
-  /** API key or JWT, if the cluster requires authentication. A function is called for each request and connection. */
+  /**
+   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request
+   * and connection.
+   */
   key?: ApiKeySource
   /** The topic or topics to read. */
   topics: string | readonly string[]
@@ -54,6 +59,16 @@ export interface ConsumerOptions extends GroupOptions {
   isolation?: 'committed' | 'uncommitted'
   /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
   parse?: (json: string) => unknown
+  /**
+   * A Standard Schema, such as a zod schema. The consumer delivers its output for each value, and skips records that do
+   * not match. A tombstone is validated as `undefined`. Default: no validation.
+   */
+  schema?: StandardSchema<unknown, T>
+  /**
+   * Called for each record that does not match `schema`, before the rest of its batch is delivered. If it throws, the
+   * consumer stops with that error and does not commit the batch. Default: logs a warning to the console.
+   */
+  onInvalid?: InvalidRecordCallback
   /** The transports to try, in order. Group members never use `events`. Default: `['websocket', 'events', 'poll']`. */
   transports?: readonly Transport[]
   /**
@@ -68,6 +83,15 @@ export interface ConsumerOptions extends GroupOptions {
    * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
    */
   onInterrupted?: (error: unknown) => void | Promise<void>
+}
+
+/** A batch that the consumer loop has taken from the prefetch buffer. */
+interface BatchDelivery<T> {
+  /** The records that match the schema. The list is empty if none do. */
+  readonly batch: RecordBatch<T>
+  /** The batch before validation, whose offsets are committed. */
+  readonly received: RecordBatch
+  readonly stamp: number
 }
 
 const FEEDS: Readonly<Record<Transport, ConsumerTransportLoop>> = {
@@ -93,10 +117,12 @@ const ATTEMPTS_PER_TRANSPORT = 2
  * Leaving the loop closes the consumer. The loop throws a {@link NaruError} on a non-retryable error, such as
  * `unknown-topic` or `fenced`.
  *
+ * `T` is the type of the record values. It is checked at run time only if you set the `schema` option.
+ *
  * @example
  * for await (const record of new Consumer({ brokers, topics: 'orders' })) console.log(record.value)
  */
-export class Consumer implements AsyncIterable<ConsumedRecord> {
+export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   readonly #options: ConsumerOptions
   readonly #context: ConsumerTransportContext
   readonly #inbox: PrefetchBuffer
@@ -123,7 +149,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   })
 
   /** @throws {TypeError} If an option is invalid or conflicts with another option. */
-  constructor(options: ConsumerOptions) {
+  constructor(options: ConsumerOptions<T>) {
     const { topics, partition = null, from = 'earliest', cursor = null, tags, parse, prefetchRecords = 1_000 } = options
     this.#options = options
     this.#cursor = cursor
@@ -131,6 +157,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
       throw new TypeError('The "from" and "cursor" options cannot be used together')
     this.#transports = usableTransports(options)
     checkPrefetch(options)
+    checkSchemaOption(options.schema)
     this.#inbox = new PrefetchBuffer({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
     const { group } = options
     this.#membership = group === undefined ? null : new Membership(group, options, this.#inbox)
@@ -184,7 +211,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
   }
 
   /** Iterates over individual records. A consumer can be iterated only once. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord<T>, void, undefined> {
     const membership = this.#membership
     for await (const { batch, stamp } of this.#consumeBatches()) {
       for (const record of batch.records) {
@@ -201,11 +228,14 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
    * Iterates over record batches. A batch counts as processed when you request the next one. A consumer can be
    * iterated only once.
    */
-  async *batches(): AsyncGenerator<RecordBatch, void, undefined> {
-    for await (const { batch } of this.#consumeBatches()) yield batch
+  async *batches(): AsyncGenerator<RecordBatch<T>, void, undefined> {
+    for await (const { batch, received } of this.#consumeBatches()) {
+      const isAllInvalid = batch.records.length === 0 && received.records.length > 0
+      if (!isAllInvalid) yield batch
+    }
   }
 
-  async *#consumeBatches(): AsyncGenerator<{ batch: RecordBatch; stamp: number }, void, undefined> {
+  async *#consumeBatches(): AsyncGenerator<BatchDelivery<T>, void, undefined> {
     this.#isIterating = true
     this.#start()
     try {
@@ -221,11 +251,14 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
           this.#advanceCursor(item.reset.cursor)
         } else {
           const { stamp } = item
-          const batch = this.#filterAssigned(item.batch, stamp)
-          if (batch !== null) {
-            yield { batch, stamp }
-            this.#advanceCursor(batch.cursor)
-            this.#membership?.markBatchProcessed(batch, stamp)
+          const received = this.#filterAssigned(item.batch, stamp)
+          if (received !== null) {
+            const { schema, onInvalid } = this.#options
+            const batch = schema === undefined ? received : await validateBatch(received, schema, onInvalid)
+            if (this.#closing.signal.aborted) return
+            yield { batch: batch as RecordBatch<T>, received, stamp }
+            this.#advanceCursor(received.cursor)
+            this.#membership?.markBatchProcessed(received, stamp)
           }
         }
         // The buffer's cursor may be past the last record if later records were filtered out.
@@ -256,7 +289,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
    * Calls `handle` for each batch, one at a time. Resolves after the consumer is closed and, in a group, has committed
    * its offsets and left. Rejects if `handle` throws or the consumer fails with a non-retryable {@link NaruError}.
    */
-  async run(handle: (batch: RecordBatch) => void | Promise<void>): Promise<void> {
+  async run(handle: (batch: RecordBatch<T>) => void | Promise<void>): Promise<void> {
     for await (const batch of this.batches()) await handle(batch)
   }
 
@@ -270,21 +303,21 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
    * @throws {TypeError} If the consumer has no `group`, is already open, uses `at-most-once` delivery or `uncommitted`
    * isolation, or excludes the `poll` transport.
    */
-  async transact(
-    producer: Producer,
-    handle: (batch: RecordBatch, transaction: Transaction) => void | Promise<void>,
+  async transact<Output = unknown>(
+    producer: Producer<Output>,
+    handle: (batch: RecordBatch<T>, transaction: Transaction<Output>) => void | Promise<void>,
   ): Promise<void> {
     const membership = this.#enterTransactionalMode()
-    for await (const { batch } of this.#consumeBatches()) {
+    for await (const { batch, received } of this.#consumeBatches()) {
       const attempt = { isHandled: false }
       try {
         await producer.transaction(async (transaction) => {
-          await handle(batch, transaction)
-          transaction.offsets(membership.consumed(batch))
+          if (batch.records.length > 0) await handle(batch, transaction)
+          transaction.offsets(membership.consumed(received))
           attempt.isHandled = true
         })
       } catch (error) {
-        if (!attempt.isHandled || !shouldConsumeAgain(error, batch)) throw error
+        if (!attempt.isHandled || !shouldConsumeAgain(error, received)) throw error
         membership.discardReceived()
         this.#notifyInterrupted(error)
       }
@@ -326,6 +359,12 @@ export class Consumer implements AsyncIterable<ConsumedRecord> {
     this.#end(null)
     this.resume()
     if (!this.#isIterating) this.#resolveStopped()
+  }
+
+  /** Closes the consumer at the end of an `await using` block, and waits until it has disconnected and left its group. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close()
+    await this.#running
   }
 
   #start(): void {

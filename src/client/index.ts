@@ -7,4 +7,14 @@ export type { DelayedRecord, LaterRecord, ScheduledRecord } from './producer/del
 export type { ConsumedOffsets, Transaction } from './producer/transaction.ts'
 export type { ProducerRecord } from './producer/record-encoder.ts'
 export type { ConsumedRecord } from './consumer/consumed-record.ts'
-export { type Job, type Work, Worker, type WorkerOptions } from './worker/worker.ts'
+export type { StandardSchema } from './schema.ts'
+export { Worker } from './worker/worker.ts'
+export type { Job, MultiQueueWorkerOptions, QueueAddress, Work, WorkerOptions } from './worker/options.ts'
+export { NonRetryableError, RetryAfterError, StopWorkerError } from './worker/job-errors.ts'
+
+// Lets the client's types compile in projects whose `lib` setting does not include `esnext.disposable`.
+declare global {
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol
+  }
+}

@@ -14,7 +14,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `buffer-full`: too many records are waiting for space in the producer's buffer.
  * - `closed`: the producer, consumer or transaction is closed.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
- * - `invalid-record`: the record failed validation and was not sent.
+ * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `unreachable`: no broker responded.
  */
 export type ClientCode = 'buffer-full' | 'closed' | 'delivery-timeout' | 'invalid-record' | 'unreachable'

@@ -8,6 +8,8 @@ export type ProxyFault =
   /** The broker executes the request, but the proxy drops the response. */
   | { kind: 'lose-answer' }
   | { kind: 'delay'; ms: number }
+  /** The broker executes the request, and the proxy forwards the response when `until` resolves. */
+  | { kind: 'hold-answer'; until: Promise<unknown> }
   /** The broker executes the request, and the proxy adds a `naru-leader` header to the response. */
   | { kind: 'name-leader'; url: string }
 
@@ -46,6 +48,7 @@ export class FaultyProxy {
       badGatewayResponse,
     )
     if (answer.ok) this.done.add(pathname)
+    if (fault?.kind === 'hold-answer') await fault.until
     if (fault?.kind === 'name-leader') answer.headers.set('naru-leader', fault.url)
     if (fault?.kind !== 'lose-answer') return answer
     await answer.arrayBuffer()

@@ -1,7 +1,8 @@
 // Tests queue workers against the executable: job completion, leases, retries and dead-lettering.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { type Job, type NaruError, Producer, Worker } from '../../src/client/index.ts'
+import { z } from 'zod'
+import { type Job, type NaruError, NonRetryableError, Producer, RetryAfterError, StopWorkerError, Worker } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
@@ -192,4 +193,138 @@ test('a failure reason is truncated without leaving unpaired surrogates', async 
   await worker.close()
   await running
   expect(await fetchDeadLetterReason(queue)).toBe(`\u{1F600}${'x'.repeat(196)}`)
+})
+
+const listRecords = async ({ topic }: { topic: string }, state: string): Promise<Record<string, unknown>[]> =>
+  (await fixture.broker.call<{ records: [] }>('GET', `/v1/topics/${topic}/queues/q/records?state=${state}`)).records
+
+const untilAborted = (signal: AbortSignal): Promise<unknown> =>
+  new Promise((resolve) => signal.addEventListener('abort', () => resolve(signal.reason)))
+
+test('close releases the jobs of a receive response that is in flight', async () => {
+  const queue = await createQueueWithJobs(3, { attemptsMax: 1 })
+  const proxy = new FaultyProxy(() => fixture.url)
+  const forward = Promise.withResolvers<void>()
+  proxy.fault = ({ url }) => (url.includes('/receive') ? { kind: 'hold-answer', until: forward.promise } : null)
+  const worker = new Worker({ ...queue, brokers: proxy.url, concurrency: 3 })
+  let runs = 0
+  void worker.run(() => runs++)
+  await waitFor(async () => (await fetchQueueCounts(queue)).leased === 3)
+  const closing = worker.close()
+  forward.resolve()
+  await closing
+  expect(runs).toBe(0)
+  expect(await listRecords(queue, 'ready')).toMatchObject([{ attempts: 0 }, { attempts: 0 }, { attempts: 0 }])
+  await proxy.end()
+})
+
+test('two handlers can await close, and their jobs are acknowledged', async () => {
+  const queue = await createQueueWithJobs(2)
+  const worker = new Worker({ ...queue, concurrency: 2 })
+  await worker.run(async () => {
+    await Bun.sleep(1)
+    await worker.close()
+  })
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, ready: 0, leased: 0, waiting: 0 })
+})
+
+test('the deadline of close releases running jobs, whether their handlers return or hang', async () => {
+  const queue = await createQueueWithJobs(2, { attemptsMax: 1 })
+  const worker = new Worker({ ...queue, concurrency: 2 })
+  let started = 0
+  void worker.run((_, signal) => (started++ === 0 ? untilAborted(signal) : new Promise(() => {})))
+  await waitFor(() => started === 2)
+  await worker.close({ timeoutMs: 10 })
+  expect(await listRecords(queue, 'ready')).toMatchObject([{ attempts: 0 }, { attempts: 0 }])
+})
+
+test('timeoutMs aborts the signal and fails the attempt even if the handler then returns', async () => {
+  const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
+  const worker = new Worker({ ...queue, timeoutMs: 20, onFailed: () => void worker.close() })
+  let reason: unknown
+  await worker.run(async (_, signal) => (reason = await untilAborted(signal)))
+  expect(reason).toMatchObject({ name: 'TimeoutError' })
+  expect(await fetchDeadLetterReason(queue)).toBe('the job timed out after 20 ms')
+})
+
+test('handler errors and the schema decide between completed, dead and delayed, and callbacks report each job', async () => {
+  const queue = await createQueueWithJobs(4)
+  const events: string[] = []
+  const record = (event: string): void => {
+    if (events.push(event) === 4) void worker.close()
+  }
+  const worker = new Worker({
+    ...queue,
+    schema: z.number().max(2).transform(async (n) => `job ${n}`),
+    onCompleted: (result, job) => record(`${job.value} in ${job.queue} returned ${String(result)}`),
+    onFailed: (error, { value }) => record(`${String(value)} ${(error as Error).name}`),
+  })
+  await worker.run(({ value }) => {
+    if (value === 'job 1') throw new NonRetryableError('no such user')
+    if (value === 'job 2') throw new RetryAfterError('throttled', Infinity)
+    return value.length
+  })
+  expect(events.toSorted()).toEqual(['1 NonRetryableError', '2 RetryAfterError', '3 NaruError', 'job 0 in q returned 5'])
+  expect((await listRecords(queue, 'dead')).toSorted((a, b) => Number(a['value']) - Number(b['value']))).toMatchObject([
+    { attempts: 1, reason: 'no such user' },
+    { attempts: 1, reason: 'Invalid record: value: Too big: expected number to be <=2' },
+  ])
+  const [{ until }] = await listRecords(queue, 'waiting')
+  expect(Math.round((Number(until) - Date.now()) / 3_600_000)).toBe(24)
+})
+
+test('StopWorkerError releases the job and rejects run', async () => {
+  const queue = await createQueueWithJobs(5, { attemptsMax: 1 })
+  const error = new StopWorkerError('wrong password')
+  expect(await new Worker(queue).run(() => Promise.reject(error)).catch((thrown: unknown) => thrown)).toBe(error)
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 4, ready: 1, dead: 0 })
+})
+
+test("a worker uses the queue's leaseMs by default", async () => {
+  const queue = await createQueueWithJobs(1, { leaseMs: 7_200_000 })
+  const worker = new Worker(queue)
+  let until: unknown
+  await worker.run(async () => {
+    until = (await listRecords(queue, 'leased'))[0]['until']
+    void worker.close()
+  })
+  expect(Math.round((Number(until) - Date.now()) / 3_600_000)).toBe(2)
+})
+
+test('a job in a higher-priority queue runs before the backlog of a lower-priority queue', async () => {
+  const [high, low] = [await createQueueWithJobs(2), await createQueueWithJobs(3)]
+  const worker = new Worker({ brokers: fixture.url, queues: [high, low] })
+  const order: string[] = []
+  await worker.run(async ({ topic }) => {
+    order.push(topic === high.topic ? 'high' : 'low')
+    if (order.length === 3) await fixture.broker.call('POST', `/v1/topics/${high.topic}/records`, { value: 9 })
+    if (order.length === 6) void worker.close()
+  })
+  expect(order).toEqual(['high', 'high', 'low', 'high', 'low', 'low'])
+})
+
+test('a worker that waits on several empty queues stays within its concurrency when all of them get jobs', async () => {
+  const queues = [await createQueueWithJobs(0, { attemptsMax: 1 }), await createQueueWithJobs(0, { attemptsMax: 1 })]
+  const worker = new Worker({ brokers: fixture.url, queues, concurrency: 2 })
+  const seen = { running: 0, runningMax: 0, done: 0 }
+  const running = worker.run(async () => {
+    seen.runningMax = Math.max(seen.runningMax, ++seen.running)
+    await Bun.sleep(20)
+    seen.running--
+    if (++seen.done === 6) void worker.close()
+  })
+  await Bun.sleep(100)
+  const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
+  await Promise.all(queues.map(({ topic }) => fixture.broker.call('POST', `/v1/topics/${topic}/records`, { records })))
+  await running
+  expect(seen.runningMax).toBeLessThanOrEqual(2)
+  for (const queue of queues) expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, ready: 0, leased: 0, dead: 0 })
+})
+
+test('the Worker constructor rejects invalid options', () => {
+  const queue = { brokers: fixture.url, topic: 't', queue: 'q' }
+  expect(() => new Worker({ ...queue, timeoutMs: 0 })).toThrow('timeoutMs')
+  expect(() => new Worker({ ...queue, queues: [queue] })).toThrow('cannot be used together')
+  expect(() => new Worker({ brokers: fixture.url, queues: [] })).toThrow('at least one queue')
+  expect(() => new Worker({ ...queue, schema: {} as z.ZodAny })).toThrow('Standard Schema')
 })

@@ -2,8 +2,8 @@
 
 import type { Record as WireRecord } from '../../../openapi/client/index.ts'
 
-/** A record delivered to a consumer. */
-export interface ConsumedRecord {
+/** A record delivered to a consumer. `T` is the type of its value. */
+export interface ConsumedRecord<T = unknown> {
   /** The topic that contains the record. */
   readonly topic: string
   /** The partition that contains the record. */
@@ -20,7 +20,7 @@ export interface ConsumedRecord {
    * The value: parsed JSON, a string or a `Uint8Array`. Undefined for a tombstone. JSON integers above 2^53 lose
    * precision unless you set the `parse` option.
    */
-  readonly value: unknown
+  readonly value: T
   /** True if the record is a tombstone, which marks its key as deleted. */
   readonly tombstone?: true
   /** The record headers. Absent if there are none. */

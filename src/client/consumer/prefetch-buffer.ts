@@ -5,11 +5,11 @@ import { Deque } from '../../core/base/index.ts'
 import type { ConsumedRecord } from './consumed-record.ts'
 
 /** Records from one topic that were received together. */
-export interface RecordBatch {
+export interface RecordBatch<T = unknown> {
   /** The topic that contains the records. */
   readonly topic: string
   /** The records, in offset order within each partition. */
-  readonly records: readonly ConsumedRecord[]
+  readonly records: readonly ConsumedRecord<T>[]
   /**
    * The position after these records. Pass it as the `cursor` option to resume from there. Empty if more records from
    * the same response follow.

@@ -5,6 +5,7 @@
 import { isProblem } from '../brokers.ts'
 import type { Reset } from '../consumer/prefetch-buffer.ts'
 import { NaruError } from '../naru-error.ts'
+import { withRequestTimeout } from '../request-timeout.ts'
 import type { BrokerHangDetector } from '../hang-detector.ts'
 import {
   bufferBatch,
@@ -22,8 +23,14 @@ const PROTOCOL = 'naru.v1.json'
 const RESPONSE_TIMEOUT_MS = 10_000
 /** How long a closing consumer may take to finish the current record, commit it and leave the group. */
 const LEAVE_TIMEOUT_MS = 30_000
-/** Close codes that are not retried: malformed frame, unauthenticated, forbidden and fenced. */
-const FATAL_CLOSE_CODES: ReadonlySet<number> = new Set([4400, 4401, 4403, 4409])
+const UNAUTHENTICATED_CLOSE_CODE = 4401
+/** The error code for each close code that is not retried. */
+const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
+  [4400, 'malformed'],
+  [UNAUTHENTICATED_CLOSE_CODE, 'token-invalid'],
+  [4403, 'forbidden-origin'],
+  [4409, 'fenced'],
+] as const)
 
 type Message =
   | { op: 'welcome'; heartbeatMs: number }
@@ -42,8 +49,11 @@ export function hasWebSocket(): boolean {
 
 export async function runWebSocketTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   await throwIfMemberReplaced(context, signal)
+  const keyProtocols = await withRequestTimeout(context.requestTimeoutMs, signal, (timeout) =>
+    context.brokers.keyProtocols(timeout),
+  )
   return new Promise((resolve, reject) => {
-    const following = new WebSocketSession(context, (error) => {
+    const following = new WebSocketSession(context, keyProtocols, (error) => {
       signal.removeEventListener('abort', stop)
       if (error === null) resolve()
       else reject(error)
@@ -71,7 +81,7 @@ class WebSocketSession {
   #owedBytes = 0
   #hasEnded = false
 
-  constructor(context: ConsumerTransportContext, onEnd: (error: Error | null) => void) {
+  constructor(context: ConsumerTransportContext, keyProtocols: readonly string[], onEnd: (error: Error | null) => void) {
     this.#context = context
     this.#onEnd = onEnd
     this.#watch = context.brokers.watch(() => this.end(new Error('the broker stopped responding to health checks')))
@@ -80,10 +90,10 @@ class WebSocketSession {
       RESPONSE_TIMEOUT_MS,
     )
     const url = `${context.brokers.url.replace(/^http/, 'ws')}/v1/ws`
-    this.#socket = new WebSocket(url, [PROTOCOL, ...context.brokers.keyProtocols])
+    this.#socket = new WebSocket(url, [PROTOCOL, ...keyProtocols])
     this.#socket.addEventListener('message', ({ data }) => this.#onMessage(String(data)))
     this.#socket.addEventListener('error', () => this.end(new Error('the WebSocket connection failed')))
-    this.#socket.addEventListener('close', ({ code, reason }) => this.end(closeError(code, reason)))
+    this.#socket.addEventListener('close', ({ code, reason }) => this.end(closeError(code, reason, context.brokers.canRenewKey)))
     context.inbox.onTaken = (records, bytes) => this.#renewCredit(records, bytes)
     const { membership } = context
     this.#member =
@@ -233,12 +243,18 @@ function failureOf(problem: unknown): Error {
   return problem.code === 'record-too-large' ? new FrameTooSmallError(problem.detail) : NaruError.of(problem)
 }
 
-/** Converts a close code to an error. Codes in `FATAL_CLOSE_CODES` produce a non-retryable error. */
-function closeError(code: number, reason: string): Error {
+/**
+ * Converts a close code to an error. Codes in `FATAL_CLOSE_CODES` produce a non-retryable error, except that an expired
+ * or revoked credential is retried if the client can obtain a new one.
+ */
+function closeError(code: number, reason: string, canRenewKey: boolean): Error {
   const message = `The WebSocket was closed with code ${code} ${reason}`
-  if (!FATAL_CLOSE_CODES.has(code)) return new Error(message)
-  const problemCode = code === 4400 ? 'malformed' : code === 4409 ? 'fenced' : 'forbidden-origin'
-  return new NaruError(problemCode, message, { outcome: 'none', retryable: false })
+  const problemCode = FATAL_CLOSE_CODES.get(code)
+  if (problemCode === undefined) return new Error(message)
+  if (code !== UNAUTHENTICATED_CLOSE_CODE) return new NaruError(problemCode, message, { outcome: 'none', retryable: false })
+  // The broker sends the error code as the close reason.
+  const credentialCode = reason === 'token-expired' || reason === 'token-missing' ? reason : problemCode
+  return new NaruError(credentialCode, message, { outcome: 'none', retryable: canRenewKey })
 }
 
 const encoder = new TextEncoder()

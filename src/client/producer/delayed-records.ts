@@ -4,12 +4,13 @@
 import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
+import { checkProducedValue, type StandardSchema } from '../schema.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
 
 /** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
-export interface DelayedRecord extends Omit<ProducerRecord, 'partition'> {
+export interface DelayedRecord<T = unknown> extends Omit<ProducerRecord<T>, 'partition'> {
   /** The delay before delivery, in milliseconds. */
   delayMs?: number
   /** The delivery time, in milliseconds since the Unix epoch. */
@@ -36,8 +37,9 @@ const encoder = new TextEncoder()
 export async function scheduleDelayedRecord(
   topic: string,
   record: DelayedRecord,
-  context: RetriedRequestContext & { readonly encoder: RecordEncoder },
+  context: RetriedRequestContext & { readonly encoder: RecordEncoder; readonly schema: StandardSchema | undefined },
 ): Promise<ScheduledRecord> {
+  checkProducedValue(context.schema, record)
   const { delayMs, deliverAt, scheduleId: id = randomName() } = record
   const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)

@@ -13,6 +13,7 @@ import { limits } from '../../core/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
+import { checkProducedValue, checkSchemaOption, type StandardSchema } from '../schema.ts'
 import { StopController } from '../stop.ts'
 import { ProducerBufferBudget } from './budget.ts'
 import { canCompress, createClientCodec } from './codec.ts'
@@ -30,11 +31,18 @@ import { commitClientTransaction, Transaction, type TransactionContext } from '.
 import { yieldToEventLoop } from './yield-to-event-loop.ts'
 
 /** Options for {@link Producer}. */
-export interface ProducerOptions {
+export interface ProducerOptions<T = unknown> {
   /** One or more broker URLs. The producer discovers the partition leaders and fails over between brokers. */
   brokers: string | readonly string[]
-  /** API key or JWT, if the cluster requires authentication. A function is called for each request. */
+  /**
+   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request.
+   */
   key?: ApiKeySource
+  /**
+   * A synchronous Standard Schema, such as a zod schema, that every value must match. An invalid value fails with
+   * `invalid-record`. A valid value is stored as given, without the schema's transformations. Default: no validation.
+   */
+  schema?: StandardSchema<T, unknown>
   /** How long to wait for more records before sending a batch, in milliseconds. Default: 5. */
   lingerMs?: number
   /** The size at which a batch is sent without waiting for `lingerMs`. Default: 256 KiB. Maximum: 2 MiB. */
@@ -125,13 +133,14 @@ const WAITING_RECORDS_MAX = 10_000
 /**
  * Sends records to topics, in batches per partition. By default it retries failed requests, stores each record exactly
  * once and preserves the order of records with the same key. Call {@link Producer.close} before the process exits.
+ * `T` is the type of the record values.
  *
  * @example
  * const producer = new Producer({ brokers: 'http://localhost:7070' })
  * const { partition, offset } = await producer.send('orders', { key: 'ann', value: { item: 'tea' } })
  * await producer.close()
  */
-export class Producer {
+export class Producer<T = unknown> {
   readonly #options: ProducerOptions
   readonly #context: TopicProducerContext
   readonly #topics = new Map<string, TopicSendQueues>()
@@ -158,7 +167,8 @@ export class Producer {
   #retries = 0
 
   /** @throws {TypeError} If an option is invalid. */
-  constructor(options: ProducerOptions) {
+  constructor(options: ProducerOptions<T>) {
+    checkSchemaOption(options.schema)
     this.#options = options
     this.#budget = new ProducerBufferBudget(options.bufferBytes ?? BUFFER_BYTES)
     const settings = resolveSettings(options)
@@ -179,6 +189,7 @@ export class Producer {
     this.#transactions = {
       ...this.#context,
       bytesMax: options.bufferBytes ?? BUFFER_BYTES,
+      schema: options.schema,
       requested: (isRepeat) => this.#countRequest(isRepeat),
     }
   }
@@ -189,8 +200,9 @@ export class Producer {
    * @throws {NaruError} `invalid-record`, `buffer-full`, `delivery-timeout`, `closed`, or an error from the broker
    * such as `unknown-topic`. `outcome` indicates whether the record may have been stored.
    */
-  async send(topic: string, record: ProducerRecord): Promise<Sent> {
+  async send(topic: string, record: ProducerRecord<T>): Promise<Sent> {
     this.#checkOpen()
+    checkProducedValue(this.#options.schema, record)
     const taken = this.#topic(topic).take(record)
     const { batch, ordinal } = taken === null ? await this.#wait(topic, record) : this.#acceptRecord(taken)
     const { baseOffset, appendedAt } = await batch.acknowledged
@@ -206,8 +218,9 @@ export class Producer {
    * @throws {NaruError} `invalid-record`, `closed`, or `buffer-full` if 10,000 records of the topic are already
    * waiting. The promise also rejects if the record cannot be buffered within `deliveryTimeoutMs`.
    */
-  add(topic: string, record: ProducerRecord): Promise<void> | undefined {
+  add(topic: string, record: ProducerRecord<T>): Promise<void> | undefined {
     this.#checkOpen()
+    checkProducedValue(this.#options.schema, record)
     const batch = this.#topic(topic).take(record)
     if (batch === null) {
       return this.#wait(topic, record).then(
@@ -247,9 +260,9 @@ export class Producer {
    * @throws {NaruError} If the commit fails. `outcome` is `none` if nothing was committed, or `unknown` if the
    * transaction may have been committed.
    */
-  async transaction<Result>(work: (transaction: Transaction) => Result | Promise<Result>): Promise<Result> {
+  async transaction<Result>(work: (transaction: Transaction<T>) => Result | Promise<Result>): Promise<Result> {
     this.#checkOpen()
-    const transaction = new Transaction(this.#transactions)
+    const transaction = new Transaction<T>(this.#transactions)
     const result = await work(transaction)
     const body = transaction.end()
     this.#checkOpen()
@@ -278,7 +291,7 @@ export class Producer {
    *
    * @throws {NaruError} `invalid-record`, `delivery-timeout`, `closed`, or an error from the broker.
    */
-  schedule(topic: string, record: DelayedRecord): Promise<ScheduledRecord> {
+  schedule(topic: string, record: DelayedRecord<T>): Promise<ScheduledRecord> {
     this.#checkOpen()
     return scheduleDelayedRecord(topic, record, this.#transactions)
   }
@@ -308,6 +321,11 @@ export class Producer {
       clearTimeout(timer)
       this.#stop()
     }
+  }
+
+  /** Closes the producer at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
   }
 
   /** A snapshot of the producer's counters. */

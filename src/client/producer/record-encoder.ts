@@ -20,14 +20,14 @@ import { NaruError } from '../naru-error.ts'
 export type Bytes = ArrayBufferView | ArrayBufferLike
 
 /** A record to produce. Set exactly one of `value`, `json` and `tombstone`. */
-export interface ProducerRecord {
+export interface ProducerRecord<T = unknown> {
   /** The record key. Records with the same key go to the same partition, in order. Default: no key. */
   key?: string | Bytes
   /**
    * The record value. An `ArrayBuffer`, `DataView` or typed array is stored as bytes. Any other value is stored as
    * JSON.
    */
-  value?: unknown
+  value?: T
   /** A value that is already serialized as single-line JSON. It is stored unchanged. */
   json?: string | Bytes
   /** Makes the record a tombstone, which deletes its key from a compacted topic. Requires `key`. */

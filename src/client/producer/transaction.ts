@@ -6,6 +6,7 @@ import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from
 import type { RecordFieldSpans } from '../../core/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { randomName } from '../random-name.ts'
+import { checkProducedValue, type StandardSchema } from '../schema.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
 import { type RetriedRequestContext, sendWithRetries } from './retried-request.ts'
@@ -21,12 +22,13 @@ export interface TransactionContext extends RetriedRequestContext {
   /** Maximum size of the buffered records of one transaction. */
   readonly bytesMax: number
   readonly createsTopics: boolean
+  readonly schema: StandardSchema | undefined
 }
 
 const encoder = new TextEncoder()
 
 /** Collects the records and offsets of one transaction. {@link Producer.transaction} passes it to your callback. */
-export class Transaction {
+export class Transaction<T = unknown> {
   readonly #context: TransactionContext
   /** The topics to which records have been added. */
   readonly topics = new Set<string>()
@@ -50,8 +52,9 @@ export class Transaction {
    * @throws {NaruError} `invalid-record` if the record is invalid, `body-too-large` if the transaction exceeds
    * `bufferBytes`, or `closed` if the callback has already returned.
    */
-  add(topic: string, record: ProducerRecord): void {
+  add(topic: string, record: ProducerRecord<T>): void {
     this.#checkOpen()
+    checkProducedValue(this.#context.schema, record)
     const text = recordText(topic, record, this.#context.encoder.encode(record))
     this.#chars += text.length
     if (this.#chars > this.#context.bytesMax) {

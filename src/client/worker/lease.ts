@@ -2,17 +2,24 @@
 // time.
 
 export class WorkerLease {
-  readonly #lost = new AbortController()
+  readonly receipt: string
+  readonly #job = new AbortController()
   #timer: ReturnType<typeof setTimeout> | undefined
 
   /** Starts a lease that expires after `leaseMs`. */
-  constructor(leaseMs: number) {
+  constructor(receipt: string, leaseMs: number) {
+    this.receipt = receipt
     this.extend(leaseMs)
   }
 
-  /** An abort signal that fires when the lease is lost. */
+  /** The signal for the job handler. It aborts when the lease is lost or `abortJob` is called. */
   get signal(): AbortSignal {
-    return this.#lost.signal
+    return this.#job.signal
+  }
+
+  /** Aborts the handler's signal. The lease stays valid. */
+  abortJob(reason: unknown): void {
+    this.#job.abort(reason)
   }
 
   /** Resets the lease to expire `leaseMs` from now. */
@@ -23,7 +30,7 @@ export class WorkerLease {
 
   lose(): void {
     this.end()
-    this.#lost.abort(new Error('the lease expired, so the job may be redelivered to another worker'))
+    this.abortJob(new Error('the lease expired, so the job may be redelivered to another worker'))
   }
 
   /** Stops the expiry timer once the record is settled. */

@@ -1,102 +1,116 @@
-// The HTTP requests that a worker sends to its queue. All are safe to retry: acknowledgements are idempotent, and
-// records in a lost response are redelivered when their leases expire.
+// The HTTP requests that a worker sends to one queue. Settlements are idempotent and are retried here. A receive request
+// is sent once, because the worker decides again how many jobs it needs before it sends another.
 
-import type { Received } from '../../../openapi/client/index.ts'
+import type { Queue, QueueNack, Received } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import { type BrokerResponse, BrokerSelector, type ApiKeySource } from '../brokers.ts'
-import { type RecordValueParser, parseWithValueParser } from '../consumer/value-parser.ts'
+import { BrokerSelector } from '../brokers.ts'
+import { parseWithValueParser } from '../consumer/value-parser.ts'
 import { NaruError } from '../naru-error.ts'
-import { StopController, type StopSignal } from '../stop.ts'
+import type { StopSignal } from '../stop.ts'
+import type { CommonWorkerOptions, QueueAddress } from './options.ts'
 
 const REQUEST_TIMEOUT_MS = 30_000
-const WAIT_S = 20
-/** Maximum number of receipts that the broker accepts in one request. */
-export const RECEIPTS_PER_REQUEST_MAX = 1_000
+const JSON_HEADERS = { 'content-type': 'application/json' }
 
-export interface QueueApiClientOptions {
-  /** One or more broker URLs. The worker fails over between them. */
-  readonly brokers: string | readonly string[]
-  /** API key or JWT, if the cluster requires authentication. A function is called for each request. */
-  readonly key?: ApiKeySource
-  /** The topic that the queue belongs to. */
-  readonly topic: string
-  /** The name of the queue. The queue must already exist. */
-  readonly queue: string
-  /** Parses each JSON value. If it throws, the job fails. Default: `JSON.parse`, which rounds integers above 2^53. */
-  readonly parse?: RecordValueParser
+/** The response to a receive request. */
+export interface Delivery extends Pick<Received, 'records'> {
+  /** True if the only record may have crashed an earlier receiver, so that it must run with no other job. */
+  readonly alone?: boolean
+  /** The receipts that the request could not acknowledge because their leases were lost. */
+  readonly lost?: readonly string[]
+}
+
+export interface ReceiveRequest {
+  readonly limit: number
+  readonly leaseMs: number
+  readonly waitMs: number
+  /** Receipts to acknowledge in the same request. */
+  readonly receipts?: readonly string[]
+}
+
+/** A request that failed, with the time that the broker asked the client to wait before a retry. */
+export class FailedRequest {
+  constructor(
+    readonly error: NaruError,
+    readonly retryAfterMs: number,
+  ) {}
 }
 
 export class QueueApiClient {
   readonly #brokers: BrokerSelector
   readonly #path: string
-  readonly #read: (text: string) => unknown
+  readonly #readDelivery: (text: string) => unknown
+  readonly #stopping: StopSignal
 
-  constructor({ brokers, key, topic, queue, parse }: QueueApiClientOptions) {
+  /** `stopping` aborts all requests. */
+  constructor(
+    { topic, queue }: QueueAddress,
+    { brokers, key, parse }: Pick<CommonWorkerOptions, 'brokers' | 'key' | 'parse'>,
+    stopping: StopSignal,
+  ) {
     this.#brokers = new BrokerSelector(brokers, key)
     this.#path = `/v1/topics/${encodeURIComponent(topic)}/queues/${encodeURIComponent(queue)}`
-    this.#read = parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse)
+    this.#readDelivery = parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse)
+    this.#stopping = stopping
   }
 
-  /** Long-polls for records. Returns an empty list if the poll times out or `stopping` aborts. */
-  async receive(limit: number, leaseMs: number, stopping: StopSignal): Promise<Received['records']> {
-    const query = { limit, lease: `${leaseMs}ms`, wait: `${WAIT_S}s` }
-    const response = await this.#request('/receive', { query }, REQUEST_TIMEOUT_MS + WAIT_S * 1_000, stopping)
-    return response === null ? [] : (response as Received).records
+  /** Returns the `leaseMs` setting of the queue. */
+  async fetchLeaseMs(stopping: StopSignal): Promise<number | FailedRequest> {
+    const response = await this.#request('get', '', {}, stopping)
+    return response instanceof FailedRequest ? response : (JSON.parse(response) as Queue).leaseMs
+  }
+
+  async receive({ limit, leaseMs, waitMs, receipts }: ReceiveRequest): Promise<Delivery | FailedRequest> {
+    const query = { limit, lease: `${leaseMs}ms`, wait: `${waitMs}ms` }
+    const init = receipts === undefined ? { query } : { query, body: { receipts }, headers: JSON_HEADERS }
+    const response = await this.#request('post', '/receive', init, this.#stopping)
+    return response instanceof FailedRequest ? response : (this.#readDelivery(response) as Delivery)
   }
 
   /**
-   * Acknowledges, rejects or extends leases, and returns the receipts whose leases were lost. Retries across brokers
-   * until one responds or `shouldGiveUp` returns true.
+   * Acknowledges, rejects, releases or extends leases, and returns the receipts whose leases were lost. Retries across
+   * brokers until one responds or `shouldGiveUp` returns true.
    */
   async settle(
-    operation: 'ack' | 'nack' | 'extend',
-    body: { receipts: string[] },
+    operation: 'ack' | 'nack' | 'release' | 'extend',
+    body: QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
-  ): Promise<string[]> {
-    const init = { body, headers: { 'content-type': 'application/json' } }
-    try {
-      await this.#request(`/${operation}`, init, REQUEST_TIMEOUT_MS, new StopController(), shouldGiveUp)
-      return []
-    } catch (error) {
-      if (!(error instanceof NaruError) || error.code !== 'lease-lost') throw error
-      return error.problem!['lost'] as string[]
+  ): Promise<readonly string[]> {
+    const backoff = createQueueBackoff()
+    for (;;) {
+      const response = await this.#request('post', `/${operation}`, { body, headers: JSON_HEADERS }, this.#stopping)
+      if (!(response instanceof FailedRequest)) return []
+      const { error, retryAfterMs } = response
+      if (error.code === 'lease-lost') return error.problem!['lost'] as string[]
+      if (!error.retryable || this.#stopping.aborted || shouldGiveUp()) throw error
+      await sleep(backoff.next(retryAfterMs), this.#stopping)
     }
   }
 
-  /**
-   * Sends a request, and retries it until it succeeds or fails with a non-retryable error. Returns null if `stopping`
-   * aborts.
-   */
+  /** Sends one request and returns the response body. After a retryable failure, selects the broker to try next. */
   async #request(
+    method: 'get' | 'post',
     path: string,
     init: object,
-    timeoutMs: number,
     stopping: StopSignal,
-    shouldGiveUp = (): boolean => false,
-  ): Promise<unknown> {
-    const backoff = new Backoff(50, 2_000)
-    while (!stopping.aborted) {
-      const { url } = this.#brokers
-      const response = await this.#requestOnce(path, init, timeoutMs, stopping)
-      if (response.kind === 'done') {
-        this.#brokers.switchToLeader(response.leaderUrl)
-        return this.#read(response.data)
-      }
-      if (stopping.aborted) break
-      const failure =
-        response.kind === 'lost' ? this.#brokers.unreachableError(response.error) : NaruError.of(response.problem)
-      if (!failure.retryable || shouldGiveUp()) throw failure
-      if (this.#brokers.followLeaderHint(failure)) continue
-      // Another broker may be able to serve the request.
-      this.#brokers.markFailed(url)
-      await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
-    }
-    return null
-  }
-
-  #requestOnce(path: string, init: object, timeoutMs: number, stopping: StopSignal): Promise<BrokerResponse<string>> {
-    return this.#brokers.request(timeoutMs, stopping, (client, signal) =>
-      client.post<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal }),
+  ): Promise<string | FailedRequest> {
+    const { url } = this.#brokers
+    const response = await this.#brokers.request(REQUEST_TIMEOUT_MS, stopping, (client, signal) =>
+      client[method]<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal }),
     )
+    if (response.kind === 'done') {
+      this.#brokers.switchToLeader(response.leaderUrl)
+      return response.data
+    }
+    if (response.kind === 'lost') return new FailedRequest(this.#brokers.unreachableError(response.error), 0)
+    const error = NaruError.of(response.problem)
+    if (error.retryable && this.#brokers.followLeaderHint(error)) return new FailedRequest(error, 0)
+    if (error.retryable) this.#brokers.markFailed(url)
+    return new FailedRequest(error, response.retryAfterMs)
   }
+}
+
+/** Returns the backoff for retries of queue requests. */
+export function createQueueBackoff(): Backoff {
+  return new Backoff(50, 2_000)
 }

@@ -5,92 +5,95 @@
 // A job is acknowledged if the handler returns. If the handler throws, the job is rejected with the error message as
 // the reason, retried later, and dead-lettered after the queue's maximum attempts. Leases are extended while the
 // handler runs. If the worker crashes, its jobs are redelivered to other workers.
+//
+// Closing the worker does not abort a receive request, because the broker may already have leased jobs to it. Those
+// leases would expire and count as failed attempts. The worker waits for the response and releases its jobs instead.
 
-import { type ConsumedRecord, toConsumedRecord } from '../consumer/consumed-record.ts'
-import { UnreadableValue } from '../consumer/value-parser.ts'
+import { type Backoff, sleep } from '../backoff.ts'
 import { StopController } from '../stop.ts'
-import { errorMessageOf } from '../brokers.ts'
-import { WorkerLease } from './lease.ts'
-import { QueueApiClient, type QueueApiClientOptions, RECEIPTS_PER_REQUEST_MAX } from './queue-calls.ts'
+import { currentJobContext, runInJobContext } from './job-context.ts'
+import { StopWorkerError } from './job-errors.ts'
+import { INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
+import {
+  checkWorkerOptions,
+  type CommonWorkerOptions,
+  type MultiQueueWorkerOptions,
+  TIMER_MS_MAX,
+  type Work,
+  type WorkerOptions,
+} from './options.ts'
+import { createQueueBackoff, FailedRequest } from './queue-calls.ts'
+import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
 
-/** Options for {@link Worker}. */
-export interface WorkerOptions extends QueueApiClientOptions {
-  /** Maximum number of jobs to process concurrently, from 1 to 1,000. Default: 1. */
-  concurrency?: number
-  /**
-   * The lease duration. The worker extends leases automatically while jobs run. If the worker crashes, its jobs are
-   * redelivered after this time. Default: 30 seconds.
-   */
-  leaseMs?: number
-  /**
-   * Called when the handler throws, or when a completed job could not be acknowledged and may be redelivered. If this
-   * callback throws, the worker stops and `run` rejects with that error.
-   */
-  onFailed?: (error: unknown, record: Job) => unknown
-}
+/** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */
+const POLL_WAIT_MS = 1_000
+/** How long the worker tries to settle its jobs after the deadline of `close` and the handlers' grace period. */
+const FINAL_SETTLE_MS = 3_000
+/** How long a `close` call from a handler waits for that handler, which may itself be waiting for the call. */
+const CALLER_WAIT_MS = 1_000
 
-/** A record delivered from a queue. */
-export interface Job extends ConsumedRecord {
-  /** The delivery attempt, starting at 1. */
-  readonly attempt: number
-}
-
-/**
- * A job handler. If it returns, the job is acknowledged. If it throws, the job is retried according to the settings of
- * the queue. `signal` aborts if the lease is lost, after which another worker may receive the job.
- */
-export type Work = (record: Job, signal: AbortSignal) => unknown
-
-/** Maximum length of the failure reason sent with a nack. */
-const REASON_CHARS_MAX = 200
-
-/** A pending acknowledgement and the callbacks that report its result. */
-interface PendingAck {
-  readonly receipt: string
-  readonly settled: (isLost: boolean) => void
-  readonly failed: (error: unknown) => void
-}
-
-interface Thrown {
-  readonly error: unknown
+/** One of the worker's queues, with the state of its long poll. */
+interface PolledQueue {
+  readonly session: QueueSession
+  readonly backoff: Backoff
+  /** True while a long poll, or the backoff after a failed one, is in progress. */
+  isPolling: boolean
 }
 
 /**
- * Processes jobs from a queue with at-least-once delivery. A failed job is retried after the backoff of the queue, and
- * is dead-lettered after `attemptsMax` attempts.
+ * Processes jobs from one or more queues with at-least-once delivery. A failed job is retried after the backoff of the
+ * queue, and is dead-lettered after `attemptsMax` attempts. `T` is the type of the job values. It is checked at run time
+ * only if you set the `schema` option.
  *
  * @example
  * const worker = new Worker({ brokers, topic: 'mail', queue: 'send', concurrency: 10 })
  * await worker.run(async ({ value }, signal) => sendMail(value, { signal }))
  */
-export class Worker {
-  readonly #options: WorkerOptions
-  readonly #calls: QueueApiClient
+export class Worker<T = unknown> {
+  readonly #options: CommonWorkerOptions
   readonly #concurrency: number
-  readonly #leaseMs: number
+  /** The queues, highest priority first. */
+  readonly #queues: readonly PolledQueue[]
   /** Stops the receive loop. Jobs in progress continue. */
   readonly #closing = new StopController()
-  /** The leases of the jobs in progress, by receipt. */
-  readonly #leases = new Map<string, WorkerLease>()
-  readonly #working = new Set<Promise<void>>()
-  readonly #acks: PendingAck[] = []
-  #isAcking = false
-  /** The first error thrown by `onFailed`. */
-  #thrown: Thrown | null = null
+  /** Aborts all requests and timers. */
+  readonly #abandoning = new StopController()
+  /** The jobs that count towards `concurrency`: those that are running or are being settled. */
+  readonly #slots = new Set<LeasedJob>()
+  /** The jobs whose handler, settlement or callback has not finished. */
+  readonly #runs = new Set<JobRun>()
+  /** The jobs in `#runs` that have called `close`. */
+  readonly #closingRuns = new Set<JobRun>()
+  /** A job that must run alone. It waits for the other jobs, and no new job starts until it is settled. */
+  #exclusive: LeasedJob | null = null
+  /** The number of long polls and releases in flight. */
+  #backgroundCount = 0
+  /** The number of `onCompleted` and `onFailed` calls in progress. */
+  #callbackCount = 0
+  /** Callbacks that wait for the next change of the fields above. */
+  #waiters: (() => void)[] = []
+  /** The first error that stopped the worker. */
+  #failure: { readonly error: unknown } | null = null
+  #work!: Work
   #running: Promise<void> | null = null
 
-  /** @throws {TypeError} If `brokers` or `concurrency` is invalid. */
-  constructor(options: WorkerOptions) {
-    const { concurrency = 1, leaseMs = 30_000 } = options
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > RECEIPTS_PER_REQUEST_MAX) {
-      throw new TypeError(
-        `concurrency must be an integer between 1 and ${RECEIPTS_PER_REQUEST_MAX}, got ${concurrency}`,
-      )
+  /** @throws {TypeError} If an option is invalid. */
+  constructor(options: WorkerOptions<T> | MultiQueueWorkerOptions<T>) {
+    const owner: QueueSessionOwner = {
+      closing: this.#closing,
+      abandoning: this.#abandoning,
+      // A slot that a lower-priority job frees is offered to the higher-priority queues first.
+      mayRefill: (session) => this.#isAccepting && this.#callbackCount === 0 && session === this.#queues[0].session,
+      onSettled: (leased) => this.#onSettled(leased),
+      onReceived: (jobs) => this.#onReceived(jobs),
     }
-    this.#options = options
-    this.#calls = new QueueApiClient(options)
-    this.#concurrency = concurrency
-    this.#leaseMs = leaseMs
+    this.#queues = checkWorkerOptions(options).map((address) => ({
+      session: new QueueSession(address, options, owner),
+      backoff: createQueueBackoff(),
+      isPolling: false,
+    }))
+    this.#options = options as CommonWorkerOptions
+    this.#concurrency = options.concurrency ?? 1
   }
 
   /**
@@ -99,143 +102,211 @@ export class Worker {
    *
    * @throws {TypeError} If it is called more than once.
    */
-  run(work: Work): Promise<void> {
+  run(work: Work<T>): Promise<void> {
     if (this.#running !== null) throw new TypeError('run() can be called only once per Worker')
-    return (this.#running = this.#run(work))
+    this.#work = work as Work
+    return (this.#running = this.#run())
   }
 
-  /** Stops receiving jobs, and resolves when the jobs in progress have finished. */
-  async close(): Promise<void> {
+  /**
+   * Stops receiving jobs, and resolves when the jobs in progress have finished. Jobs that were received but not started
+   * return to the queue without a counted attempt.
+   *
+   * After `timeoutMs` (default: no limit), the signals of the running jobs abort and those jobs also return to the
+   * queue. A later call can set an earlier deadline. A call from a handler waits at most a second for that handler.
+   */
+  async close(options?: { timeoutMs?: number }): Promise<void> {
+    const caller = currentJobContext() as JobRun
     this.#stopReceiving()
-    await this.#running?.catch(() => {})
+    if (this.#running === null) return
+    if (options?.timeoutMs !== undefined && options.timeoutMs <= TIMER_MS_MAX) void this.#interruptAfter(options.timeoutMs)
+    if (!this.#runs.has(caller)) return this.#running.catch(() => {})
+    this.#closingRuns.add(caller)
+    this.#notify()
+    while (this.#runs.size > this.#closingRuns.size || this.#backgroundCount > 0) await this.#nextChange()
+    await sleep(CALLER_WAIT_MS, this.#abandoning)
   }
 
-  async #run(work: Work): Promise<void> {
-    const extending = setInterval(() => void this.#extend(), this.#leaseMs / 3)
+  /** Closes the worker at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  // --- receiving ---
+
+  get #isAccepting(): boolean {
+    return !this.#closing.aborted && this.#exclusive === null
+  }
+
+  get #freeSlots(): number {
+    return this.#isAccepting ? this.#concurrency - this.#slots.size : 0
+  }
+
+  /** The number of jobs to request. Unfinished callbacks reduce it, so that slow callbacks cannot accumulate. */
+  get #receiveLimit(): number {
+    return Math.max(0, this.#freeSlots - this.#callbackCount)
+  }
+
+  async #run(): Promise<void> {
     try {
       while (!this.#closing.aborted) {
-        const free = this.#concurrency - this.#working.size
-        if (free === 0) {
-          await Promise.race(this.#working)
-          // Jobs that one response acknowledges finish at the same time. Yield to the event loop until all have
-          // finished, so that one receive request can fetch new jobs for all the free slots.
-          await new Promise((resolve) => setTimeout(resolve))
-          continue
+        if (this.#queues.length > 1 && this.#receiveLimit > 0 && (await this.#receiveByPriority())) continue
+        if (this.#closing.aborted) break
+        for (const queue of this.#queues) {
+          if (!queue.isPolling && this.#receiveLimit > 0) this.#runInBackground(this.#poll(queue))
         }
-        for (const record of await this.#calls.receive(free, this.#leaseMs, this.#closing)) {
-          const working = this.#processJob(record.receipt!, toConsumedRecord(record, this.#options.topic) as Job, work)
-          this.#working.add(working)
-          void working.finally(() => this.#working.delete(working))
-        }
+        await this.#nextChange()
       }
-    } finally {
-      this.#stopReceiving()
-      await Promise.all(this.#working)
-      clearInterval(extending)
+    } catch (error) {
+      this.#fail(error)
     }
-    if (this.#thrown !== null) throw this.#thrown.error
+    while (this.#runs.size > 0 || this.#backgroundCount > 0) await this.#nextChange()
+    for (const { session } of this.#queues) session.end()
+    this.#abandoning.abort(new Error('the worker was closed'))
+    if (this.#failure !== null) throw this.#failure.error
+  }
+
+  /**
+   * Requests jobs from each queue in priority order, without waiting, until one returns some. Returns false if none
+   * has a job, so that the receive loop should start long polls.
+   */
+  async #receiveByPriority(): Promise<boolean> {
+    for (const queue of this.#queues) {
+      if (this.#receiveLimit === 0) return true
+      if (queue.isPolling) continue
+      const received = await queue.session.receive(this.#receiveLimit, 0)
+      // The long poll retries a failed queue with backoff, so that the failure does not delay the other queues.
+      if (received instanceof FailedRequest) this.#runInBackground(this.#poll(queue))
+      else if (received > 0) return true
+    }
+    return false
+  }
+
+  async #poll(queue: PolledQueue): Promise<void> {
+    if (this.#receiveLimit === 0) return
+    queue.isPolling = true
+    const received = await queue.session.receive(this.#receiveLimit, POLL_WAIT_MS)
+    if (!(received instanceof FailedRequest)) queue.backoff.reset()
+    else if (received.error.retryable) await sleep(queue.backoff.next(received.retryAfterMs), this.#closing)
+    else throw received.error
+    queue.isPolling = false
+  }
+
+  /** Starts the jobs of one response. Releases those for which there is no slot, so that other workers can run them. */
+  #onReceived(jobs: readonly LeasedJob[]): void {
+    const surplus: LeasedJob[] = []
+    for (const leased of jobs) {
+      if (this.#freeSlots === 0) surplus.push(leased)
+      else if (leased.isExclusive) this.#exclusive = leased
+      else this.#start(leased)
+    }
+    if (surplus.length > 0) this.#runInBackground(this.#release(surplus))
+    this.#startExclusiveIfIdle()
+  }
+
+  #onSettled(leased: LeasedJob): void {
+    this.#slots.delete(leased)
+    if (leased === this.#exclusive) this.#exclusive = null
+    this.#startExclusiveIfIdle()
+    this.#notify()
+  }
+
+  #startExclusiveIfIdle(): void {
+    if (this.#exclusive !== null && this.#slots.size === 0) this.#start(this.#exclusive)
+  }
+
+  // --- running jobs ---
+
+  #start(leased: LeasedJob): void {
+    const run = new JobRun(leased)
+    this.#slots.add(leased)
+    this.#runs.add(run)
+    runInJobContext(run, () => void this.#process(leased, run))
+  }
+
+  /** Runs one job, settles it and calls the application's callback. Never rejects. */
+  async #process(leased: LeasedJob, run: JobRun): Promise<void> {
+    const { session } = leased
+    const { schema, timeoutMs, onCompleted } = this.#options
+    run.start(this.#work, schema, timeoutMs)
+    const outcome = await run.outcome
+    if (outcome.kind === 'completed') {
+      const error = await session.ack(leased)
+      if (error !== null) await this.#reportFailure(error, leased)
+      else if (onCompleted !== undefined) await this.#callApplication(() => onCompleted(outcome.result, outcome.job))
+    } else if (outcome.kind === 'failed') {
+      await Promise.all([this.#reportFailure(outcome.error, leased), session.nack(leased, outcome.error, outcome.isDead)])
+    } else {
+      if (outcome.error instanceof StopWorkerError) this.#fail(outcome.error)
+      await this.#release([leased])
+    }
+    this.#runs.delete(run)
+    this.#closingRuns.delete(run)
+    this.#notify()
+  }
+
+  /** Returns jobs of one queue to that queue. If this fails, their leases expire, so they are reported as failed. */
+  async #release(jobs: readonly LeasedJob[]): Promise<void> {
+    const error = await jobs[0].session.release(jobs)
+    if (error !== null) for (const leased of jobs) await this.#reportFailure(error, leased)
+  }
+
+  #reportFailure(error: unknown, { job }: LeasedJob): Promise<void> {
+    return this.#callApplication(() => this.#options.onFailed?.(error, job))
+  }
+
+  async #callApplication(callback: () => unknown): Promise<void> {
+    this.#callbackCount++
+    try {
+      await callback()
+    } catch (error) {
+      this.#fail(error)
+    }
+    this.#callbackCount--
+  }
+
+  // --- stopping ---
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error }
+    this.#stopReceiving()
   }
 
   #stopReceiving(): void {
     this.#closing.abort(new Error('the worker was closed'))
-  }
-
-  /** Runs one job and settles it. Never rejects: a failure is reported to `onFailed` and the record is redelivered. */
-  async #processJob(receipt: string, record: Job, work: Work): Promise<void> {
-    const lease = new WorkerLease(this.#leaseMs)
-    this.#leases.set(receipt, lease)
-    const failure = await runHandler(work, record, lease.signal)
-    if (failure === null) await this.#finish(receipt, record)
-    else await Promise.all([this.#reportFailure(failure.error, record), this.#nack(receipt, failure.error)])
-    lease.end()
-    this.#leases.delete(receipt)
-  }
-
-  /** Acknowledges a completed job. If the acknowledgement fails, the error is reported but no nack is sent. */
-  async #finish(receipt: string, record: Job): Promise<void> {
-    try {
-      if (await this.#ack(receipt))
-        throw new Error('the lease expired before the job was acknowledged, so the job may be redelivered')
-    } catch (error) {
-      await this.#reportFailure(error, record)
+    const exclusive = this.#exclusive
+    if (exclusive !== null && !this.#slots.has(exclusive)) {
+      this.#exclusive = null
+      this.#runInBackground(this.#release([exclusive]))
     }
+    this.#notify()
   }
 
-  async #reportFailure(error: unknown, record: Job): Promise<void> {
-    try {
-      await this.#options.onFailed?.(error, record)
-    } catch (thrown) {
-      this.#thrown ??= { error: thrown }
-      this.#stopReceiving()
-    }
+  /** Interrupts the running jobs after `timeoutMs`, and later abandons the requests that are still in flight. */
+  async #interruptAfter(timeoutMs: number): Promise<void> {
+    await sleep(timeoutMs, this.#abandoning)
+    const error = new DOMException('the worker was closed before the job finished', 'AbortError')
+    for (const run of this.#runs) run.interrupt({ kind: 'released', error })
+    await sleep(INTERRUPT_GRACE_MS + FINAL_SETTLE_MS, this.#abandoning)
+    this.#abandoning.abort(new Error('the worker was closed before the broker responded'))
   }
 
-  async #nack(receipt: string, error: unknown): Promise<void> {
-    const reason = errorMessageOf(error).slice(0, REASON_CHARS_MAX)
-    // Remove unpaired UTF-16 surrogates from the reason. They can come from the original error message or from
-    // truncating it.
-    const body = { receipts: [receipt], reason: reason.replace(/\p{Surrogate}/gu, '') }
-    await this.#calls.settle('nack', body, this.#giveUpPredicate()).catch(() => {})
+  /** Tracks a task that must finish before the worker ends. If the task rejects, the worker stops. */
+  #runInBackground(task: Promise<void>): void {
+    this.#backgroundCount++
+    void task
+      .catch((error: unknown) => this.#fail(error))
+      .then(() => {
+        this.#backgroundCount--
+        this.#notify()
+      })
   }
 
-  /**
-   * Returns a predicate for abandoning retries. It is true once the worker is closed and one lease duration has passed
-   * since this call.
-   */
-  #giveUpPredicate(): () => boolean {
-    const untilMs = Date.now() + this.#leaseMs
-    return () => this.#closing.aborted && Date.now() >= untilMs
+  #nextChange(): Promise<void> {
+    return new Promise((resolve) => this.#waiters.push(resolve))
   }
 
-  /**
-   * Acknowledges a record and resolves to whether its lease was lost. Acknowledgements made while a request is in
-   * flight are batched into the next one.
-   */
-  #ack(receipt: string): Promise<boolean> {
-    return new Promise((settled, failed) => {
-      this.#acks.push({ receipt, settled, failed })
-      if (!this.#isAcking) void this.#sendAcks()
-    })
-  }
-
-  async #sendAcks(): Promise<void> {
-    this.#isAcking = true
-    while (this.#acks.length > 0) {
-      const acks = this.#acks.splice(0, RECEIPTS_PER_REQUEST_MAX)
-      try {
-        const receipts = acks.map(({ receipt }) => receipt)
-        const lost = new Set(await this.#calls.settle('ack', { receipts }, this.#giveUpPredicate()))
-        for (const { receipt, settled } of acks) settled(lost.has(receipt))
-      } catch (error) {
-        for (const { failed } of acks) failed(error)
-      }
-    }
-    this.#isAcking = false
-  }
-
-  async #extend(): Promise<void> {
-    const receipts = [...this.#leases.keys()]
-    if (receipts.length === 0) return
-    const body = { receipts, leaseMs: this.#leaseMs }
-    const untilMs = Date.now() + this.#leaseMs
-    const lost = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
-    // No broker responded to the lease extension. Each lease will be marked as lost when its local timer expires.
-    if (lost === null) return
-    for (const receipt of receipts) {
-      const lease = this.#leases.get(receipt)
-      if (lost.includes(receipt)) lease?.lose()
-      else lease?.extend(this.#leaseMs)
-    }
-  }
-}
-
-/** Runs the job handler. Returns the thrown error, or null on success. */
-async function runHandler(work: Work, record: Job, signal: AbortSignal): Promise<Thrown | null> {
-  try {
-    if (record.value instanceof UnreadableValue) throw record.value.error
-    await work(record, signal)
-    return null
-  } catch (error) {
-    return { error }
+  #notify(): void {
+    if (this.#waiters.length > 0) for (const resolve of this.#waiters.splice(0)) resolve()
   }
 }

@@ -1,0 +1,30 @@
+// Applies the consumer's schema to a batch. An invalid record is reported and skipped, because it would otherwise stop
+// every consumer that reaches it, also after a restart.
+
+import { NaruError } from '../naru-error.ts'
+import { type StandardSchema, validateValue } from '../schema.ts'
+import type { ConsumedRecord } from './consumed-record.ts'
+import type { RecordBatch } from './prefetch-buffer.ts'
+
+/** Receives a record that does not match the schema, with its original value. */
+export type InvalidRecordCallback = (error: NaruError, record: ConsumedRecord) => unknown
+
+/** Returns a batch with only the valid records, whose values are replaced by the output of the schema. */
+export async function validateBatch(
+  batch: RecordBatch,
+  schema: StandardSchema,
+  onInvalid: InvalidRecordCallback = warnOfInvalidRecord,
+): Promise<RecordBatch> {
+  const records: ConsumedRecord[] = []
+  for (const record of batch.records) {
+    const pending = validateValue(schema, record.value)
+    const validation = pending instanceof Promise ? await pending : pending
+    if (validation instanceof NaruError) await onInvalid(validation, record)
+    else records.push({ ...record, value: validation.value })
+  }
+  return { ...batch, records }
+}
+
+function warnOfInvalidRecord({ message }: NaruError, { topic, partition, offset }: ConsumedRecord): void {
+  console.warn(`naru-client: skipped the record at ${topic}/${partition}/${offset}. ${message}`)
+}

@@ -1,0 +1,29 @@
+// Errors that a job handler throws to control how its job is retried. Any other error fails the attempt, and the queue
+// retries the job after its backoff.
+
+/** Marks the job as dead immediately, without using its remaining attempts. The message is stored as the reason. */
+export class NonRetryableError extends Error {
+  override readonly name: string = 'NonRetryableError'
+}
+
+/** Fails the attempt and retries the job after `delayMs` instead of the queue's backoff, if it has attempts left. */
+export class RetryAfterError extends Error {
+  override readonly name: string = 'RetryAfterError'
+  /** The delay before the next attempt, in milliseconds. The worker shortens a longer delay to 24 hours. */
+  readonly delayMs: number
+
+  /** @throws {TypeError} If `delayMs` is negative or not a number. */
+  constructor(message: string, delayMs: number, options?: { cause?: unknown }) {
+    super(message, options)
+    if (!(delayMs >= 0)) throw new TypeError(`delayMs of a RetryAfterError must be 0 or greater, got ${delayMs}`)
+    this.delayMs = delayMs
+  }
+}
+
+/**
+ * Reports a fault of the worker itself that would fail every job, such as a wrong database password. The job returns to
+ * the queue without a counted attempt, the worker closes, and `run` rejects with this error.
+ */
+export class StopWorkerError extends Error {
+  override readonly name: string = 'StopWorkerError'
+}

@@ -1,0 +1,74 @@
+// Runs the handler for one job, applies the schema and the time limit, and decides how the job is settled.
+
+import { UnreadableValue } from '../consumer/value-parser.ts'
+import { NaruError } from '../naru-error.ts'
+import { type StandardSchema, validateValue } from '../schema.ts'
+import { NonRetryableError, StopWorkerError } from './job-errors.ts'
+import type { Job, Work } from './options.ts'
+import type { LeasedJob } from './queue-session.ts'
+
+/** How long an interrupted handler may take to stop. After that, the job is settled although the handler still runs. */
+export const INTERRUPT_GRACE_MS = 2_000
+
+export type JobOutcome =
+  | { readonly kind: 'completed'; readonly result: unknown; readonly job: Job }
+  | { readonly kind: 'failed'; readonly error: unknown; readonly isDead: boolean }
+  /** The job returns to the queue without a counted attempt. */
+  | { readonly kind: 'released'; readonly error: Error }
+
+export class JobRun {
+  readonly #leased: LeasedJob
+  #resolve!: (outcome: JobOutcome) => void
+  /** Resolves when the handler has ended or has been abandoned. Never rejects. */
+  readonly outcome: Promise<JobOutcome> = new Promise((resolve) => (this.#resolve = resolve))
+  /** The outcome that replaces the handler's own, because an aborted handler may return without finishing its work. */
+  #interruption: JobOutcome | null = null
+  #hasEnded = false
+  /** The timer of the time limit or, after an interruption, of the grace period. */
+  #timer: ReturnType<typeof setTimeout> | undefined
+
+  constructor(leased: LeasedJob) {
+    this.#leased = leased
+  }
+
+  start(work: Work, schema: StandardSchema | undefined, timeoutMs: number | undefined): void {
+    if (timeoutMs !== undefined) {
+      this.#timer = setTimeout(() => {
+        const error = new DOMException(`the job timed out after ${timeoutMs} ms`, 'TimeoutError')
+        this.interrupt({ kind: 'failed', error, isDead: false })
+      }, timeoutMs)
+    }
+    void this.#callHandler(work, schema).then((outcome) => this.#end(outcome))
+  }
+
+  /** Aborts the handler's signal and sets the outcome of the job. Does nothing if the handler has already ended. */
+  interrupt(outcome: Exclude<JobOutcome, { kind: 'completed' }>): void {
+    if (this.#hasEnded || this.#interruption !== null) return
+    this.#interruption = outcome
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => this.#end(outcome), INTERRUPT_GRACE_MS)
+    this.#leased.lease.abortJob(outcome.error)
+  }
+
+  #end(outcome: JobOutcome): void {
+    this.#hasEnded = true
+    clearTimeout(this.#timer)
+    this.#resolve(this.#interruption ?? outcome)
+  }
+
+  async #callHandler(work: Work, schema: StandardSchema | undefined): Promise<JobOutcome> {
+    let { job } = this.#leased
+    try {
+      if (job.value instanceof UnreadableValue) throw job.value.error
+      if (schema !== undefined) {
+        const validation = await validateValue(schema, job.value)
+        if (validation instanceof NaruError) return { kind: 'failed', error: validation, isDead: true }
+        job = { ...job, value: validation.value }
+      }
+      return { kind: 'completed', result: await work(job, this.#leased.lease.signal), job }
+    } catch (error) {
+      if (error instanceof StopWorkerError) return { kind: 'released', error }
+      return { kind: 'failed', error, isDead: error instanceof NonRetryableError }
+    }
+  }
+}

@@ -1,0 +1,234 @@
+// A worker's session with one queue. It receives jobs, extends their leases until they are settled, and batches their
+// acknowledgements.
+
+import { limits } from '../../core/base/index.ts'
+import { errorMessageOf } from '../brokers.ts'
+import { toConsumedRecord } from '../consumer/consumed-record.ts'
+import { yieldToEventLoop } from '../producer/yield-to-event-loop.ts'
+import type { StopSignal } from '../stop.ts'
+import { RetryAfterError } from './job-errors.ts'
+import { WorkerLease } from './lease.ts'
+import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
+import { type Delivery, FailedRequest, QueueApiClient } from './queue-calls.ts'
+
+/** How long the `leaseMs` setting of the queue is cached. */
+const SETTINGS_CACHE_MS = 30_000
+/** How long a closed worker retries a settlement, unless the `leaseMs` option is set. */
+const SETTLE_RETRY_MS = 30_000
+
+/** A job that is leased to this worker. */
+export interface LeasedJob {
+  readonly job: Job
+  readonly lease: WorkerLease
+  readonly session: QueueSession
+  /** Whether the job must run with no other job, because it may have crashed an earlier worker. */
+  readonly isExclusive: boolean
+}
+
+/** The worker's signals and callbacks that a session uses. */
+export interface QueueSessionOwner {
+  /** Aborts when the worker stops receiving. */
+  readonly closing: StopSignal
+  /** Aborts when the worker abandons its remaining requests. */
+  readonly abandoning: StopSignal
+  /** Whether an acknowledgement may also receive new jobs from this queue. */
+  mayRefill(session: QueueSession): boolean
+  /** Called when a job is settled or cannot be settled, so that it no longer counts towards `concurrency`. */
+  onSettled(leased: LeasedJob): void
+  onReceived(jobs: readonly LeasedJob[]): void
+}
+
+/** A pending acknowledgement. `resolve` receives null on success, and otherwise the error. */
+interface PendingAck {
+  readonly leased: LeasedJob
+  readonly resolve: (error: unknown) => void
+}
+
+export class QueueSession {
+  readonly #address: QueueAddress
+  readonly #calls: QueueApiClient
+  readonly #owner: QueueSessionOwner
+  readonly #leaseMsOption: number | undefined
+  /** The lease duration in use. Null until the queue's setting has been fetched. */
+  #leaseMs: number | null = null
+  #settingsFetchedAtMs = 0
+  readonly #leases = new Set<WorkerLease>()
+  #extendTimer: ReturnType<typeof setInterval> | undefined
+  #isEnded = false
+  readonly #acks: PendingAck[] = []
+  #isAcking = false
+  /** Whether the latest receive request returned as many jobs as it asked for, so that more are probably ready. */
+  #hasBacklog = false
+  /** False after a broker has rejected receipts in a receive request, as versions before 0.2.0 do. */
+  #canAckInReceive = true
+
+  constructor(
+    address: QueueAddress,
+    options: Pick<CommonWorkerOptions, 'brokers' | 'key' | 'parse' | 'leaseMs'>,
+    owner: QueueSessionOwner,
+  ) {
+    this.#address = address
+    this.#calls = new QueueApiClient(address, options, owner.abandoning)
+    this.#owner = owner
+    this.#leaseMsOption = options.leaseMs
+  }
+
+  /** Sends one receive request, passes its jobs to `onReceived` and returns their number. */
+  async receive(limit: number, waitMs: number): Promise<number | FailedRequest> {
+    if (this.#leaseMs === null) {
+      const failure = await this.#loadLeaseMs()
+      if (failure !== null) return failure
+      if (this.#owner.closing.aborted) return 0
+    }
+    const leaseMs = this.#leaseMs!
+    const delivery = await this.#calls.receive({ limit, leaseMs, waitMs })
+    if (delivery instanceof FailedRequest) return delivery
+    this.#deliver(delivery, limit, leaseMs)
+    return delivery.records.length
+  }
+
+  /**
+   * Acknowledges a job. Resolves to null on success, and otherwise to the error. Acknowledgements that are made in one
+   * turn of the event loop, or while a request is in flight, share a request.
+   */
+  ack(leased: LeasedJob): Promise<unknown> {
+    return new Promise((resolve) => {
+      this.#acks.push({ leased, resolve })
+      if (!this.#isAcking) void this.#sendAcks()
+    })
+  }
+
+  /** Reports a failed attempt. If the request fails, the lease expires, which also counts as a failed attempt. */
+  async nack(leased: LeasedJob, error: unknown, isDead: boolean): Promise<void> {
+    // Unpaired UTF-16 surrogates can come from the original error message or from truncating it.
+    const reason = errorMessageOf(error)
+      .slice(0, limits.QUEUE_REASON_CHARS_MAX)
+      .replace(/\p{Surrogate}/gu, '')
+    const delay =
+      error instanceof RetryAfterError ? { delayMs: Math.min(Math.ceil(error.delayMs), limits.QUEUE_DELAY_MS_MAX) } : {}
+    const body = { receipts: [leased.lease.receipt], reason, ...(isDead ? { dead: true } : delay) }
+    await this.#calls.settle('nack', body, this.#giveUpPredicate()).catch(() => {})
+    this.#forget(leased)
+  }
+
+  /** Returns jobs to the queue without counting an attempt. Resolves to null on success, and otherwise to the error. */
+  async release(jobs: readonly LeasedJob[]): Promise<unknown> {
+    const receipts = jobs.map(({ lease }) => lease.receipt)
+    try {
+      await this.#calls.settle('release', { receipts }, this.#giveUpPredicate())
+      return null
+    } catch (error) {
+      return error
+    } finally {
+      for (const leased of jobs) this.#forget(leased)
+    }
+  }
+
+  /** Stops extending leases. */
+  end(): void {
+    this.#isEnded = true
+    clearInterval(this.#extendTimer)
+  }
+
+  async #loadLeaseMs(): Promise<FailedRequest | null> {
+    this.#settingsFetchedAtMs = Date.now()
+    const leaseMs = this.#leaseMsOption ?? (await this.#calls.fetchLeaseMs(this.#owner.closing))
+    if (leaseMs instanceof FailedRequest) return leaseMs
+    if (leaseMs !== this.#leaseMs && !this.#isEnded) {
+      this.#leaseMs = leaseMs
+      clearInterval(this.#extendTimer)
+      this.#extendTimer = setInterval(() => void this.#extend(), leaseMs / 3)
+      // The current leases may expire before the first tick of the new interval.
+      void this.#extend()
+    }
+    return null
+  }
+
+  #deliver({ records, alone = false }: Delivery, limit: number, leaseMs: number): void {
+    this.#hasBacklog = records.length === limit
+    const { topic, queue } = this.#address
+    const jobs = records.map((record): LeasedJob => {
+      const lease = new WorkerLease(record.receipt!, leaseMs)
+      this.#leases.add(lease)
+      const job = Object.assign(toConsumedRecord(record, topic), { queue }) as Job
+      return { job, lease, session: this, isExclusive: alone }
+    })
+    // The queue's setting changed while the request was in flight, so these leases do not match the extension interval.
+    if (leaseMs !== this.#leaseMs) void this.#extend()
+    // If the refresh fails, the cached value stays in use.
+    if (Date.now() - this.#settingsFetchedAtMs > SETTINGS_CACHE_MS) this.#loadLeaseMs().catch(() => {})
+    if (jobs.length > 0) this.#owner.onReceived(jobs)
+  }
+
+  #forget(leased: LeasedJob): void {
+    leased.lease.end()
+    this.#leases.delete(leased.lease)
+    this.#owner.onSettled(leased)
+  }
+
+  async #sendAcks(): Promise<void> {
+    this.#isAcking = true
+    while (this.#acks.length > 0) {
+      await yieldToEventLoop()
+      const acks = this.#acks.splice(0, limits.QUEUE_RECORDS_MAX)
+      const receipts = acks.map(({ leased }) => leased.lease.receipt)
+      const shouldGiveUp = this.#giveUpPredicate()
+      const leaseMs = this.#leaseMs!
+      try {
+        const delivery = await this.#ackAndReceive(receipts, leaseMs)
+        const lost = new Set(delivery?.lost ?? (await this.#calls.settle('ack', { receipts }, shouldGiveUp)))
+        for (const { leased, resolve } of acks) {
+          this.#forget(leased)
+          resolve(lost.has(leased.lease.receipt) ? leaseLostError() : null)
+        }
+        if (delivery !== null) this.#deliver(delivery, acks.length, leaseMs)
+      } catch (error) {
+        for (const { leased, resolve } of acks) {
+          this.#forget(leased)
+          resolve(error)
+        }
+      }
+    }
+    this.#isAcking = false
+  }
+
+  /**
+   * Acknowledges jobs and receives as many new ones in one request. Returns null if no new jobs are expected or
+   * wanted, or if the request failed. The caller must then send a plain acknowledgement.
+   */
+  async #ackAndReceive(receipts: readonly string[], leaseMs: number): Promise<Delivery | null> {
+    if (!this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this)) return null
+    const delivery = await this.#calls.receive({ limit: receipts.length, leaseMs, waitMs: 0, receipts })
+    if (!(delivery instanceof FailedRequest)) return delivery
+    if (delivery.error.code === 'malformed') this.#canAckInReceive = false
+    return null
+  }
+
+  /** Returns a predicate for abandoning the retries of a settlement. Only a closed worker abandons them. */
+  #giveUpPredicate(): () => boolean {
+    const untilMs = Date.now() + (this.#leaseMsOption ?? SETTLE_RETRY_MS)
+    return () => this.#owner.closing.aborted && Date.now() >= untilMs
+  }
+
+  async #extend(): Promise<void> {
+    const leaseMs = this.#leaseMs!
+    const untilMs = Date.now() + leaseMs
+    const all = [...this.#leases]
+    for (let at = 0; at < all.length; at += limits.QUEUE_RECORDS_MAX) {
+      const leases = all.slice(at, at + limits.QUEUE_RECORDS_MAX)
+      const body = { receipts: leases.map(({ receipt }) => receipt), leaseMs }
+      const lost = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
+      // No broker responded to the lease extension. Each lease will be marked as lost when its local timer expires.
+      if (lost === null) return
+      for (const lease of leases) {
+        if (!this.#leases.has(lease)) continue
+        if (lost.includes(lease.receipt)) lease.lose()
+        else lease.extend(leaseMs)
+      }
+    }
+  }
+}
+
+function leaseLostError(): Error {
+  return new Error('the lease expired before the job was acknowledged, so the job may be redelivered')
+}
