@@ -24,7 +24,11 @@ afterAll(async () => {
 
 async function callAsAdmin(method: string, path: string, body?: object): Promise<unknown> {
   const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
-  const response = await fetch(broker.url + path, { method, headers, body: body === undefined ? null : JSON.stringify(body) })
+  const response = await fetch(broker.url + path, {
+    method,
+    headers,
+    body: body === undefined ? null : JSON.stringify(body),
+  })
   if (!response.ok) throw new Error(await response.text())
   return response.json()
 }

@@ -19,7 +19,10 @@ const produce = (topic: string, ...values: unknown[]): Promise<unknown> =>
 
 const waitForCommit = (group: string, nextOffset: number): Promise<void> =>
   pollUntilTrue(Date.now() + 30_000, async () => {
-    const { offsets } = await fixture.broker.call<{ offsets: { nextOffset: number }[] }>('GET', `/v1/groups/${group}/offsets`)
+    const { offsets } = await fixture.broker.call<{ offsets: { nextOffset: number }[] }>(
+      'GET',
+      `/v1/groups/${group}/offsets`,
+    )
     return offsets[0]?.nextOffset === nextOffset
   })
 

@@ -2,7 +2,15 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { z } from 'zod'
-import { type Job, type NaruError, NonRetryableError, Producer, RetryAfterError, StopWorkerError, Worker } from '../../src/client/index.ts'
+import {
+  type Job,
+  type NaruError,
+  NonRetryableError,
+  Producer,
+  RetryAfterError,
+  StopWorkerError,
+  Worker,
+} from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
@@ -255,7 +263,10 @@ test('handler errors and the schema decide between completed, dead and delayed, 
   }
   const worker = new Worker({
     ...queue,
-    schema: z.number().max(2).transform(async (n) => `job ${n}`),
+    schema: z
+      .number()
+      .max(2)
+      .transform(async (n) => `job ${n}`),
     onCompleted: (result, job) => record(`${job.value} in ${job.queue} returned ${String(result)}`),
     onFailed: (error, { value }) => record(`${String(value)} ${(error as Error).name}`),
   })
@@ -264,7 +275,12 @@ test('handler errors and the schema decide between completed, dead and delayed, 
     if (value === 'job 2') throw new RetryAfterError('throttled', Infinity)
     return value.length
   })
-  expect(events.toSorted()).toEqual(['1 NonRetryableError', '2 RetryAfterError', '3 NaruError', 'job 0 in q returned 5'])
+  expect(events.toSorted()).toEqual([
+    '1 NonRetryableError',
+    '2 RetryAfterError',
+    '3 NaruError',
+    'job 0 in q returned 5',
+  ])
   expect((await listRecords(queue, 'dead')).toSorted((a, b) => Number(a['value']) - Number(b['value']))).toMatchObject([
     { attempts: 1, reason: 'no such user' },
     { attempts: 1, reason: 'Invalid record: value: Too big: expected number to be <=2' },
@@ -318,7 +334,8 @@ test('a worker that waits on several empty queues stays within its concurrency w
   await Promise.all(queues.map(({ topic }) => fixture.broker.call('POST', `/v1/topics/${topic}/records`, { records })))
   await running
   expect(seen.runningMax).toBeLessThanOrEqual(2)
-  for (const queue of queues) expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, ready: 0, leased: 0, dead: 0 })
+  for (const queue of queues)
+    expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, ready: 0, leased: 0, dead: 0 })
 })
 
 test('the Worker constructor rejects invalid options', () => {

@@ -81,7 +81,11 @@ class WebSocketSession {
   #owedBytes = 0
   #hasEnded = false
 
-  constructor(context: ConsumerTransportContext, keyProtocols: readonly string[], onEnd: (error: Error | null) => void) {
+  constructor(
+    context: ConsumerTransportContext,
+    keyProtocols: readonly string[],
+    onEnd: (error: Error | null) => void,
+  ) {
     this.#context = context
     this.#onEnd = onEnd
     this.#watch = context.brokers.watch(() => this.end(new Error('the broker stopped responding to health checks')))
@@ -93,7 +97,9 @@ class WebSocketSession {
     this.#socket = new WebSocket(url, [PROTOCOL, ...keyProtocols])
     this.#socket.addEventListener('message', ({ data }) => this.#onMessage(String(data)))
     this.#socket.addEventListener('error', () => this.end(new Error('the WebSocket connection failed')))
-    this.#socket.addEventListener('close', ({ code, reason }) => this.end(closeError(code, reason, context.brokers.canRenewKey)))
+    this.#socket.addEventListener('close', ({ code, reason }) =>
+      this.end(closeError(code, reason, context.brokers.canRenewKey)),
+    )
     context.inbox.onTaken = (records, bytes) => this.#renewCredit(records, bytes)
     const { membership } = context
     this.#member =
@@ -251,7 +257,8 @@ function closeError(code: number, reason: string, canRenewKey: boolean): Error {
   const message = `The WebSocket was closed with code ${code} ${reason}`
   const problemCode = FATAL_CLOSE_CODES.get(code)
   if (problemCode === undefined) return new Error(message)
-  if (code !== UNAUTHENTICATED_CLOSE_CODE) return new NaruError(problemCode, message, { outcome: 'none', retryable: false })
+  if (code !== UNAUTHENTICATED_CLOSE_CODE)
+    return new NaruError(problemCode, message, { outcome: 'none', retryable: false })
   // The broker sends the error code as the close reason.
   const credentialCode = reason === 'token-expired' || reason === 'token-missing' ? reason : problemCode
   return new NaruError(credentialCode, message, { outcome: 'none', retryable: canRenewKey })

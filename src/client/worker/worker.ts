@@ -119,7 +119,8 @@ export class Worker<T = unknown> {
     const caller = currentJobContext() as JobRun
     this.#stopReceiving()
     if (this.#running === null) return
-    if (options?.timeoutMs !== undefined && options.timeoutMs <= TIMER_MS_MAX) void this.#interruptAfter(options.timeoutMs)
+    if (options?.timeoutMs !== undefined && options.timeoutMs <= TIMER_MS_MAX)
+      void this.#interruptAfter(options.timeoutMs)
     if (!this.#runs.has(caller)) return this.#running.catch(() => {})
     this.#closingRuns.add(caller)
     this.#notify()
@@ -235,7 +236,10 @@ export class Worker<T = unknown> {
       if (error !== null) await this.#reportFailure(error, leased)
       else if (onCompleted !== undefined) await this.#callApplication(() => onCompleted(outcome.result, outcome.job))
     } else if (outcome.kind === 'failed') {
-      await Promise.all([this.#reportFailure(outcome.error, leased), session.nack(leased, outcome.error, outcome.isDead)])
+      await Promise.all([
+        this.#reportFailure(outcome.error, leased),
+        session.nack(leased, outcome.error, outcome.isDead),
+      ])
     } else {
       if (outcome.error instanceof StopWorkerError) this.#fail(outcome.error)
       await this.#release([leased])

@@ -1,44 +1,90 @@
 // `naru work TOPIC --queue Q -- command`: runs a command once for each record in a queue.
 //
 // The command receives the value on standard input and the record's metadata in environment variables. Exit code 0
-// acknowledges the record. Any other code causes a retry, with the last line of standard error as the reason. The
-// command's output is passed through.
+// acknowledges the record. By default, other codes cause a retry, with the last line of standard error as the reason.
+// The command's output is passed through.
 
-import { type Command, InvalidArgumentError } from 'commander'
-import { type Job, Worker } from '../../../client/index.ts'
-import { escapeControlChars } from '../../../core/base/index.ts'
-import { CommandError } from '../output.ts'
+import { isatty } from 'node:tty'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Job, type QueueAddress, StopWorkerError, Worker } from '../../../client/index.ts'
+import { escapeControlChars, limits } from '../../../core/base/index.ts'
+import { CommandError, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { parseDurationOption } from '../duration.ts'
 import { addConnectionOptions } from '../remote-command.ts'
+import { type JobCommand, runJobCommand, ShutdownError } from './job-command.ts'
 import { queuePath } from './queue.ts'
 
 interface WorkOptions extends ApiClientOptions {
-  queue: string
+  queue: string[]
   concurrency: number
+  lease?: number
+  jobTimeout?: number
+  shutdownTimeout?: number
+  deadOn?: number[]
+  stopOn: number[]
+  retryAfter?: [code: number, delayMs: number][]
+  verbose?: true
 }
 
-/** Number of trailing characters of standard error that are buffered to find its last line. */
-const STDERR_TAIL_CHARS = 4_096
-/**
- * How long to wait for standard error to close after a command fails. A background process started by the command may
- * keep it open indefinitely.
- */
-const STDERR_DRAIN_TIMEOUT_MS = 1_000
+/** The exit codes with which a shell reports a program that is not executable or does not exist. */
+const SHELL_CANNOT_RUN_CODES = [126, 127]
+/** Signals this close together count as one, because a launcher may forward a signal that the worker also received. */
+const DUPLICATE_SIGNAL_MS = 250
+/** The longest timeout, 24 days, which fits in a JavaScript timer. */
+const TIMEOUT_MS_MAX = 24 * 24 * 3_600_000
+const STANDARD_ERROR = 2
 
 export function addWorkCommand(program: Command): void {
   const command = program
     .command('work <topic> <command...>')
     .description('run a command for each record in a queue; creates the queue if it does not exist')
-    .requiredOption('--queue <queue>', 'queue name')
+    .requiredOption(
+      '--queue <queue>',
+      'queue name, or TOPIC/QUEUE for a queue of another topic; repeat for several, highest priority first',
+      (queue: string, earlier: string[] = []) => [...earlier, queue],
+    )
     .option('--concurrency <number>', 'number of commands to run in parallel', parseConcurrency, 1)
+    .option('--lease <duration>', "lease duration (default: the queue's setting)", (text) =>
+      parseDurationBetween(text, limits.QUEUE_LEASE_MS_MIN, limits.QUEUE_LEASE_MS_MAX),
+    )
+    .option('--job-timeout <duration>', 'kill a command that runs longer, and fail the attempt', (text) =>
+      parseDurationBetween(text, 1, TIMEOUT_MS_MAX),
+    )
+    .option(
+      '--shutdown-timeout <duration>',
+      'after SIGINT or SIGTERM, kill commands that run longer, and release their records',
+      (text) => parseDurationBetween(text, 0, TIMEOUT_MS_MAX),
+    )
+    .option(
+      '--dead-on <codes>',
+      'exit codes that mark the record as dead without a retry, such as 65,66',
+      parseExitCodes,
+    )
+    .option(
+      '--retry-after <code=duration>',
+      'retry delay for an exit code, such as 75=10m; repeatable',
+      parseRetryAfter,
+    )
+    .addOption(
+      new Option('--stop-on <codes>', 'exit codes that release the record and stop the worker, or "none"')
+        .argParser(parseExitCodes)
+        .default(SHELL_CANNOT_RUN_CODES, SHELL_CANNOT_RUN_CODES.join(',')),
+    )
+    .option('--verbose', 'also report completed records on standard error')
   addConnectionOptions(command)
     .addHelpText(
       'after',
       `
 The command receives the record value on standard input, and the environment
-variables NARU_KEY, NARU_ATTEMPT, NARU_TOPIC, NARU_PARTITION, NARU_OFFSET and
-NARU_HEADERS (JSON). Exit code 0 acknowledges the record. Any other exit code
-counts as a failed attempt, with the last line of standard error as the reason.
+variables NARU_KEY, NARU_ATTEMPT, NARU_TOPIC, NARU_QUEUE, NARU_PARTITION,
+NARU_OFFSET and NARU_HEADERS (JSON). Exit code 0 acknowledges the record. By
+default, other exit codes count as a failed attempt, with the last line of
+standard error as the reason. If the command cannot be started, the worker
+releases the record without counting an attempt and exits with code 1.
+
+After SIGINT (Ctrl-C) or SIGTERM, running commands finish. A second signal kills
+them and releases their records.
 
 Example:
   naru work mail --queue send --concurrency 4 -- ./send-mail.sh`,
@@ -46,75 +92,70 @@ Example:
     .action(work)
 }
 
-async function work(topic: string, command: string[], options: WorkOptions): Promise<void> {
-  const { queue, concurrency } = options
+async function work(topic: string, argv: string[], options: WorkOptions): Promise<void> {
+  if (Bun.which(argv[0]) === null) throw new CommandError(`cannot run ${argv[0]}: not found or not executable`)
+  const queues = options.queue.map((name) => parseQueueAddress(name, topic))
   const remote = new ApiClient(options)
-  await remote.call('PUT', queuePath(topic, queue), {})
-  const onFailed = (error: unknown, { partition, offset, attempt }: Job): void => {
-    const why = error instanceof Error ? error.message : String(error)
-    process.stderr.write(`naru: ${topic}/${partition}/${offset}, attempt ${attempt}: ${escapeControlChars(why)}\n`)
-  }
-  // Pass the value to the command as stored, without parsing it. Only JSON strings are unquoted.
-  const parse = (json: string): string => (json.startsWith('"') ? (JSON.parse(json) as string) : json)
+  for (const address of queues) await remote.call('PUT', queuePath(address.topic, address.queue), {})
   const worker = new Worker({
     brokers: remote.bases,
     ...(remote.key && { key: remote.key }),
-    topic,
-    queue,
-    concurrency,
-    parse,
-    onFailed,
+    queues,
+    concurrency: options.concurrency,
+    ...(options.lease !== undefined && { leaseMs: options.lease }),
+    ...(options.jobTimeout !== undefined && { timeoutMs: options.jobTimeout }),
+    // Pass the value to the command as stored, without parsing it. Only JSON strings are unquoted.
+    parse: (json) => (json.startsWith('"') ? (JSON.parse(json) as string) : json),
+    onFailed: (error, job) => reportJob(job, error instanceof Error ? error.message : String(error)),
+    ...(options.verbose && { onCompleted: (_: unknown, job: Job) => reportJob(job, 'completed') }),
   })
-  const stop = (): void => void worker.close()
-  process.on('SIGINT', stop)
-  process.on('SIGTERM', stop)
-  await worker.run((job, signal) => run(command, job, signal))
-}
-
-/**
- * Runs the command for one record and rejects if it fails. The process is killed if the worker loses the record's
- * lease.
- */
-async function run(command: readonly string[], job: Job, signal: AbortSignal): Promise<void> {
-  const { topic, partition, offset, attempt, key, value, headers = {} } = job
-  const keyText = typeof key === 'string' ? key : key === undefined ? '' : key.toBase64()
-  const input = value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : '')
-  let running: Bun.Subprocess<Uint8Array, 'inherit', 'pipe'>
+  let runningCount = 0
+  const command: JobCommand = {
+    argv,
+    deadOn: options.deadOn ?? [],
+    stopOn: options.stopOn,
+    retryAfter: new Map(options.retryAfter),
+    shutdownStarted: closeOnSignals(worker, options.shutdownTimeout ?? Infinity, () => runningCount > 0),
+  }
   try {
-    running = Bun.spawn([...command], {
-      stdin: input,
-      stdout: 'inherit',
-      stderr: 'pipe',
-      signal,
-      env: {
-        ...process.env,
-        NARU_TOPIC: topic,
-        NARU_PARTITION: String(partition),
-        NARU_OFFSET: String(offset),
-        NARU_ATTEMPT: String(attempt),
-        NARU_KEY: keyText,
-        NARU_HEADERS: JSON.stringify(headers),
-      },
+    await worker.run((job, signal) => {
+      runningCount++
+      return runJobCommand(command, job, signal).finally(() => runningCount--)
     })
   } catch (error) {
-    throw new CommandError(`cannot run ${command[0]}: ${error instanceof Error ? error.message : String(error)}`)
+    if (error instanceof ShutdownError) return
+    if (!(error instanceof StopWorkerError)) throw error
+    throw new CommandError(`${escapeControlChars(error.message)}. The record was released without counting an attempt.`)
   }
-  const stderrTail = { latest: '' }
-  const ended = forwardStderr(running.stderr, stderrTail).catch(() => {})
-  const code = await running.exited
-  if (code === 0) return
-  await Promise.race([ended, Bun.sleep(STDERR_DRAIN_TIMEOUT_MS)])
-  const last = stderrTail.latest.trimEnd().split('\n').at(-1)!.trim()
-  throw new CommandError(last === '' ? `exit code ${code}` : last)
 }
 
-/** Forwards the command's standard error and keeps its tail in `stderrTail.latest`. */
-async function forwardStderr(stream: ReadableStream<Uint8Array>, stderrTail: { latest: string }): Promise<void> {
-  const decoder = new TextDecoder()
-  for await (const bytes of stream) {
-    process.stderr.write(bytes)
-    stderrTail.latest = (stderrTail.latest + decoder.decode(bytes, { stream: true })).slice(-STDERR_TAIL_CHARS)
+/** Closes the worker on SIGINT or SIGTERM, and interrupts its jobs on a second signal. Resolves on the first signal. */
+function closeOnSignals(worker: Worker, timeoutMs: number, hasRunningJobs: () => boolean): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  let firstSignalAtMs: number | null = null
+  const onSignal = (): void => {
+    if (firstSignalAtMs === null) {
+      firstSignalAtMs = performance.now()
+      resolve()
+      void worker.close({ timeoutMs })
+      if (isatty(STANDARD_ERROR) && hasRunningJobs())
+        warn('waiting for running commands. Press Ctrl-C again to kill them.')
+    } else if (performance.now() - firstSignalAtMs > DUPLICATE_SIGNAL_MS) {
+      void worker.close({ timeoutMs: 0 })
+    }
   }
+  process.on('SIGINT', onSignal)
+  process.on('SIGTERM', onSignal)
+  return promise
+}
+
+function reportJob({ topic, partition, offset, attempt }: Job, result: string): void {
+  warn(`${topic}/${partition}/${offset}, attempt ${attempt}: ${escapeControlChars(result)}`)
+}
+
+function parseQueueAddress(name: string, defaultTopic: string): QueueAddress {
+  const slashAt = name.indexOf('/')
+  return { topic: slashAt < 0 ? defaultTopic : name.slice(0, slashAt), queue: name.slice(slashAt + 1) }
 }
 
 function parseConcurrency(text: string): number {
@@ -122,4 +163,30 @@ function parseConcurrency(text: string): number {
   if (!/^[0-9]{1,4}$/.test(text) || number < 1 || number > 1_000)
     throw new InvalidArgumentError('Expected an integer from 1 to 1000.')
   return number
+}
+
+function parseDurationBetween(text: string, minMs: number, maxMs: number): number {
+  const ms = parseDurationOption(text)
+  if (ms < minMs || ms > maxMs) {
+    throw new InvalidArgumentError(`Expected a duration from ${minMs}ms to ${maxMs / 3_600_000}h.`)
+  }
+  return ms
+}
+
+function parseExitCodes(text: string): number[] {
+  return text === 'none' ? [] : text.split(',').map(parseExitCode)
+}
+
+function parseExitCode(text: string): number {
+  const code = Number(text)
+  if (!/^[0-9]{1,3}$/.test(text) || code < 1 || code > 255) {
+    throw new InvalidArgumentError('Expected an exit code from 1 to 255.')
+  }
+  return code
+}
+
+function parseRetryAfter(text: string, earlier: [number, number][] = []): [number, number][] {
+  const parts = text.split('=')
+  if (parts.length !== 2) throw new InvalidArgumentError('Expected an exit code and a duration, such as 75=10m.')
+  return [...earlier, [parseExitCode(parts[0]), parseDurationBetween(parts[1], 0, limits.QUEUE_DELAY_MS_MAX)]]
 }

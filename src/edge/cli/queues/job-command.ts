@@ -1,0 +1,139 @@
+// Runs the command of `naru work` for one job, and converts the way it ends into the result of a job handler. A fault
+// that would affect every job, such as a missing program, stops the worker and is not counted against the job.
+
+import { type Job, NonRetryableError, RetryAfterError, StopWorkerError } from '../../../client/index.ts'
+import { inspectOutputPipe } from '../../host/index.ts'
+import { exitCodeForSignal } from '../output.ts'
+
+export interface JobCommand {
+  readonly argv: readonly string[]
+  /** Exit codes that mark the job as dead without a retry. */
+  readonly deadOn: readonly number[]
+  /** Exit codes that release the job and stop the worker. */
+  readonly stopOn: readonly number[]
+  /** Retry delays in milliseconds, by exit code. */
+  readonly retryAfter: ReadonlyMap<number, number>
+  /** Resolves when the worker receives SIGINT or SIGTERM. */
+  readonly shutdownStarted: Promise<void>
+}
+
+/** Releases a job whose command was ended by the same signal that stops the worker. */
+export class ShutdownError extends StopWorkerError {}
+
+const STANDARD_OUTPUT = 1
+/** Number of trailing characters of standard error that are buffered to find its last line. */
+const STDERR_TAIL_CHARS = 4_096
+/**
+ * How long to wait for standard error to close after a command fails. A background process started by the command may
+ * keep it open indefinitely.
+ */
+const STDERR_DRAIN_TIMEOUT_MS = 1_000
+/** Time between SIGTERM and SIGKILL for an aborted command. It is shorter than the worker waits for a handler. */
+const KILL_AFTER_MS = 1_500
+/** How long after a command was ended by SIGINT or SIGTERM the worker may receive the same signal. */
+const SHUTDOWN_SIGNAL_WAIT_MS = 500
+const SHUTDOWN_EXIT_CODES: readonly number[] = [exitCodeForSignal('SIGINT'), exitCodeForSignal('SIGTERM')]
+
+type JobProcess = Bun.Subprocess<Uint8Array, 'inherit', 'pipe'>
+
+/** Runs the command for one job and rejects if it fails. If `signal` aborts, the command and its children are killed. */
+export async function runJobCommand(command: JobCommand, job: Job, signal: AbortSignal): Promise<void> {
+  const running = spawnJobProcess(command.argv, job)
+  const stderrTail = { latest: '' }
+  const stderrEnded = forwardStderr(running.stderr, stderrTail).catch(() => {})
+  const code = await waitForExit(running, signal)
+  signal.throwIfAborted()
+  if (code === 0) return
+  await Promise.race([stderrEnded, Bun.sleep(STDERR_DRAIN_TIMEOUT_MS)])
+  const lastLine = stderrTail.latest.trimEnd().split('\n').at(-1)!.trim()
+  throw await failureForExitCode(command, code, lastLine === '' ? `exit code ${code}` : lastLine)
+}
+
+function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
+  const { topic, queue, partition, offset, attempt, key, value, headers = {} } = job
+  const keyText = typeof key === 'string' ? key : key === undefined ? '' : key.toBase64()
+  if (keyText.includes('\0')) throw new Error('the key contains a NUL character, so it cannot be passed in NARU_KEY')
+  try {
+    return Bun.spawn([...argv], {
+      stdin: value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : ''),
+      stdout: 'inherit',
+      stderr: 'pipe',
+      // A terminal sends Ctrl-C to its foreground process group. In a group of its own, the command can finish its job.
+      detached: true,
+      env: {
+        ...process.env,
+        NARU_TOPIC: topic,
+        NARU_QUEUE: queue,
+        NARU_PARTITION: String(partition),
+        NARU_OFFSET: String(offset),
+        NARU_ATTEMPT: String(attempt),
+        NARU_KEY: keyText,
+        NARU_HEADERS: JSON.stringify(headers),
+      },
+    })
+  } catch (error) {
+    const message = `cannot run ${argv[0]}: ${error instanceof Error ? error.message : String(error)}`
+    // E2BIG means that the key or headers of this job do not fit in the environment.
+    throw (error as NodeJS.ErrnoException).code === 'E2BIG' ? new Error(message) : new StopWorkerError(message)
+  }
+}
+
+async function waitForExit(running: JobProcess, signal: AbortSignal): Promise<number> {
+  let killTimer: Timer | undefined
+  const terminate = (): void => {
+    signalProcessGroup(running, 'SIGTERM')
+    killTimer = setTimeout(() => signalProcessGroup(running, 'SIGKILL'), KILL_AFTER_MS)
+  }
+  signal.addEventListener('abort', terminate)
+  if (signal.aborted) terminate()
+  const code = await running.exited
+  signal.removeEventListener('abort', terminate)
+  // The job is about to be redelivered, so no child of the command may continue to work on it.
+  if (signal.aborted) await killRemainingChildren(running)
+  clearTimeout(killTimer)
+  return code
+}
+
+/** Gives the children of an aborted command time to exit, and kills those that remain. */
+async function killRemainingChildren(running: JobProcess): Promise<void> {
+  const deadlineMs = performance.now() + KILL_AFTER_MS
+  while (signalProcessGroup(running, 0) && performance.now() < deadlineMs) await Bun.sleep(20)
+  signalProcessGroup(running, 'SIGKILL')
+}
+
+/** Sends a signal to the command and its children. Returns false if none of them is left. */
+function signalProcessGroup({ pid }: JobProcess, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(-pid, signal)
+  } catch {
+    return false
+  }
+}
+
+async function failureForExitCode(command: JobCommand, code: number, reason: string): Promise<Error> {
+  if (inspectOutputPipe(STANDARD_OUTPUT)?.isReaderGone === true) {
+    return new StopWorkerError('standard output was closed')
+  }
+  // A service manager may signal all processes of the service at once, in any order.
+  if (SHUTDOWN_EXIT_CODES.includes(code)) {
+    const isShutdown = await Promise.race([
+      command.shutdownStarted.then(() => true),
+      Bun.sleep(SHUTDOWN_SIGNAL_WAIT_MS),
+    ])
+    if (isShutdown === true) return new ShutdownError(reason)
+  }
+  if (command.deadOn.includes(code)) return new NonRetryableError(reason)
+  const delayMs = command.retryAfter.get(code)
+  if (delayMs !== undefined) return new RetryAfterError(reason, delayMs)
+  if (!command.stopOn.includes(code)) return new Error(reason)
+  return new StopWorkerError(`${command.argv[0]} exited with code ${code}, which is listed in --stop-on (${reason})`)
+}
+
+/** Forwards the command's standard error and keeps its tail in `stderrTail.latest`. */
+async function forwardStderr(stream: ReadableStream<Uint8Array>, stderrTail: { latest: string }): Promise<void> {
+  const decoder = new TextDecoder()
+  for await (const bytes of stream) {
+    process.stderr.write(bytes)
+    stderrTail.latest = (stderrTail.latest + decoder.decode(bytes, { stream: true })).slice(-STDERR_TAIL_CHARS)
+  }
+}

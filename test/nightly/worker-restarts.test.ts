@@ -1,0 +1,18 @@
+// Runs the worker restart scenario at full length.
+
+import { expect, test } from 'bun:test'
+import { restartWorkers } from '../e2e/queues/worker-restarts.ts'
+import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
+
+test('200 worker restarts on a busy queue with attemptsMax 1 leave no dead job and run none twice', async () => {
+  const { folder, remove } = createScratchFolder('worker-restarts')
+  const broker = await BrokerProcess.start({ data: `${folder}/data` })
+  try {
+    const report = await restartWorkers(broker, folder, 200)
+    console.log(report)
+    expect(report).toMatchObject({ dead: 0, neverRan: 0, ranTwice: 0, restartsWithLeases: 0 })
+  } finally {
+    await broker.kill()
+    remove()
+  }
+}, 900_000)
