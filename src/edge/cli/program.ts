@@ -13,6 +13,7 @@ import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
 import { addRejoinCommand } from './cluster/rejoin.ts'
 import { addCompletionCommand } from './completion.ts'
+import { addDemoCommand } from './demo/demo.ts'
 import { addGroupCommand } from './groups/group.ts'
 import { addKeyCommand } from './key.ts'
 import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, setQuiet, warn } from './output.ts'
@@ -72,6 +73,7 @@ Exit codes:
   3  health check failed       130  interrupted`,
     )
   addServeCommand(program)
+  addDemoCommand(program)
   addTopicCommand(program)
   addClusterCommand(program)
   addArchiveCommands(program)

@@ -89,6 +89,7 @@ const OTHER_COMMANDS = [
   'naru profile remove shop',
   'naru completion bash | tail -1',
   'naru serve --port many',
+  'naru demo --port 70000',
   'naru doctor --config lines',
   'naru bench produce --records 2 --duration 1m',
   'naru bench e2e --records 2 --duration 1m',

@@ -1,0 +1,104 @@
+// The demo's workload: a producer of orders, a consumer group that reads them, and a queue worker that processes them.
+
+import { Consumer, Producer, Worker } from '../../../client/index.ts'
+import { CommandError } from '../output.ts'
+import { type AuditedRecord, LossAudit } from './loss-audit.ts'
+
+const TOPIC = 'orders'
+const ORDER_INTERVAL_MS = 50
+const UNACKNOWLEDGED_MAX = 1_000
+const READ_TIMEOUT_MS = 2_000
+const CUSTOMERS = ['ann', 'bo', 'chen', 'dara', 'emil', 'farah', 'gita', 'hugo']
+const ITEMS = ['tea', 'coffee', 'cocoa', 'juice', 'water']
+/** One order in this many fails permanently, so that the console has failed jobs to show. */
+const FAILING_ORDER_PERIOD = 200
+
+interface FetchResponse {
+  readonly records: readonly { readonly offset: number; readonly value: { readonly id?: number } | null }[]
+  readonly cursor: string
+  readonly caughtUp: boolean
+}
+
+export class SampleTraffic {
+  readonly audit: LossAudit = new LossAudit()
+  consumedCount = 0
+  jobCount = 0
+  readonly #urls: readonly string[]
+  #unacknowledgedCount = 0
+  #isProducing = true
+  #readCount = 0
+
+  constructor(urls: readonly string[]) {
+    this.#urls = urls
+  }
+
+  async createResources(): Promise<void> {
+    await this.#put(`/v1/topics/${TOPIC}`, { partitions: 3, config: { retentionMs: 3_600_000 } })
+    await this.#put(`/v1/topics/${TOPIC}/queues/emails`, { attemptsMax: 2 })
+  }
+
+  /** Runs until the process exits. Rejects if a client fails permanently. */
+  async run(): Promise<void> {
+    const brokers = this.#urls
+    const consumer = new Consumer({ brokers, topics: TOPIC, group: 'billing' })
+    const worker = new Worker({ brokers, topic: TOPIC, queue: 'emails', concurrency: 4 })
+    await Promise.all([
+      this.#produce(new Producer({ brokers })),
+      consumer.run(({ records }) => void (this.consumedCount += records.length)),
+      worker.run(({ value }) => {
+        const { id } = (value ?? {}) as { id?: number }
+        if (id !== undefined && id % FAILING_ORDER_PERIOD === 0) throw new Error('the mailbox does not exist')
+        this.jobCount++
+      }),
+    ])
+  }
+
+  /** Stops sending orders, and resolves when every order has been acknowledged or has failed. */
+  async stopProducing(): Promise<void> {
+    this.#isProducing = false
+    while (this.#unacknowledgedCount > 0) await Bun.sleep(ORDER_INTERVAL_MS)
+  }
+
+  checkForLoss(): Promise<void> {
+    return this.audit.check((partition, offset) => this.#read(partition, offset))
+  }
+
+  async #produce(producer: Producer): Promise<void> {
+    for (let id = 1; this.#isProducing; await Bun.sleep(ORDER_INTERVAL_MS)) {
+      if (this.#unacknowledgedCount < UNACKNOWLEDGED_MAX) void this.#sendOrder(producer, id++)
+    }
+  }
+
+  async #sendOrder(producer: Producer, id: number): Promise<void> {
+    const record = { key: CUSTOMERS[id % CUSTOMERS.length], value: { id, item: ITEMS[id % ITEMS.length] } }
+    this.#unacknowledgedCount++
+    // An order that was not acknowledged cannot count as lost.
+    const sent = await producer.send(TOPIC, record).catch(() => null)
+    if (sent !== null) this.audit.acknowledge(sent.partition, { offset: sent.offset, id })
+    this.#unacknowledgedCount--
+  }
+
+  async #read(partition: number, offset: number): Promise<AuditedRecord[] | null> {
+    const url = `${this.#urls[this.#readCount++ % this.#urls.length]}/v1/topics/${TOPIC}/partitions/${partition}/records`
+    const found: AuditedRecord[] = []
+    try {
+      for (let position = `from=${offset}`; ;) {
+        const response = await fetch(`${url}?${position}`, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) })
+        // Status 416 means that the partition does not contain the offset.
+        if (!response.ok) return response.status === 416 ? found : null
+        const { records, cursor, caughtUp } = (await response.json()) as FetchResponse
+        for (const record of records) found.push({ offset: record.offset, id: record.value?.id ?? 0 })
+        if (caughtUp) return found
+        position = `cursor=${cursor}`
+      }
+    } catch {
+      return null
+    }
+  }
+
+  async #put(path: string, body: object): Promise<void> {
+    const headers = { 'content-type': 'application/json' }
+    const response = await fetch(this.#urls[0] + path, { method: 'PUT', headers, body: JSON.stringify(body) })
+    if (!response.ok) throw new CommandError(`PUT ${path} failed with ${response.status}: ${await response.text()}`)
+  }
+}

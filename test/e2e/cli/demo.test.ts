@@ -1,0 +1,52 @@
+// Tests `naru demo`, which runs a temporary cluster with sample traffic.
+
+import { afterAll, expect, test } from 'bun:test'
+import { mkdirSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('demo')
+afterAll(remove)
+
+function startDemo(name: string, flags: string[]) {
+  const temporary = join(folder, name)
+  mkdirSync(temporary)
+  const env = { ...process.env, TMPDIR: temporary, NARU_DATA: join(temporary, 'real-data'), NARU_ACCESS: 'required' }
+  const child = Bun.spawn([binaryPath(), 'demo', ...flags], { env, stdout: 'pipe', stderr: 'pipe' })
+  const demo = { child, temporary, output: '' }
+  void (async () => {
+    for await (const chunk of child.stdout) demo.output += new TextDecoder().decode(chunk)
+  })()
+  return demo
+}
+
+test('demo --chaos kills a broker and loses no record, and Ctrl-C stops the brokers and removes their data', async () => {
+  const demo = startDemo('chaos', ['--port', '0', '--chaos'])
+  try {
+    const afterRestart = /Restarted broker 2\n[^]*read back [1-9]\d*  lost 0  consumed [1-9]\d*  jobs done [1-9]/
+    await pollUntilTrue(Date.now() + 90_000, async () => afterRestart.test(demo.output) || demo.child.exitCode !== null)
+    expect(demo.output).toMatch(afterRestart)
+    expect(demo.output).not.toMatch(/lost [1-9]/)
+    expect((await fetch(/Console: +(\S+)/.exec(demo.output)![1])).status).toBe(200)
+  } finally {
+    demo.child.kill('SIGINT')
+  }
+  expect(await demo.child.exited).toBe(130)
+  expect(readdirSync(demo.temporary)).toEqual([])
+  for (const url of /Brokers: +(.+)/.exec(demo.output)![1].split(', ')) {
+    const isDown = () =>
+      fetch(`${url}/healthz`).then(
+        () => false,
+        () => true,
+      )
+    await pollUntilTrue(Date.now() + 20_000, isDown)
+  }
+}, 120_000)
+
+test('demo reports a port that is in use and leaves nothing behind', async () => {
+  using other = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response() })
+  const { child, temporary } = startDemo('taken', ['--port', String(other.port)])
+  expect(await child.stderr.text()).toMatch(new RegExp(`^naru: broker 1 did not start: .*${other.port}.*\\n$`))
+  expect(await child.exited).toBe(1)
+  expect(readdirSync(temporary)).toEqual([])
+})
