@@ -45,6 +45,9 @@ export const QUEUE_CONTROLS_FEATURE_LEVEL = 6
 /** The feature level that enables queues that push to a URL, and grants with the `push` action. */
 export const PUSH_FEATURE_LEVEL = 6
 
+/** The feature level at which any broker serves a WebSocket that joins a group or receives from a queue. */
+export const SUBSCRIBER_ROUTING_FEATURE_LEVEL = 6
+
 /** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
 export const TRANSACTIONS_FEATURE_LEVEL = 3
 

@@ -25,6 +25,7 @@ export const PEER_MESSAGE_SUBJECTS = [
   'place',
   'request',
   'repair',
+  'subscriber',
 ] as const
 export type PeerMessageSubject = (typeof PEER_MESSAGE_SUBJECTS)[number]
 

@@ -178,7 +178,10 @@ export async function serve(config: Config): Promise<void> {
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
-  const push = startPush({ broker, gate, audit, proxies, clock, events, meter: metrics }, config)
+  const push = startPush(
+    { broker, gate, audit, proxies, clock, events, meter: metrics, peers: link?.transport },
+    config,
+  )
   sockets.openToClients(push)
   registerAllMetrics(metrics, broker, disk, link, config)
   metrics.gauge('naru_http_connections', () => connections.count)
@@ -340,7 +343,7 @@ async function startBroker(
 }
 
 function startPush(
-  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter'>,
+  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers'>,
   config: Config,
 ): PushServer {
   return new PushServer({

@@ -17,7 +17,7 @@ export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
  * reject larger frames.
  */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
-const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerMessageSubject> = new Set(['replication', 'place', 'request'])
+const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerMessageSubject> = new Set(['replication', 'place', 'request', 'subscriber'])
 const HEADER_BYTES = 2
 const LAST_FRAME_FLAG = 1
 const KEEPALIVE_SUBJECT = 255

@@ -3,7 +3,7 @@
 
 import { InvariantViolationError, limits, yieldToEventLoop } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { Clock, EventLogger, Meter } from '../../core/ports/index.ts'
+import type { Clock, EventLogger, Meter, PeerNetwork } from '../../core/ports/index.ts'
 import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import {
   fetchSessionCursor,
@@ -33,6 +33,8 @@ export interface PushServerOptions {
   readonly audit?: AuditLog | null
   /** The reverse proxies whose forwarding headers identify the client. Null if there are none. */
   readonly proxies?: TrustedProxies | null
+  /** The connections to the other brokers. Absent on a standalone broker. */
+  readonly peers?: PeerNetwork | undefined
   readonly clock: Clock
   readonly meter: Meter
   readonly nodeId: number
