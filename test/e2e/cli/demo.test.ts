@@ -27,7 +27,8 @@ test('demo --chaos kills a broker and loses no record, and Ctrl-C stops the brok
     await pollUntilTrue(Date.now() + 90_000, async () => afterRestart.test(demo.output) || demo.child.exitCode !== null)
     expect(demo.output).toMatch(afterRestart)
     expect(demo.output).not.toMatch(/lost [1-9]/)
-    expect((await fetch(/Console: +(\S+)/.exec(demo.output)![1])).status).toBe(200)
+    const page = await fetch(/Console: +(\S+)/.exec(demo.output)![1], { headers: { accept: 'text/html' } })
+    expect([page.status, page.headers.get('content-type')]).toEqual([200, expect.stringContaining('text/html')])
   } finally {
     demo.child.kill('SIGINT')
   }

@@ -65,7 +65,7 @@ async function runDemo({ port, chaos = false, duration = Infinity }: DemoOptions
   await traffic.createResources()
   const [url] = cluster.urls
   await print(
-    `Console:  ${url}/console\nBrokers:  ${cluster.urls.join(', ')}\n` +
+    `Console:  ${url}/\nBrokers:  ${cluster.urls.join(', ')}\n` +
       'Traffic:  topic orders, consumer group billing, queue emails (a few jobs fail on purpose)\n' +
       `Try:      curl '${url}/v1/topics/orders/records?from=-1'\nPress Ctrl-C to stop.\n`,
   )

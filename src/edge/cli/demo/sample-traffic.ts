@@ -64,8 +64,10 @@ export class SampleTraffic {
   }
 
   async #produce(producer: Producer): Promise<void> {
-    for (let id = 1; this.#isProducing; await Bun.sleep(ORDER_INTERVAL_MS)) {
+    let id = 1
+    while (this.#isProducing) {
       if (this.#unacknowledgedCount < UNACKNOWLEDGED_MAX) void this.#sendOrder(producer, id++)
+      await Bun.sleep(ORDER_INTERVAL_MS)
     }
   }
 
