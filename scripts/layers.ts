@@ -391,7 +391,7 @@ const LAYERS: readonly Layer[] = [
         'core/broker',
         'core/health',
       ],
-      packages: ['@hono/zod-openapi', 'node'],
+      packages: ['@hono/zod-openapi', 'node', 'papaparse'],
     },
     client: {
       summary: 'The `naru-client` package: producer, consumer and queue worker',

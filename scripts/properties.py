@@ -259,6 +259,14 @@ def before_call(context, case, kwargs) -> None:
     if case.media_type == "application/json" and case.operation.definition.raw["operationId"].startswith("produce"):
         for name in ("key", "tag", "tags", "timestamp", "tombstone", "split", "format", "keyPointer", "tagPointer"):
             query.pop(name, None)
+    if query and case.operation.definition.raw["operationId"].startswith("produce"):
+        # These parameters require a JSON or CSV body, which the schema of a text or binary body cannot express.
+        for name in ("splitPointer", "delimiter", "headerLine"):
+            query.pop(name, None)
+        if query.get("format") != "raw":
+            query.pop("format", None)
+        if query.get("split") == "array":
+            del query["split"]
     for name in ("If-Match", "Producer-Id", "Producer-Epoch", "Producer-Seq"):
         if "If-Match" in case.headers or not PRODUCER <= set(case.headers):
             case.headers.pop(name, None)

@@ -10824,19 +10824,19 @@ export type ProduceData = {
          */
         ttl?: string;
         /**
-         * Key of the record. Not allowed with an `application/json` body. In such a body, set the `key` field of each record instead.
+         * Key of the record. Not allowed if the body contains record objects, which have their own `key` field.
          */
         key?: string;
         /**
-         * Comma-separated tags of the record. Not allowed with an `application/json` body. In such a body, set the `tags` field of each record instead.
+         * Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own `tags` field.
          */
         tags?: string;
         /**
-         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed with an `application/json` body.
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed if the body contains record objects.
          */
         tag?: Array<string>;
         /**
-         * Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.
+         * Timestamp of the record in Unix milliseconds. Not allowed if the body contains record objects.
          */
         timestamp?: number | number;
         /**
@@ -10844,21 +10844,33 @@ export type ProduceData = {
          */
         tombstone?: boolean;
         /**
-         * Set to `lines` to stream a raw body and store each line as a separate record.
+         * How to read the body. `value`: JSON that becomes the record value. `record`: record objects with fields such as `key` and `value`. `raw`: bytes that are stored exactly. `csv`: one JSON object per row, with the field names from the header row. Defaults to `record` for `application/json`, to `value` for `application/x-ndjson` and types that end in `+json`, and to `raw` for other types.
          */
-        split?: 'lines';
+        format?: 'value' | 'record' | 'raw' | 'csv';
         /**
-         * Selects how each line of an `application/x-ndjson` body is interpreted: as a record value, or as a complete record with key and headers.
+         * Set to `lines` to stream the body and store each line as a record. Set to `array` to store each element of a JSON array as a record value.
          */
-        format?: 'value' | 'record';
+        split?: 'lines' | 'array';
         /**
-         * JSON Pointer that selects the record key from each value of an `application/x-ndjson` body, such as /user/id.
+         * JSON Pointer to an array in a JSON body, such as /alerts. Each element is stored as a record value.
+         */
+        splitPointer?: string;
+        /**
+         * JSON Pointer that selects the record key from each value or CSV row, such as /user/id.
          */
         keyPointer?: string;
         /**
-         * JSON Pointer that selects a tag from each value of an `application/x-ndjson` body.
+         * JSON Pointer that selects a tag from each value or CSV row.
          */
         tagPointer?: string;
+        /**
+         * Field delimiter for `format=csv`. By default, the broker detects it from the first rows.
+         */
+        delimiter?: 'comma' | 'semicolon' | 'tab' | 'pipe';
+        /**
+         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and titles that have only one field.
+         */
+        headerLine?: number;
     };
     url: '/v1/topics/{topic}/records';
 };
@@ -11140,19 +11152,19 @@ export type ProduceToPartitionData = {
          */
         ttl?: string;
         /**
-         * Key of the record. Not allowed with an `application/json` body. In such a body, set the `key` field of each record instead.
+         * Key of the record. Not allowed if the body contains record objects, which have their own `key` field.
          */
         key?: string;
         /**
-         * Comma-separated tags of the record. Not allowed with an `application/json` body. In such a body, set the `tags` field of each record instead.
+         * Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own `tags` field.
          */
         tags?: string;
         /**
-         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed with an `application/json` body.
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed if the body contains record objects.
          */
         tag?: Array<string>;
         /**
-         * Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.
+         * Timestamp of the record in Unix milliseconds. Not allowed if the body contains record objects.
          */
         timestamp?: number | number;
         /**
@@ -11160,21 +11172,33 @@ export type ProduceToPartitionData = {
          */
         tombstone?: boolean;
         /**
-         * Set to `lines` to stream a raw body and store each line as a separate record.
+         * How to read the body. `value`: JSON that becomes the record value. `record`: record objects with fields such as `key` and `value`. `raw`: bytes that are stored exactly. `csv`: one JSON object per row, with the field names from the header row. Defaults to `record` for `application/json`, to `value` for `application/x-ndjson` and types that end in `+json`, and to `raw` for other types.
          */
-        split?: 'lines';
+        format?: 'value' | 'record' | 'raw' | 'csv';
         /**
-         * Selects how each line of an `application/x-ndjson` body is interpreted: as a record value, or as a complete record with key and headers.
+         * Set to `lines` to stream the body and store each line as a record. Set to `array` to store each element of a JSON array as a record value.
          */
-        format?: 'value' | 'record';
+        split?: 'lines' | 'array';
         /**
-         * JSON Pointer that selects the record key from each value of an `application/x-ndjson` body, such as /user/id.
+         * JSON Pointer to an array in a JSON body, such as /alerts. Each element is stored as a record value.
+         */
+        splitPointer?: string;
+        /**
+         * JSON Pointer that selects the record key from each value or CSV row, such as /user/id.
          */
         keyPointer?: string;
         /**
-         * JSON Pointer that selects a tag from each value of an `application/x-ndjson` body.
+         * JSON Pointer that selects a tag from each value or CSV row.
          */
         tagPointer?: string;
+        /**
+         * Field delimiter for `format=csv`. By default, the broker detects it from the first rows.
+         */
+        delimiter?: 'comma' | 'semicolon' | 'tab' | 'pipe';
+        /**
+         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and titles that have only one field.
+         */
+        headerLine?: number;
     };
     url: '/v1/topics/{topic}/partitions/{partition}/records';
 };
@@ -12110,7 +12134,7 @@ export type GetRecordValueError = GetRecordValueErrors[keyof GetRecordValueError
 
 export type GetRecordValueResponses = {
     /**
-     * The value as it was produced. The media type is `application/json` if the value is JSON.
+     * The value as it was produced, with the media type in the `content-type` header of the record. Without that header, the media type is `application/json` for a JSON value and otherwise `application/octet-stream`.
      */
     200: unknown;
     /**

@@ -56,6 +56,11 @@ export const SLOTS = 16_384
 export const CONTROL_REQUEST_BYTES_MAX = MIB
 /** Size of one line in a streamed upload. */
 export const LINE_BYTES_MAX = 2 * MIB
+/**
+ * Factor by which decompression or CSV conversion may enlarge a streamed upload. It applies after the upload has grown
+ * beyond `--request-bytes-max`.
+ */
+export const BODY_EXPANSION_RATIO_MAX = 250
 /** Longest `timeout` of a produce request. */
 export const PRODUCE_TIMEOUT_MS_MAX = 600_000
 /** Memory for produce request bodies on one broker. Further requests wait, and fail if they wait too long. */

@@ -10,10 +10,19 @@ export { ResponseBufferPool } from './response-buffer-pool.ts'
 export { bodyResponse, jsonResponse, jsonTextResponse, problemResponse, problemOfResponse } from './responses.ts'
 export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
 export { BodyMemoryBudget, BodyMemoryReservation } from './body/body-memory-budget.ts'
-export { RequestBodyReader, parseContentLength, StreamedUpload, type UploadLimits } from './body/body.ts'
+export { RequestBodyReader, parseContentLength, type UploadLimits } from './body/body.ts'
+export { parseContentEncoding } from './body/content-encoding.ts'
+export type { Upload } from './body/decoded-upload.ts'
 export { Deadline, DeadlineList } from './body/deadlines.ts'
 export { RecordLineMap } from './body/line-numbers.ts'
-export { type ProduceBodyKind, BodyKindCache, mediaTypeOf, validateJsonCharset } from './body/media-type.ts'
+export {
+  type ProduceBodyKind,
+  BodyKindCache,
+  charsetOf,
+  isStorableMediaType,
+  mediaTypeOf,
+  validateJsonCharset,
+} from './body/media-type.ts'
 export type {
   HttpRequestContext,
   ServerConnectionControls,
@@ -50,4 +59,10 @@ export { relayToBroker, fanOutToBrokers, BROKER_ID_MAX, isForwardedRequest, brok
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
 export { QueryParams } from './query.ts'
 export { RequestSpan } from './span.ts'
-export { isValidTracestate, readTraceparent, traceHeaders, formatTraceparent } from './trace-context.ts'
+export {
+  isValidTracestate,
+  readTraceparent,
+  traceHeaderPairs,
+  traceHeaders,
+  formatTraceparent,
+} from './trace-context.ts'

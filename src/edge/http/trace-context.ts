@@ -35,10 +35,17 @@ export function formatTraceparent({ traceId, spanId }: Pick<TraceContext, 'trace
  * Encodes the request's trace headers as record headers, so that consumers can continue the trace. Returns undefined if
  * there is no valid `traceparent`.
  */
-export function traceHeaders({ traceparent, tracestate }: RequestHeaderMap): Uint8Array | undefined {
-  if (traceparent === undefined || readTraceparent(traceparent) === null) return undefined
+export function traceHeaders(headers: RequestHeaderMap): Uint8Array | undefined {
+  if (headers['traceparent'] === undefined) return undefined
+  const pairs = traceHeaderPairs(headers)
+  return pairs.length === 0 ? undefined : encodeSharedHeaders(pairs)
+}
+
+/** Returns the request's trace headers, or an empty list if there is no valid `traceparent`. */
+export function traceHeaderPairs({ traceparent, tracestate }: RequestHeaderMap): HeaderNameValuePair[] {
+  if (traceparent === undefined || readTraceparent(traceparent) === null) return []
   const state: HeaderNameValuePair[] = isValidTracestate(tracestate) ? [['tracestate', tracestate]] : []
-  return encodeSharedHeaders([['traceparent', traceparent], ...state])
+  return [['traceparent', traceparent], ...state]
 }
 
 export function isValidTracestate(tracestate: string | undefined): tracestate is string {

@@ -2,7 +2,7 @@
 // rejects invalid requests and runs the operation.
 
 import { limits } from '../../core/base/index.ts'
-import { Problem } from '../wire/index.ts'
+import { decodeByteOrderMark, Problem } from '../wire/index.ts'
 import {
   problemResponse,
   parseContentLength,
@@ -33,8 +33,9 @@ async function runOperation(
   if (query instanceof Problem) return bodies.refuse(request, declared, query)
   const share = bodyMemory.reserve()
   try {
-    const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
-    if (body instanceof Problem) return await bodies.refuse(request, declared, body)
+    const content = await bodies.readContent(request, headers, limits.CONTROL_REQUEST_BYTES_MAX, share)
+    if (content instanceof Problem) return await bodies.refuse(request, declared, content)
+    const body = decodeByteOrderMark(content)
     const error = validateBody(operation, headers, body)
     if (error !== null) return problemResponse(error)
     const response = await operation.run(control, { address, caller, query, headers, body, request, connection })

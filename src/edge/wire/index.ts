@@ -1,14 +1,27 @@
 export { COMMON_RESPONSE_HEADERS } from './response-headers.ts'
 export { readJsonBody } from './bodies/json-body.ts'
 export { LineBodyParser } from './bodies/line-body-parser.ts'
-export { NdjsonRecordParser, NdjsonValueParser, type JsonPointerPath } from './bodies/ndjson-body.ts'
+export { NdjsonRecordParser, NdjsonValueParser } from './bodies/ndjson-body.ts'
+export { mergeCloudEventAttributes, readCloudEventBody } from './bodies/cloud-event-body.ts'
+export { type JsonValueBodyOptions, readJsonValueBody } from './bodies/json-value-body.ts'
+export type { JsonPointerPath, KeyAndTagJsonPointers } from './bodies/json-value-reader.ts'
+export { decodeByteOrderMark, findEncoding } from './bodies/text-encoding.ts'
+export { type ChunkDecoder, decodeChunks, DecodingError } from './decoding/chunk-decoder.ts'
+export { compressChunks, CONTENT_CODINGS, createDecompressor } from './decoding/compression.ts'
+export { createCsvDecoder } from './decoding/csv.ts'
+export { CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX, type CsvDelimiterName } from './decoding/csv-layout.ts'
 export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-body.ts'
 export { type RecordParameterInput, RecordParameters } from './bodies/record-parameters.ts'
 export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'
 export { RecordSizeCheckSink } from './bodies/size-check.ts'
 export { scanMultiTopicBody, readMultiTopicRecords } from './bodies/topics-body.ts'
 export { decodeRecordHeaders } from './json/stored-headers.ts'
-export { CLOUD_EVENT_BATCH_MEDIA_TYPE, CLOUD_EVENT_MEDIA_TYPE } from './json/cloud-event-attributes.ts'
+export {
+  CLOUD_EVENT_BATCH_MEDIA_TYPE,
+  CLOUD_EVENT_MEDIA_TYPE,
+  CONTENT_TYPE_HEADER,
+  isJsonMediaType,
+} from './json/cloud-event-attributes.ts'
 export { type CursorPosition, readCursor, writeCursor } from './cursor.ts'
 export { parseDurationMs, invalidDurationProblem, invalidSizeProblem, parseSizeBytes } from './duration-size.ts'
 export { encodeKeyHeader } from './key-header.ts'

@@ -77,11 +77,12 @@ const badBodies: readonly BadBody[] = [
     code: 'record-too-large',
   },
   {
-    what: 'a CloudEvents body',
+    what: 'a CloudEvent without attributes',
     body: '{}',
     type: { 'content-type': 'application/cloudevents+json' },
     status: 422,
-    code: 'unsupported',
+    code: 'invalid',
+    pointer: '/specversion',
   },
   {
     what: 'binary batches sent to the records route',
@@ -98,9 +99,9 @@ const badBodies: readonly BadBody[] = [
     code: 'unsupported-media-type',
   },
   {
-    what: 'a compressed body',
+    what: 'an unsupported content coding',
     body: 'x',
-    type: { 'content-encoding': 'gzip' },
+    type: { 'content-encoding': 'compress' },
     status: 415,
     code: 'unsupported-media-type',
   },

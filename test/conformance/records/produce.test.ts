@@ -44,7 +44,7 @@ forEachTarget((target) => {
     expect(record).toMatchObject({ valueBase64: Buffer.from(bytes).toString('base64') })
     const value = await target().fetch(`/v1/topics/${topic}/partitions/0/records/0`)
     expect(new Uint8Array(await value.arrayBuffer())).toEqual(bytes)
-    expect(value.headers.get('content-type')).toBe('application/octet-stream')
+    expect(value.headers.get('content-type')).toBe('image/png')
   })
 
   test('a raw record takes its key, tags, headers and timestamp from the request', async () => {

@@ -196,7 +196,10 @@ describe('JSON body validation', () => {
     ['{"value" 1}', 'malformed : invalid JSON: unexpected character 1 at byte 9'],
     ['{"value":1,}', 'malformed : invalid JSON: unexpected character } at byte 11'],
     ['{"value":é}', 'malformed : invalid JSON: unexpected character at byte 9'],
-    ['\ufeff{"value":1}', 'malformed : invalid JSON: the text starts with a byte order mark, which is not allowed'],
+    [
+      '\ufeff\ufeff{"value":1}',
+      'malformed : invalid JSON: the text starts with a byte order mark, which is not allowed',
+    ],
     ['{"records":[]', 'malformed : invalid JSON: unexpected end of input'],
     ['{"records":[],', 'malformed : invalid JSON: unexpected end of input'],
     ['{"records":[]]', 'malformed : invalid JSON: unexpected character ] at byte 13'],

@@ -90,7 +90,7 @@ describe('NDJSON bodies of values', () => {
     ['{}{}', 'malformed 1/0 : each line must contain exactly one JSON value'],
     ['hello world', 'malformed 1/0 : invalid JSON: unexpected character h at byte 0'],
     ['1\n2\n[3', 'malformed 3/2 : invalid JSON: unexpected end of input'],
-    ['\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
+    ['\ufeff\ufeff1\n', 'malformed 1/0 : invalid JSON: the text starts with a byte order mark, which is not allowed'],
   ])('the NDJSON value parser rejects %j and reports the line number', (text, expected) => {
     expect(formatBodyError(parseValues(text).fault)).toBe(expected)
   })

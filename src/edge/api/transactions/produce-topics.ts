@@ -70,7 +70,7 @@ export async function produceToTopicsAtomically(path: DataPathDeps, call: HttpRe
   if (options instanceof Problem) return path.bodies.refuse(call.request, declared, options)
   const share = path.bodyMemory.reserve()
   try {
-    const body = await path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     call.caller.allowance?.take('produceBytes', body.length)
     return await runAtomicProduce(path.broker, call.caller, body, options)

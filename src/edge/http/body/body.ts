@@ -5,9 +5,11 @@
 // see a reset instead of the response. If draining takes too long, the response has `Connection: close`.
 
 import { limits } from '../../../core/base/index.ts'
-import { Problem } from '../../wire/index.ts'
+import { type ChunkDecoder, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
 import type { BodyMemoryReservation } from './body-memory-budget.ts'
+import { parseContentEncoding } from './content-encoding.ts'
+import { DecodedUpload, type Upload } from './decoded-upload.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 
 export interface UploadLimits {
@@ -101,7 +103,38 @@ export class RequestBodyReader {
         ? this.#buffered(request, declared)
         : this.#readAfterWait(request, declared, share!, entered)
     }
-    return request.body === null ? NO_BYTES : this.#readChunked(request.body, bytesMax, share)
+    return request.body === null ? NO_BYTES : this.#readChunked(this.openStream(request.body), bytesMax, share)
+  }
+
+  /**
+   * Like `readAll`, but decompresses the body according to its Content-Encoding header, and `bytesMax` limits the
+   * decompressed size. A body with an unsupported coding is returned as sent.
+   */
+  readContent(
+    request: Request,
+    headers: Readonly<Record<string, string | undefined>>,
+    bytesMax: number,
+    share: BodyMemoryReservation,
+  ): Promise<Uint8Array | Problem> | Uint8Array | Problem {
+    const decompressor = parseContentEncoding(headers['content-encoding'])
+    return decompressor === null || decompressor instanceof Problem
+      ? this.readAll(request, parseContentLength(headers['content-length']), bytesMax, share)
+      : this.readDecoded(request, [decompressor], bytesMax, share)
+  }
+
+  /** Reads the entire body through `decoders`. `bytesMax` limits the decoded size. */
+  readDecoded(
+    { body }: Request,
+    decoders: readonly ChunkDecoder[],
+    bytesMax: number,
+    share: BodyMemoryReservation,
+  ): Promise<Uint8Array | Problem> | Uint8Array {
+    return body === null ? NO_BYTES : this.#readChunked(this.openDecoded(body, decoders), bytesMax, share)
+  }
+
+  /** Opens a body for reading chunk by chunk through `decoders`. */
+  openDecoded(body: ReadableStream<Uint8Array>, decoders: readonly ChunkDecoder[]): DecodedUpload {
+    return new DecodedUpload(this.openStream(body), decoders, this.#limits.requestBytesMax)
   }
 
   async #readAfterWait(
@@ -124,13 +157,12 @@ export class RequestBodyReader {
   }
 
   async #readChunked(
-    body: ReadableStream<Uint8Array>,
+    upload: Upload,
     bytesMax: number,
     share: BodyMemoryReservation | null,
   ): Promise<Uint8Array | Problem> {
     const { bodyMs, bodyBytesPerS } = this.#limits
     const startMs = performance.now()
-    const upload = this.openStream(body)
     const chunks: Uint8Array[] = []
     let bytes = 0
     for (;;) {
@@ -196,7 +228,7 @@ interface ChunkReader {
   cancel(): Promise<void>
 }
 
-export class StreamedUpload {
+export class StreamedUpload implements Upload {
   readonly #reader: ChunkReader
   readonly #deadlines: DeadlineList
   readonly #open: OpenUploads

@@ -2,10 +2,21 @@
 // repeatedly.
 
 import { parse } from 'content-type'
-import { Problem } from '../../wire/index.ts'
+import {
+  CLOUD_EVENT_BATCH_MEDIA_TYPE,
+  CLOUD_EVENT_MEDIA_TYPE,
+  findEncoding,
+  isJsonMediaType,
+  Problem,
+} from '../../wire/index.ts'
 import { NDJSON_MEDIA_TYPES } from '../negotiation.ts'
 
-export type ProduceBodyKind = 'raw' | 'form' | 'json' | 'ndjson'
+/**
+ * The kind of a media type. `raw` covers the types that clients send by default, which say nothing about the content.
+ * `typed` covers all types without a kind of their own, such as `image/png`.
+ */
+export type ProduceBodyKind =
+  'raw' | 'typed' | 'form' | 'json' | 'json-suffix' | 'ndjson' | 'cloudevent' | 'cloudevent-batch'
 
 const CACHE_ENTRIES_MAX = 256
 /** Prefixes of unsupported multi-record media types, each with advice on the format to use instead. */
@@ -15,6 +26,10 @@ const ENVELOPES: readonly (readonly [type: string, sendInstead: string])[] = [
     'application/vnd.kafka.',
     'The Kafka REST Proxy format is not supported. Send {"records":[{"key":…,"value":…}]} with Content-Type: ' +
       'application/json.',
+  ],
+  [
+    'application/cloudevents',
+    `Only the JSON event format is supported. Use ${CLOUD_EVENT_MEDIA_TYPE} or ${CLOUD_EVENT_BATCH_MEDIA_TYPE}.`,
   ],
   [
     'multipart/',
@@ -46,12 +61,25 @@ export function mediaTypeOf(contentType: string): string {
   return parse(contentType, { parameters: false }).type.toLowerCase()
 }
 
+export function charsetOf(contentType: string | undefined): string | undefined {
+  return contentType === undefined ? undefined : parse(contentType).parameters['charset']
+}
+
+/** Returns true if `text` is a media type that is short enough to store with a record and safe to send as a header. */
+export function isStorableMediaType(text: string): boolean {
+  return text.length <= 255 && /^[\w!#$&^.+-]+\/[\w!#$&^.+-]+(?: *;[\x20-\x7e]*)?$/.test(text)
+}
+
 function bodyKind(contentType: string): ProduceBodyKind | Problem {
   const mediaType = mediaTypeOf(contentType)
   if (mediaType === 'application/json') return validateJsonCharset(contentType) ?? 'json'
   if (NDJSON_MEDIA_TYPES.includes(mediaType)) return validateJsonCharset(contentType) ?? 'ndjson'
   if (mediaType === 'application/x-www-form-urlencoded') return 'form'
-  return rejectUnsupportedEnvelope(mediaType) ?? 'raw'
+  if (mediaType === CLOUD_EVENT_MEDIA_TYPE) return validateJsonCharset(contentType) ?? 'cloudevent'
+  if (mediaType === CLOUD_EVENT_BATCH_MEDIA_TYPE) return validateJsonCharset(contentType) ?? 'cloudevent-batch'
+  const isPlainText = mediaType === 'text/plain' && validateJsonCharset(contentType) === null
+  if (isPlainText || mediaType === 'application/octet-stream') return 'raw'
+  return rejectUnsupportedEnvelope(mediaType) ?? (isJsonMediaType(mediaType) ? 'json-suffix' : 'typed')
 }
 
 /**
@@ -59,12 +87,6 @@ function bodyKind(contentType: string): ProduceBodyKind | Problem {
  * individually.
  */
 function rejectUnsupportedEnvelope(mediaType: string): Problem | null {
-  if (mediaType.startsWith('application/cloudevents'))
-    return new Problem(
-      'unsupported',
-      'CloudEvents media types are not supported. Send the event as a record value with Content-Type: ' +
-        'application/json.',
-    )
   const sendInstead = ENVELOPES.find(([type]) => mediaType.startsWith(type))?.[1]
   return sendInstead === undefined ? null : new Problem('unsupported-media-type', sendInstead)
 }
@@ -72,18 +94,9 @@ function rejectUnsupportedEnvelope(mediaType: string): Problem | null {
 /** Returns an error if the charset is not compatible with UTF-8, or null otherwise. */
 export function validateJsonCharset(contentType: string): Problem | null {
   const { charset } = parse(contentType).parameters
-  if (charset === undefined || /^(?:us-)?ascii$/i.test(charset) || isUtf8(charset)) return null
+  if (charset === undefined || /^(?:us-)?ascii$/i.test(charset) || findEncoding(charset) === 'utf-8') return null
   return new Problem(
     'unsupported-media-type',
     `The charset ${charset.slice(0, 32)} is not supported. JSON must be UTF-8.`,
   )
-}
-
-/** Whether `label` is one of the Encoding Standard's names for UTF-8. */
-function isUtf8(label: string): boolean {
-  try {
-    return new TextDecoder(label as Bun.Encoding).encoding === 'utf-8'
-  } catch {
-    return false
-  }
 }

@@ -374,8 +374,10 @@ export const dataOperations: readonly DataOperation[] = [
     headers: [],
     answers: {
       200: {
-        about: 'The value as it was produced. The media type is `application/json` if the value is JSON.',
-        content: { 'application/octet-stream': Binary, 'application/json': z.unknown() },
+        about:
+          'The value as it was produced, with the media type in the `content-type` header of the record. Without that ' +
+          'header, the media type is `application/json` for a JSON value and otherwise `application/octet-stream`.',
+        content: { 'application/octet-stream': Binary, 'application/json': z.unknown(), '*/*': Binary },
       },
       204: { about: 'The record is a tombstone and has no value.', content: {} },
     },

@@ -3,6 +3,8 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import {
+  CSV_DELIMITER_NAMES,
+  CSV_HEADER_LINE_MAX,
   CursorTextSchema,
   durationTextSchema,
   ResponseCursorSchema,
@@ -76,28 +78,26 @@ export const recordFieldParameters: readonly QueryParameter[] = [
   },
   {
     name: 'key',
-    about:
-      'Key of the record. Not allowed with an `application/json` body. In such a body, set the `key` field ' +
-      'of each record instead.',
+    about: 'Key of the record. Not allowed if the body contains record objects, which have their own `key` field.',
     shape: z.string(),
   },
   {
     name: 'tags',
     about:
-      'Comma-separated tags of the record. Not allowed with an `application/json` body. In such a body, set ' +
-      'the `tags` field of each record instead.',
+      'Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own ' +
+      '`tags` field.',
     shape: TagListTextSchema,
   },
   {
     name: 'tag',
     about:
       'A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed ' +
-      'with an `application/json` body.',
+      'if the body contains record objects.',
     shape: z.array(Tag).min(1).max(limits.BATCH_TAGS_MAX),
   },
   {
     name: 'timestamp',
-    about: 'Timestamp of the record in Unix milliseconds. Not allowed with `application/json`.',
+    about: 'Timestamp of the record in Unix milliseconds. Not allowed if the body contains record objects.',
     shape: TimestampSchema,
   },
   {
@@ -108,28 +108,43 @@ export const recordFieldParameters: readonly QueryParameter[] = [
     shape: z.boolean(),
   },
   {
-    name: 'split',
-    about: 'Set to `lines` to stream a raw body and store each line as a separate record.',
-    shape: z.enum(['lines']),
-  },
-  {
     name: 'format',
     about:
-      'Selects how each line of an `application/x-ndjson` body is interpreted: as a record value, or as a ' +
-      'complete record with key and headers.',
-    shape: z.enum(['value', 'record']).default('value'),
+      'How to read the body. `value`: JSON that becomes the record value. `record`: record objects with fields such ' +
+      'as `key` and `value`. `raw`: bytes that are stored exactly. `csv`: one JSON object per row, with the field ' +
+      'names from the header row. Defaults to `record` for `application/json`, to `value` for ' +
+      '`application/x-ndjson` and types that end in `+json`, and to `raw` for other types.',
+    shape: z.enum(['value', 'record', 'raw', 'csv']),
+  },
+  {
+    name: 'split',
+    about:
+      'Set to `lines` to stream the body and store each line as a record. Set to `array` to store each element of ' +
+      'a JSON array as a record value.',
+    shape: z.enum(['lines', 'array']),
+  },
+  {
+    name: 'splitPointer',
+    about: 'JSON Pointer to an array in a JSON body, such as /alerts. Each element is stored as a record value.',
+    shape: z.string(),
   },
   {
     name: 'keyPointer',
-    about:
-      'JSON Pointer that selects the record key from each value of an `application/x-ndjson` body, such as ' +
-      '/user/id.',
+    about: 'JSON Pointer that selects the record key from each value or CSV row, such as /user/id.',
     shape: z.string(),
   },
+  { name: 'tagPointer', about: 'JSON Pointer that selects a tag from each value or CSV row.', shape: z.string() },
   {
-    name: 'tagPointer',
-    about: 'JSON Pointer that selects a tag from each value of an `application/x-ndjson` body.',
-    shape: z.string(),
+    name: 'delimiter',
+    about: 'Field delimiter for `format=csv`. By default, the broker detects it from the first rows.',
+    shape: z.enum(CSV_DELIMITER_NAMES),
+  },
+  {
+    name: 'headerLine',
+    about:
+      'Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips ' +
+      'blank lines and titles that have only one field.',
+    shape: z.int().min(1).max(CSV_HEADER_LINE_MAX),
   },
 ]
 

@@ -4,12 +4,8 @@ export type { BodyValidationError } from '../problems/body-error.ts'
 export { readJsonBody } from './json-body.ts'
 export { parseJsonPointer } from '../json/json-pointer.ts'
 export type { LineBodyParser } from './line-body-parser.ts'
-export {
-  NdjsonRecordParser,
-  NdjsonValueParser,
-  type JsonPointerPath,
-  type KeyAndTagJsonPointers,
-} from './ndjson-body.ts'
+export { NdjsonRecordParser, NdjsonValueParser } from './ndjson-body.ts'
+export type { JsonPointerPath, KeyAndTagJsonPointers } from './json-value-reader.ts'
 export { readFormBody, readRawBody, RawLineParser } from './raw-body.ts'
 export { type RecordParameterInput, RecordParameters } from './record-parameters.ts'
 export type { RecordSink } from './record-sink.ts'

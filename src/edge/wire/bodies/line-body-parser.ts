@@ -1,12 +1,16 @@
 // Base class for parsing a line-oriented body as its chunks arrive. Memory use is bounded by the longest line. Lines
 // end with LF or CRLF, and the last line needs no terminator. Errors report the line number, including blank lines.
 //
+// If the body contains no LF, or none within the line limit, its lines end with CR. A byte order mark is removed, and
+// UTF-16 is converted to UTF-8.
+//
 // Lines are parsed in place, and only a line that spans chunks is copied. Subclasses interpret each line.
 
 import { limits } from '../../../core/base/index.ts'
 import { createInt32ViewForJsonScan } from '../../../core/record/index.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
+import { mayStartByteOrderMark, Utf8Transcoder } from './text-encoding.ts'
 
 const LINE_FEED = 0x0a
 const CARRIAGE_RETURN = 0x0d
@@ -21,6 +25,14 @@ export abstract class LineBodyParser {
   #partialLine: Uint8Array = NO_BYTES
   #partialLineBytes = 0
   #error: BodyValidationError | null = null
+  #transcoder: Utf8Transcoder | null = null
+  #hasStarted = false
+  #endsLinesWithCarriageReturn = false
+
+  /** Declares the encoding of the input. Call it before the first chunk. A byte order mark overrides it. */
+  setEncoding(encoding: string): void {
+    this.#transcoder = new Utf8Transcoder(encoding)
+  }
 
   /**
    * Parses a chunk. Returns the first error, after which all input is ignored, or null. The caller may reuse `chunk`
@@ -28,7 +40,27 @@ export abstract class LineBodyParser {
    */
   push(chunk: Uint8Array): BodyValidationError | null {
     if (this.#error !== null || chunk.length === 0) return this.#error
-    const bytes = asPlainUint8Array(chunk)
+    if (!this.#hasStarted && mayStartByteOrderMark(chunk[0])) this.#transcoder ??= new Utf8Transcoder(null)
+    this.#hasStarted = true
+    return this.#transcoder === null ? this.#pushUtf8(chunk) : this.#pushTranscoded(this.#transcoder, chunk, false)
+  }
+
+  #pushTranscoded(transcoder: Utf8Transcoder, chunk: Uint8Array, isLast: boolean): BodyValidationError | null {
+    const bytes = transcoder.convert(chunk, isLast)
+    if (bytes !== null) return this.#pushUtf8(bytes)
+    this.lineCount++
+    this.#refuse(createBodyError('malformed', '', `the text on or after this line is not valid ${transcoder.encoding}`))
+    return this.#error
+  }
+
+  #pushUtf8(chunk: Uint8Array): BodyValidationError | null {
+    if (this.lineCount === 0 && this.#partialLineBytes + chunk.length > limits.LINE_BYTES_MAX) {
+      const head = chunk.subarray(0, Math.max(0, limits.LINE_BYTES_MAX + 2 - this.#partialLineBytes))
+      const isTooLong = this.#partialLineBytes + head.length > limits.LINE_BYTES_MAX + 1 && !head.includes(LINE_FEED)
+      if (isTooLong && !this.#endsLinesWithCarriageReturn && this.#useCarriageReturns() !== null) return this.#error
+    }
+    const plain = asPlainUint8Array(chunk)
+    const bytes = this.#endsLinesWithCarriageReturn ? plain.map(carriageReturnToLineFeed) : plain
     let at = 0
     if (this.#partialLineBytes > 0) {
       const lineFeed = bytes.indexOf(LINE_FEED)
@@ -42,7 +74,25 @@ export abstract class LineBodyParser {
 
   /** Ends the input and parses the last line, which may lack a terminator. */
   end(): BodyValidationError | null {
-    return this.#partialLineBytes > 0 ? this.push(Uint8Array.of(LINE_FEED)) : this.#error
+    if (this.#error === null && this.#transcoder !== null) this.#pushTranscoded(this.#transcoder, NO_BYTES, true)
+    if (this.#error === null && this.lineCount === 0) {
+      const body = this.#partialLine.subarray(0, this.#partialLineBytes)
+      if (body.includes(CARRIAGE_RETURN) && !this.isOneLine(body)) this.#useCarriageReturns()
+    }
+    return this.#error === null && this.#partialLineBytes > 0 ? this.#pushUtf8(Uint8Array.of(LINE_FEED)) : this.#error
+  }
+
+  /** Returns true if `bytes`, an entire body that contains CR but no LF, is valid as a single line. */
+  protected isOneLine(_bytes: Uint8Array): boolean {
+    return false
+  }
+
+  /** Makes CR the line terminator and parses the buffered input again. */
+  #useCarriageReturns(): BodyValidationError | null {
+    const buffered = this.#partialLine.subarray(0, this.#partialLineBytes)
+    this.#partialLineBytes = 0
+    this.#endsLinesWithCarriageReturn = true
+    return this.#pushUtf8(buffered)
   }
 
   /** Sets the buffer from which lines are read until the next call. `words` is a 32-bit view of the same bytes. */
@@ -114,6 +164,10 @@ export abstract class LineBodyParser {
   #refuse(error: BodyValidationError): void {
     this.#error = { ...error, line: this.lineCount, record: this.recordCount }
   }
+}
+
+function carriageReturnToLineFeed(byte: number): number {
+  return byte === CARRIAGE_RETURN ? LINE_FEED : byte
 }
 
 function tooLong(): BodyValidationError {

@@ -17,6 +17,7 @@ import { createBodyError, type BodyValidationError } from '../problems/body-erro
 import { LineBodyParser } from './line-body-parser.ts'
 import type { RecordParameters } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
+import { decodeByteOrderMark } from './text-encoding.ts'
 
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
@@ -49,13 +50,13 @@ export function readFormBody(
   sink: RecordSink,
   codec: Codec,
 ): BodyValidationError | { as: 'raw' | 'json' } {
-  const bytes = asPlainUint8Array(body)
+  const bytes = decodeByteOrderMark(asPlainUint8Array(body))
   const at = skipJsonSpace(bytes, 0, bytes.length)
   const first = at < bytes.length ? bytes[at] : 0
   const isJsonLike = (first === OPEN_OBJECT || first === OPEN_ARRAY) && !parameters.isTombstone
   const words = createInt32ViewForJsonScan(bytes)
   if (!isJsonLike || !codec.isUtf8(bytes) || !isJson(bytes, at, bytes.length, words)) {
-    return readRawBody(bytes, parameters, sink) ?? { as: 'raw' }
+    return readRawBody(body, parameters, sink) ?? { as: 'raw' }
   }
   const search = new JsonPointerResolver([['records']])
   const after = search.search(bytes, at, bytes.length, words)

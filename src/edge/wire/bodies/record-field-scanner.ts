@@ -8,6 +8,7 @@ import {
   skipJsonValue,
   skipUnescapedJsonText,
 } from '../../../core/record/index.ts'
+import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan } from '../json/json-text.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import {
@@ -15,6 +16,7 @@ import {
   RECORD_FIELD_NAMES,
   findRecordField,
   type RecordFieldNumber,
+  SET_BY_BROKER,
   unknownFieldError,
 } from './record-fields.ts'
 
@@ -31,6 +33,9 @@ const NAME_BYTES = new Int32Array(RECORD_FIELD_NAMES.length)
 for (const [field, name] of RECORD_FIELD_NAMES.entries()) {
   NAME_BYTES[field] = new TextEncoder().encodeInto(`"${name}"`, NAMES.subarray(field * NAME_SLOT_BYTES)).written
 }
+/** The field number under which the scanner skips the broker-assigned fields of a fetched record. */
+const IGNORED_FIELD = RECORD_FIELD_NAMES.length
+const FETCHED_RECORD_POINTERS = [['partition'], ['offset'], ['appendedAt']]
 
 export class RecordFieldScanner {
   /** Bit mask of the fields that were found. */
@@ -44,7 +49,10 @@ export class RecordFieldScanner {
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #origin = 0
-  readonly #spans = new Int32Array(RECORD_FIELD_NAMES.length * 2)
+  readonly #spans = new Int32Array((IGNORED_FIELD + 1) * 2)
+  /** The position of the record that is being scanned. */
+  #start = 0
+  #fetchedFields: JsonPointerResolver | null = null
 
   /** Sets the input. `words` is a 32-bit view of `bytes`. Error positions are relative to `origin`. */
   setInput(bytes: Uint8Array, words: Int32Array, origin: number): void {
@@ -72,6 +80,7 @@ export class RecordFieldScanner {
 
   /** Scans the record that begins at `start`. Returns the position after it, or -1 after setting `error`. */
   find(start: number, end: number): number {
+    this.#start = start
     this.plain = 0
     this.seen = 0
     if (start >= end || this.#bytes[start] !== OPEN_OBJECT) return this.#rejectNonObject(start, end)
@@ -160,7 +169,7 @@ export class RecordFieldScanner {
         const name = at
         at = skipJsonName(bytes, at, end, this.#words)
         if (at < 0) return this.#refuseJson(end, -1 - at)
-        field = this.#fieldOf(name, at)
+        field = this.#fieldOf(name, at, end, seen)
         if (field < 0) return -1
       }
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
@@ -196,12 +205,22 @@ export class RecordFieldScanner {
   /**
    * Slow path for a field name that has escapes, is followed by a space, is near the end of the input, or is unknown.
    */
-  #fieldOf(start: number, afterColon: number): number {
+  #fieldOf(start: number, afterColon: number, inputEnd: number, seen: number): number {
     const end = skipJsonString(this.#bytes, start, afterColon, this.#words)
     const name = parseJsonStringSpan(this.#bytes, start, end)
     const field = findRecordField(name, this.namesTopic)
-    if (field < 0) this.error = unknownFieldError(name)
-    return field
+    if (field >= 0) return field
+    if (SET_BY_BROKER.has(name) && ((seen & (1 << IGNORED_FIELD)) !== 0 || this.#isFetchedRecord(inputEnd)))
+      return IGNORED_FIELD
+    this.error = unknownFieldError(name)
+    return -1
+  }
+
+  /** Returns true if the record has all the fields that the broker adds to a fetched record. */
+  #isFetchedRecord(end: number): boolean {
+    const fields = (this.#fetchedFields ??= new JsonPointerResolver(FETCHED_RECORD_POINTERS))
+    fields.search(this.#bytes, this.#start, end, this.#words)
+    return FETCHED_RECORD_POINTERS.every((_, i) => fields.startOf(i) >= 0)
   }
 
   #refuseJson(end: number, position: number): -1 {

@@ -28,10 +28,10 @@ export type RecordFieldNumber = (typeof RecordField)[keyof typeof RecordField]
 export const RECORD_FIELD_NAMES = Object.keys(RecordField) as readonly (keyof typeof RecordField)[]
 
 /**
- * Fields that only fetched records have. Users often resend a fetched record unchanged, so these get a specific error
- * message.
+ * Fields that only fetched records have. They are ignored in a complete fetched record. In any other record they are
+ * rejected, because the sender may expect them to have an effect.
  */
-const SET_BY_BROKER = new Set(['topic', 'partition', 'offset', 'appendedAt'])
+export const SET_BY_BROKER = new Set(['topic', 'partition', 'offset', 'appendedAt'])
 
 const COMMON_FIELD_NAMES = RECORD_FIELD_NAMES.slice(0, RecordField.topic)
 

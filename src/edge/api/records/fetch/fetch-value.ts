@@ -13,8 +13,16 @@ import {
   RecordReader,
   type RecordFieldSpans,
 } from '../../../../core/record/index.ts'
-import { COMMON_RESPONSE_HEADERS, encodeKeyHeader, Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
+  COMMON_RESPONSE_HEADERS,
+  CONTENT_TYPE_HEADER,
+  decodeRecordHeaders,
+  encodeKeyHeader,
+  Problem,
+  refusalToProblem,
+} from '../../../wire/index.ts'
+import {
+  isStorableMediaType,
   problemResponse,
   type HttpRequestContext,
   type DataPathDeps,
@@ -23,6 +31,9 @@ import {
   type RouteParams,
 } from '../../../http/index.ts'
 import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
+
+/** Prevents a stored HTML or SVG document from running scripts or loading resources in the broker's origin. */
+const SANDBOX_POLICY = "sandbox; default-src 'none'; frame-ancestors 'none'"
 
 export async function fetchRecordValue(
   path: DataPathDeps,
@@ -110,6 +121,9 @@ function recordValueResponse(record: RecordFieldSpans, appendedAt: number, share
   }
   const isJson = (record.attributes & RecordAttribute.json) !== 0
   const value = record.value.subarray(record.valueStart, record.valueEnd)
+  const stored = decodeRecordHeaders(record).find(([name]) => name === CONTENT_TYPE_HEADER)?.[1]
+  if (stored !== undefined && isStorableMediaType(stored))
+    return share.send(value, stored, { ...headers, 'content-security-policy': SANDBOX_POLICY })
   return share.send(value, isJson ? 'application/json' : 'application/octet-stream', headers)
 }
 

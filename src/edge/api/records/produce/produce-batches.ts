@@ -12,6 +12,7 @@ import {
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   problemResponse,
+  parseContentEncoding,
   parseContentLength,
   mediaTypeOf,
   type HttpRequestContext,
@@ -34,7 +35,7 @@ export async function produceBatches(
   if (request instanceof Problem) return path.bodies.refuse(call.request, declared, request)
   const share = path.bodyMemory.reserve()
   try {
-    const body = await path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     call.caller.allowance?.take('produceBytes', body.length)
     return await appendBatches(path, address, request, body)
@@ -63,12 +64,8 @@ function parseBatchRequest(address: RouteParams, call: HttpRequestContext): Prod
   if (contentType === undefined || mediaTypeOf(contentType) !== BATCH_TYPE) {
     return new Problem('unsupported-media-type', `This operation requires Content-Type: ${BATCH_TYPE}`)
   }
-  if (headers['content-encoding'] !== undefined && headers['content-encoding'] !== 'identity') {
-    return new Problem(
-      'unsupported-media-type',
-      'Content-Encoding is not supported. Compress the records inside the batch instead.',
-    )
-  }
+  const decompressor = parseContentEncoding(headers['content-encoding'])
+  if (decompressor instanceof Problem) return decompressor
   if (headers['idempotency-key'] !== undefined) {
     return new Problem(
       'malformed',

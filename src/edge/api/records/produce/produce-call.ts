@@ -1,19 +1,19 @@
 // Parses a produce request from its path, query and headers. This runs first, so that an invalid request is rejected
 // without parsing its body.
 
-import { Buffer, isUtf8 } from 'node:buffer'
 import { isValidResourceName, limits } from '../../../../core/base/index.ts'
 import type { ProduceRequest } from '../../../../core/produce/index.ts'
 import type { TransactionHandle } from '../../../../core/contracts/index.ts'
 import type { Codec } from '../../../../core/ports/index.ts'
-import { validateRecordTimestamp } from '../../../../core/record/index.ts'
+import { encodeSharedHeaders, validateRecordTimestamp } from '../../../../core/record/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   type RecordParameterInput,
   parseOwnedTransactionId,
   type RecordDelayFields,
   type JsonPointerPath,
-  parseJsonPointer,
+  type ChunkDecoder,
+  CONTENT_TYPE_HEADER,
   Problem,
   bodyErrorToProblem,
   parseTimeParam,
@@ -28,16 +28,29 @@ import {
   FORWARDED_HEADER_VALUE_TOPIC_CREATED,
   QueryParams,
   type RouteParams,
+  isStorableMediaType,
+  parseContentEncoding,
+  traceHeaderPairs,
   traceHeaders,
 } from '../../../http/index.ts'
-
-export type LineFormat = 'none' | 'text' | 'values' | 'records'
+import { addBinaryCloudEventAttributes, isBinaryCloudEvent } from './binary-cloud-event.ts'
+import {
+  type BodyFormat,
+  DEFAULT_BODY_FORMATS,
+  parseBodyFormat,
+  parsePointerParam,
+  PRODUCE_PARAMETERS,
+} from './body-format.ts'
+import { decodeHeaderValue } from './header-value.ts'
 
 export interface ParsedProduceRequest {
   readonly request: ProduceRequest
-  readonly kind: ProduceBodyKind
-  /** How the body is split into lines, or `none` if it is parsed as one unit. */
-  readonly lines: LineFormat
+  readonly format: BodyFormat
+  /** The decoders that the body passes through before it is parsed, or null if there are none. */
+  readonly decoders: readonly ChunkDecoder[] | null
+  /** The record fields that the query and the HTTP headers set, or null if they set none. */
+  readonly given: RecordParameterInput | null
+  /** The validated form of `given`. */
   readonly parameters: RecordParameters
   readonly keyPointer: JsonPointerPath | null
   readonly tagPointer: JsonPointerPath | null
@@ -45,50 +58,53 @@ export interface ParsedProduceRequest {
   readonly delay: RecordDelayFields | null
 }
 
-/** Query parameters accepted for every body format. `PARAMETERS_BY_BODY_KIND` adds the format-specific ones. */
-const COMMON_PARAMETERS = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId']
-const PARAMETERS_BY_BODY_KIND: Readonly<Record<ProduceBodyKind, readonly string[]>> = {
-  json: COMMON_PARAMETERS,
-  raw: [...COMMON_PARAMETERS, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
-  form: [...COMMON_PARAMETERS, 'key', 'tag', 'tags', 'tombstone', 'timestamp', 'split'],
-  ndjson: [...COMMON_PARAMETERS, 'format', 'keyPointer', 'tagPointer', 'key', 'tag', 'tags', 'timestamp'],
-}
-const ALL_PARAMETERS = [...new Set(Object.values(PARAMETERS_BY_BODY_KIND).flat())]
-const PER_RECORD_PARAMETERS = ['key', 'tag', 'tags', 'timestamp', 'keyPointer', 'tagPointer']
 const RECORD_HEADER_PREFIX = 'naru-header-'
 const UINT32_MAX = 0xffff_ffff
 
 const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
 
+/** `declaredKind` is the kind of the Content-Type, or the error for a type that only an explicit format can read. */
 export function parseProduceRequest(
   address: RouteParams,
-  kind: ProduceBodyKind,
+  declaredKind: ProduceBodyKind | Problem,
   call: HttpRequestContext,
   codec: Codec,
 ): ParsedProduceRequest | Problem {
   const { queryText, headers } = call
-  const query = queryText === '' ? QueryParams.none : QueryParams.parse(queryText, ALL_PARAMETERS)
+  const decompressor = parseContentEncoding(headers['content-encoding'])
+  if (decompressor instanceof Problem) return decompressor
+  const query = queryText === '' ? QueryParams.none : QueryParams.parse(queryText, PRODUCE_PARAMETERS)
   if (query instanceof Problem) return query
-  const misplaced = queryText === '' ? null : findMisplacedParameter(query, kind)
-  if (misplaced !== null) return misplaced
-  const lines = parseLineFormat(query, kind)
-  if (lines instanceof Problem) return lines
-  const given = parseRecordParameters(query, headers)
-  if (given instanceof Problem) return given
-  if (given !== null && (kind === 'json' || lines === 'records')) {
+  if (typeof declaredKind !== 'string' && query.get('format') !== 'raw') return declaredKind
+  let mediaKind = typeof declaredKind === 'string' ? declaredKind : 'typed'
+  const isEvent = isBinaryCloudEvent(headers, mediaKind, query)
+  // The JSON body of an event is its data. Some SDKs send a string without quotes, so invalid JSON is stored as bytes.
+  if (isEvent && mediaKind === 'json') mediaKind = 'json-suffix'
+  const format =
+    queryText === '' ? DEFAULT_BODY_FORMATS[mediaKind] : parseBodyFormat(query, mediaKind, headers['content-type'])
+  if (format instanceof Problem) return format
+  const { kind, lines, splitPointer } = format
+  const own = parseRecordParameters(query, headers)
+  if (own instanceof Problem) return own
+  if (own !== null && (kind === 'json' || lines === 'records')) {
     return new Problem(
       'malformed',
       'With this body format, each record has its own key, tags, timestamp and headers. Set them in the body, ' +
         'not in query parameters or HTTP headers',
     )
   }
+  const given = isEvent ? addBinaryCloudEventAttributes(own, headers, format) : own
+  if (given instanceof Problem) return given
   const parameters = given === null ? NO_PARAMETERS : RecordParameters.of(given)
   if (!(parameters instanceof RecordParameters)) return bodyErrorToProblem(parameters)
   const keyPointer = parsePointerParam(query, 'keyPointer')
   if (keyPointer instanceof Problem) return keyPointer
   const tagPointer = parsePointerParam(query, 'tagPointer')
   if (tagPointer instanceof Problem) return tagPointer
-  const request = parseProduceOptions(address, query, call)
+  const keepsMediaType =
+    (kind === 'raw' || kind === 'json-or-raw') && mediaKind !== 'raw' && mediaKind !== 'form' && lines === 'none'
+  const shared = keepsMediaType && !parameters.isTombstone ? encodeMediaTypeHeaders(headers, given) : undefined
+  const request = parseProduceOptions(address, query, call, shared)
   if (request instanceof Problem) return request
   const key = headers['idempotency-key']
   if (key !== undefined) {
@@ -98,26 +114,46 @@ export function parseProduceRequest(
       key,
       codec,
       JSON.stringify([
-        kind,
+        // Earlier versions stored these bodies as `raw`, and a retry must match across an upgrade.
+        kind === 'json-or-raw' ? 'raw' : kind,
         lines,
         given,
         keyPointer,
         tagPointer,
         ...(request.ttlMs === undefined ? [] : [request.ttlMs]),
+        ...(splitPointer === null ? [] : [splitPointer.text]),
       ]),
     )
     if (refused !== null) return refused
   }
   const delay = parseDelayParams(query)
   if (delay instanceof Problem) return delay
-  return { request, kind, lines, parameters, keyPointer, tagPointer, delay }
+  const decoders =
+    decompressor === null && format.csv === null ? null : [decompressor, format.csv].filter((one) => one !== null)
+  return { request, format, decoders, given, parameters, keyPointer, tagPointer, delay }
 }
 
-/** Parses the options that `/batches` and `/records` share, such as acks, the expected offset and the producer. */
+/**
+ * Encodes the request's Content-Type and trace context as shared record headers, which do not count towards the record
+ * size limit. Returns undefined if the record has its own `content-type` header.
+ */
+function encodeMediaTypeHeaders(headers: RequestHeaderMap, given: RecordParameterInput | null): Uint8Array | undefined {
+  const contentType = headers['content-type'] ?? ''
+  const own = new Map(given?.headers)
+  if (own.has(CONTENT_TYPE_HEADER) || !isStorableMediaType(contentType)) return undefined
+  const trace = own.has('traceparent') ? [] : traceHeaderPairs(headers)
+  return encodeSharedHeaders([[CONTENT_TYPE_HEADER, contentType], ...trace])
+}
+
+/**
+ * Parses the options that `/batches` and `/records` share, such as acks, the expected offset and the producer.
+ * `sharedHeaders` are added to every record, and default to the request's trace context.
+ */
 export function parseProduceOptions(
   address: RouteParams,
   query: QueryParams,
   { headers, caller }: HttpRequestContext,
+  sharedHeaders?: Uint8Array,
 ): ProduceRequest | Problem {
   const acks = query.oneOf('acks', ['all', '1', '0'], 'all')
   if (acks instanceof Problem) return acks
@@ -141,7 +177,7 @@ export function parseProduceOptions(
     expectOffset,
     producer,
     idempotency: null,
-    headers: traceHeaders(headers),
+    headers: sharedHeaders ?? traceHeaders(headers),
     transaction,
     ttlMs: ttlMs === 0 ? undefined : ttlMs,
     mayCreate: () => caller.mayOnTopic('create', address.topic),
@@ -182,60 +218,6 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
   return deliverAt instanceof Problem ? deliverAt : { delayMs, deliverAt, scheduleId }
 }
 
-function findMisplacedParameter(query: QueryParams, kind: ProduceBodyKind): Problem | null {
-  for (const name of query.names) {
-    if (!PARAMETERS_BY_BODY_KIND[kind].includes(name)) {
-      const kinds = Object.keys(PARAMETERS_BY_BODY_KIND).filter((other) =>
-        PARAMETERS_BY_BODY_KIND[other as ProduceBodyKind].includes(name),
-      )
-      return new Problem(
-        'malformed',
-        `${name} cannot be used with this Content-Type. It applies to these body formats: ${kinds.join(', ')}.`,
-        {
-          parameter: name,
-        },
-      )
-    }
-  }
-  return null
-}
-
-function parseLineFormat(query: QueryParams, kind: ProduceBodyKind): LineFormat | Problem {
-  if (kind === 'json') return 'none'
-  if (kind !== 'ndjson') {
-    const split = query.oneOf('split', ['lines'], 'lines')
-    if (split instanceof Problem) return split
-    if (query.get('split') === undefined) return 'none'
-    if (query.get('tombstone') !== undefined)
-      return new Problem('malformed', 'The "split" and "tombstone" parameters cannot be used together')
-    return 'text'
-  }
-  const format = query.oneOf('format', ['value', 'record'], 'value')
-  if (format instanceof Problem) return format
-  if (format === 'value') {
-    for (const [pointer, plain] of [
-      ['keyPointer', 'key'],
-      ['tagPointer', 'tag'],
-      ['tagPointer', 'tags'],
-    ] as const) {
-      if (query.get(pointer) !== undefined && query.get(plain) !== undefined) {
-        return new Problem('malformed', `The "${plain}" and "${pointer}" parameters cannot be used together`)
-      }
-    }
-    return 'values'
-  }
-  for (const name of PER_RECORD_PARAMETERS) {
-    if (query.get(name) !== undefined) {
-      return new Problem(
-        'malformed',
-        `The "${name}" parameter cannot be used with format=record. Set the value on each record in the body ` +
-          'instead.',
-      )
-    }
-  }
-  return 'records'
-}
-
 /**
  * Parses the key, tags, timestamp, tombstone flag and headers that apply to every record in the request. Returns null
  * if none are set, which is the common case.
@@ -269,24 +251,6 @@ function parseRecordParameters(query: QueryParams, headers: RequestHeaderMap): R
   }
   isGiven ||= given.key !== undefined || given.tags !== undefined || isTombstone || timestamp !== undefined
   return isGiven ? given : null
-}
-
-/**
- * Decodes an HTTP header value. Bun exposes the bytes as Latin-1, but clients such as curl send UTF-8. A value that is
- * valid UTF-8 is decoded as UTF-8, and any other value stays Latin-1.
- */
-function decodeHeaderValue(value: string): string {
-  if (!/[\x80-\xff]/.test(value)) return value
-  const bytes = Buffer.from(value, 'latin1')
-  return isUtf8(bytes) ? bytes.toString('utf8') : value
-}
-
-function parsePointerParam(query: QueryParams, name: 'keyPointer' | 'tagPointer'): JsonPointerPath | null | Problem {
-  const text = query.get(name)
-  if (text === undefined) return null
-  const steps = parseJsonPointer(text)
-  if (steps !== null) return { text, steps }
-  return new Problem('malformed', `${name} must be a JSON Pointer, such as /user/id`, { parameter: name })
 }
 
 function parseExpectedOffset(ifMatch: string | undefined, partition: number | null): number | null | Problem {

@@ -16,8 +16,15 @@ export function createLineBodyParser(
   produceCall: ParsedProduceRequest,
   sink: RecordSink,
 ): LineBodyParser {
+  const parser = selectParser(path, produceCall, sink)
+  const { encoding } = produceCall.format
+  if (encoding !== null) parser.setEncoding(encoding)
+  return parser
+}
+
+function selectParser(path: DataPathDeps, produceCall: ParsedProduceRequest, sink: RecordSink): LineBodyParser {
   const { codec } = path.broker
-  switch (produceCall.lines) {
+  switch (produceCall.format.lines) {
     case 'records':
       return new NdjsonRecordParser(sink, codec)
     case 'values':
@@ -30,8 +37,8 @@ export function createLineBodyParser(
   }
 }
 
-export function reportedBodyFormat(produceCall: ParsedProduceRequest): ProduceBodyFormat {
-  return produceCall.lines === 'text' ? 'raw' : produceCall.lines === 'values' ? 'json' : 'records'
+export function reportedBodyFormat({ format: { lines } }: ParsedProduceRequest): ProduceBodyFormat {
+  return lines === 'text' ? 'raw' : lines === 'values' ? 'json' : 'records'
 }
 
 /**

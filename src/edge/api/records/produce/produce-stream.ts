@@ -17,7 +17,7 @@ import {
   bodyResponse,
   problemResponse,
   type BodyMemoryReservation,
-  type StreamedUpload,
+  type Upload,
   RecordLineMap,
   type HttpRequestContext,
   type DataPathDeps,
@@ -37,14 +37,16 @@ interface UploadResult {
   problem: Problem | null
 }
 
+/** `body` is null if the request has none. */
 export async function streamProduce(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
   declared: number,
+  body: Upload | null,
 ): Promise<Response> {
   disableIdleTimeout(call)
-  const upload = await openUpload(path, produceCall, call, declared)
+  const upload = await openUpload(path, produceCall, call, declared, body)
   if (!(upload instanceof Response) && prefersNdjson(call.headers))
     return respondPerBatch(path, produceCall, call, upload)
   const response = upload instanceof Response ? upload : await respondAfterUpload(path, produceCall, upload)
@@ -53,7 +55,7 @@ export async function streamProduce(
 }
 
 interface OpenUpload {
-  readonly body: StreamedUpload | null
+  readonly body: Upload | null
   readonly idleMs: number
   readonly session: ProduceSession
   readonly stream: ProduceStream
@@ -64,12 +66,11 @@ async function openUpload(
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
   declared: number,
+  body: Upload | null,
 ): Promise<OpenUpload | Response> {
-  const { request } = call
   // A body with a declared length should arrive promptly. A body without one may be a log stream that is idle for long
   // periods.
   const idleMs = declared >= 0 ? path.bodies.bodyMs : path.bodies.uploadIdleMs
-  const body = request.body === null ? null : path.bodies.openStream(request.body)
   const first = body === null ? null : await readFirstChunk(path, produceCall, body, idleMs)
   if (first instanceof Problem) return drainAndReject(body, first)
   const session = await path.broker.openProduce(produceCall.request)
@@ -110,7 +111,7 @@ function respondPerBatch(
 async function readFirstChunk(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
-  body: StreamedUpload,
+  body: Upload,
   idleMs: number,
 ): Promise<Uint8Array | null | Problem> {
   if (!('kind' in path.broker.routeOf(produceCall.request.topic))) return null
@@ -121,7 +122,7 @@ async function readFirstChunk(
   return error !== null && error.record === 0 ? bodyErrorToProblem(error) : piece
 }
 
-async function drainAndReject(body: StreamedUpload | null, problem: Problem): Promise<Response> {
+async function drainAndReject(body: Upload | null, problem: Problem): Promise<Response> {
   await body?.drain()
   return problemResponse(problem)
 }
@@ -178,7 +179,7 @@ class ProduceStream {
     this.#session.add(record, source, start, end)
   }
 
-  async run(body: StreamedUpload | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
+  async run(body: Upload | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
     this.#session.onBatch = (batch) => this.#onBatchStored(batch, lines)
     const share = this.#path.bodyMemory.reserve()
     const unwatch = this.#watchPermissions(() => {
@@ -199,7 +200,7 @@ class ProduceStream {
   }
 
   async #read(
-    body: StreamedUpload,
+    body: Upload,
     idleMs: number,
     lines: LineResponseStream | null,
     share: BodyMemoryReservation,

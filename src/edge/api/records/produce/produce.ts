@@ -5,11 +5,15 @@ import { limits } from '../../../../core/base/index.ts'
 import { ProduceSession } from '../../../../core/produce/index.ts'
 import {
   type BodyValidationError,
+  type JsonValueBodyOptions,
+  type ChunkDecoder,
   Problem,
   refusalToProblem,
   bodyErrorToProblem,
   readFormBody,
+  readCloudEventBody,
   readJsonBody,
+  readJsonValueBody,
   readRawBody,
   type RecordSink,
   RecordSizeCheckSink,
@@ -19,7 +23,10 @@ import {
   parseContentLength,
   type HttpRequestContext,
   type DataPathDeps,
+  type BodyMemoryReservation,
+  type RequestHeaderMap,
   type RouteParams,
+  type Upload,
 } from '../../../http/index.ts'
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
@@ -40,16 +47,14 @@ export async function produceRecords(
 ): Promise<Response> {
   const { headers } = call
   const declared = parseContentLength(headers['content-length'])
-  const produceCall = parseCall(path, address, call)
+  const produceCall = parseProduceRequest(address, path.kinds.of(headers['content-type']), call, path.broker.codec)
   if (produceCall instanceof Problem) return path.bodies.refuse(call.request, declared, produceCall)
-  const { request } = produceCall
-  if (produceCall.lines !== 'none' && produceCall.delay === null) {
-    const canBuffer = declared >= 0 && declared <= BUFFERED_LINES_BYTES_MAX
-    if (!canBuffer || prefersNdjson(headers)) {
-      if (request.producer !== null) return path.bodies.refuse(call.request, declared, streamedProducerHeadersProblem())
-      request.streaming = true
-      return streamProduce(path, produceCall, call, declared)
-    }
+  const { request, decoders } = produceCall
+  const isStreamable = produceCall.format.lines !== 'none' && produceCall.delay === null
+  if (isStreamable && (declared < 0 || declared > BUFFERED_LINES_BYTES_MAX || prefersNdjson(headers))) {
+    if (request.producer !== null) return path.bodies.refuse(call.request, declared, streamedProducerHeadersProblem())
+    request.streaming = true
+    return streamProduce(path, produceCall, call, declared, openUpload(path, call, decoders))
   }
   const route = path.broker.routeOf(request.topic)
   const topicExists = !('kind' in route)
@@ -57,13 +62,18 @@ export async function produceRecords(
     return path.bodies.refuse(call.request, declared, refusalToProblem(route))
   const share = path.bodyMemory.reserve()
   try {
-    const body = await path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
+    const body = await (decoders === null
+      ? path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
+      : isStreamable
+        ? bufferOrStreamLines(path, produceCall, call, decoders, share)
+        : path.bodies.readDecoded(call.request, decoders, path.bodies.requestBytesMax, share))
+    if (body instanceof Response) return body
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     call.caller.allowance?.take('produceBytes', body.length)
     const readInto = (sink: RecordSink): ProduceBodyFormat | BodyValidationError =>
       readBody(path, produceCall, body, sink)
     if (produceCall.delay !== null) return await produceDelayed(path, produceCall, body, readInto)
-    const opened = openProduceSession(path, produceCall, body, headers['content-type'], topicExists)
+    const opened = openProduceSession(path, produceCall, body, headers, topicExists)
     const session = opened instanceof Promise ? await opened : opened
     if (session === 'later') return await produceDelayed(path, produceCall, body, readInto)
     if (session instanceof Response) return session
@@ -82,6 +92,39 @@ export async function produceRecords(
   }
 }
 
+function openUpload(
+  { bodies }: DataPathDeps,
+  { request: { body } }: HttpRequestContext,
+  decoders: readonly ChunkDecoder[] | null,
+): Upload | null {
+  if (body === null) return null
+  return decoders === null ? bodies.openStream(body) : bodies.openDecoded(body, decoders)
+}
+
+/**
+ * Returns a line-based body if it is still small enough to buffer after decoding. Otherwise streams the body and
+ * returns the response.
+ */
+async function bufferOrStreamLines(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  call: HttpRequestContext,
+  decoders: readonly ChunkDecoder[],
+  share: BodyMemoryReservation,
+): Promise<Uint8Array | Problem | Response> {
+  if (call.request.body === null) return new Uint8Array(0)
+  const upload = path.bodies.openDecoded(call.request.body, decoders)
+  const body = await upload.readIfSmall(BUFFERED_LINES_BYTES_MAX, path.bodies.bodyMs, share)
+  if (body !== null) return body
+  share.end()
+  if (produceCall.request.producer !== null) {
+    await upload.drain()
+    return streamedProducerHeadersProblem()
+  }
+  produceCall.request.streaming = true
+  return streamProduce(path, produceCall, call, parseContentLength(call.headers['content-length']), upload)
+}
+
 /**
  * Opens a produce session for the body, or returns the error. Returns `later` if the topic does not exist and the
  * records request delayed delivery. In the common case, the result is synchronous.
@@ -90,12 +133,12 @@ function openProduceSession(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
   body: Uint8Array,
-  contentType: string | undefined,
+  headers: RequestHeaderMap,
   topicExists: boolean,
 ): Response | 'later' | ReturnType<DataPathDeps['broker']['openProduce']> {
   const { request } = produceCall
-  if (body.length === 0 && isBodyRequired(produceCall, contentType)) return problemResponse(missingBodyProblem())
-  if (request.idempotency !== null && produceCall.lines === 'none') {
+  if (body.length === 0 && isBodyRequired(produceCall, headers)) return problemResponse(missingBodyProblem())
+  if (request.idempotency !== null && produceCall.format.lines === 'none') {
     request.idempotency.bodySeed = path.broker.codec.xxHash64(body, request.idempotency.bodySeed)
   }
   if (!topicExists) {
@@ -126,12 +169,15 @@ function addBodyToSession(
 }
 
 /**
- * Returns true if an empty body is an error. An empty body is valid for a tombstone, for a line-based format, or if the
- * Content-Type declares it as a value.
+ * Returns true if an empty body is an error. An empty body is valid for a tombstone, for a line-based format, for a
+ * CloudEvent, or if the Content-Type declares it as a value.
  */
-function isBodyRequired({ kind, lines, parameters }: ParsedProduceRequest, contentType: string | undefined): boolean {
-  if (lines !== 'none' || parameters.isTombstone) return false
-  return kind === 'form' || (kind === 'raw' && contentType === undefined)
+function isBodyRequired(
+  { format: { kind, lines }, parameters }: ParsedProduceRequest,
+  headers: RequestHeaderMap,
+): boolean {
+  if (lines !== 'none' || parameters.isTombstone || headers['ce-specversion'] !== undefined) return false
+  return kind === 'form' || (kind === 'raw' && headers['content-type'] === undefined)
 }
 
 /**
@@ -159,19 +205,6 @@ function streamedProducerHeadersProblem(): Problem {
   )
 }
 
-function parseCall(path: DataPathDeps, address: RouteParams, call: HttpRequestContext): ParsedProduceRequest | Problem {
-  const encoding = call.headers['content-encoding']
-  if (encoding !== undefined && encoding !== 'identity') {
-    return new Problem(
-      'unsupported-media-type',
-      `Content-Encoding ${encoding.slice(0, 32)} is not supported. Send the body uncompressed.`,
-    )
-  }
-  const kind = path.kinds.of(call.headers['content-type'])
-  if (kind instanceof Problem) return kind
-  return parseProduceRequest(address, kind, call, path.broker.codec)
-}
-
 function readBody(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
@@ -179,13 +212,28 @@ function readBody(
   sink: RecordSink,
 ): ProduceBodyFormat | BodyValidationError {
   const { codec } = path.broker
-  if (produceCall.lines !== 'none') {
+  if (produceCall.format.lines !== 'none') {
     const lined = createLineBodyParser(path, produceCall, sink)
     return lined.push(body) ?? lined.end() ?? reportedBodyFormat(produceCall)
   }
-  switch (produceCall.kind) {
-    case 'json':
-      return readJsonBody(body, sink, codec) ?? 'records'
+  const { kind } = produceCall.format
+  switch (kind) {
+    case 'json': {
+      const error = readJsonBody(body, sink, codec)
+      return error === null ? 'records' : suggestValueFormat(error)
+    }
+    case 'value':
+      return readJsonValueBody(body, valueOptions(produceCall), sink, codec) ?? 'json'
+    case 'json-or-raw':
+      if (
+        !produceCall.parameters.isTombstone &&
+        readJsonValueBody(body, valueOptions(produceCall), sink, codec) === null
+      )
+        return 'json'
+      return readRawBody(body, produceCall.parameters, sink) ?? 'raw'
+    case 'cloudevent':
+    case 'cloudevent-batch':
+      return readCloudEventBody(body, kind === 'cloudevent-batch', produceCall.given, sink, codec) ?? 'records'
     case 'form': {
       const taken = readFormBody(body, produceCall.parameters, sink, codec)
       return 'as' in taken ? taken.as : taken
@@ -193,4 +241,15 @@ function readBody(
     default:
       return readRawBody(body, produceCall.parameters, sink) ?? 'raw'
   }
+}
+
+function valueOptions({ parameters, keyPointer, tagPointer, format }: ParsedProduceRequest): JsonValueBodyOptions {
+  return { parameters, pointers: { key: keyPointer, tag: tagPointer }, splitPointer: format.splitPointer }
+}
+
+/** Adds advice to the error for a JSON body that does not start with a valid record, and may be the sender's own data. */
+function suggestValueFormat(error: BodyValidationError): BodyValidationError {
+  if (error.code !== 'invalid' || error.record > 0) return error
+  const end = /[.?]$/.test(error.message) ? '' : '.'
+  return { ...error, message: `${error.message}${end} To store the body itself as a record value, add ?format=value.` }
 }

@@ -1,0 +1,108 @@
+// Reads a request body through chunk decoders, such as gzip and CSV. Callers see only the decoded bytes, so limits and
+// quotas apply to the decoded size.
+
+import { type ChunkDecoder, decodeChunks, DecodingError, Problem } from '../../wire/index.ts'
+import type { BodyMemoryReservation } from './body-memory-budget.ts'
+
+/** A request body that is read chunk by chunk. */
+export interface Upload {
+  /** Resolves to the next chunk, to null at the end, or to a problem. `withinMs` limits each wait for the client. */
+  next(withinMs: number): Promise<Uint8Array | null | Problem>
+  /** Shortens the deadline of the pending read. */
+  shortenDeadline(): void
+  /** Discards the rest of the body. Resolves to false if the connection must be closed instead. */
+  drain(): Promise<boolean>
+}
+
+/** Decoding yields to the event loop after this much time. */
+const STEP_MS = 4
+const SOURCE_STEP_BYTES = 16 * 1024
+
+export class DecodedUpload implements Upload {
+  readonly #source: Upload
+  readonly #chunks: AsyncIterator<Uint8Array>
+  /** Chunks that `readIfSmall` has decoded and `next` has not returned yet. */
+  readonly #decoded: Uint8Array[] = []
+  #withinMs = 0
+  #hasSourceFailed = false
+  #yieldedAtMs = performance.now()
+
+  /** See `decodeChunks` for `freeBytes`. */
+  constructor(source: Upload, decoders: readonly ChunkDecoder[], freeBytes: number) {
+    this.#source = source
+    this.#chunks = decodeChunks(this.#readSource(), decoders, freeBytes)[Symbol.asyncIterator]()
+  }
+
+  async next(withinMs: number): Promise<Uint8Array | null | Problem> {
+    return this.#decoded.shift() ?? (await this.#decode(withinMs))
+  }
+
+  /**
+   * Returns the entire decoded body if it has at most `bytesMax` bytes. Otherwise returns null, and `next` continues
+   * from the start of the body.
+   */
+  async readIfSmall(
+    bytesMax: number,
+    withinMs: number,
+    share: BodyMemoryReservation,
+  ): Promise<Uint8Array | null | Problem> {
+    for (let bytes = 0; bytes <= bytesMax;) {
+      const chunk = await this.#decode(withinMs)
+      if (chunk instanceof Problem) return chunk
+      if (chunk === null) return Buffer.concat(this.#decoded.splice(0), bytes)
+      if (!(await share.acquire(chunk.length))) {
+        share.end()
+        await this.drain()
+        return share.memory.refusal()
+      }
+      this.#decoded.push(chunk)
+      bytes += chunk.length
+    }
+    return null
+  }
+
+  shortenDeadline(): void {
+    this.#source.shortenDeadline()
+  }
+
+  /** Stops decoding, and discards the rest of the body without decoding it. */
+  async drain(): Promise<boolean> {
+    await this.#chunks.return?.()
+    return !this.#hasSourceFailed && this.#source.drain()
+  }
+
+  async #decode(withinMs: number): Promise<Uint8Array | null | Problem> {
+    this.#withinMs = withinMs
+    await this.#yieldIfDue()
+    try {
+      const result = await this.#chunks.next()
+      return result.done === true ? null : result.value
+    } catch (error) {
+      if (!(error instanceof DecodingError)) throw error
+      await this.drain()
+      return error.problem
+    }
+  }
+
+  async #yieldIfDue(): Promise<void> {
+    if (performance.now() - this.#yieldedAtMs < STEP_MS) return
+    await new Promise((resolve) => setImmediate(resolve))
+    this.#yieldedAtMs = performance.now()
+  }
+
+  async *#readSource(): AsyncIterable<Uint8Array> {
+    for (;;) {
+      const chunk = await this.#source.next(this.#withinMs)
+      if (chunk === null) return
+      if (chunk instanceof Problem) {
+        this.#hasSourceFailed = true
+        throw new DecodingError(chunk)
+      }
+      // Input such as blank CSV rows produces no output, so `#decode` alone would not yield during a large chunk.
+      for (let at = 0; at < chunk.length; at += SOURCE_STEP_BYTES) {
+        await this.#yieldIfDue()
+        yield chunk.subarray(at, at + SOURCE_STEP_BYTES)
+      }
+    }
+  }
+}

@@ -1,0 +1,75 @@
+// Parses a JSON body that is the sender's own data (`format=value`). The body becomes one record value, or each element
+// of one of its arrays does.
+
+import type { Codec } from '../../../core/ports/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace } from '../../../core/record/index.ts'
+import { JsonPointerResolver } from '../json/json-pointer.ts'
+import { asPlainUint8Array } from '../json/plain-bytes.ts'
+import { type BodyValidationError, createBodyError, jsonSyntaxError } from '../problems/body-error.ts'
+import { type JsonPointerPath, JsonValueReader, type KeyAndTagJsonPointers } from './json-value-reader.ts'
+import type { RecordParameters } from './record-parameters.ts'
+import type { RecordSink } from './record-sink.ts'
+import { decodeByteOrderMark } from './text-encoding.ts'
+
+const OPEN_ARRAY = 0x5b
+
+export interface JsonValueBodyOptions {
+  readonly parameters: RecordParameters
+  /** The pointers that select the key and the tag, relative to each record value. */
+  readonly pointers: KeyAndTagJsonPointers
+  /** The array whose elements become the records, or null to store the body as one record. */
+  readonly splitPointer: JsonPointerPath | null
+}
+
+/** Passes the records in the body to `sink`. Returns the first error, or null on success. */
+export function readJsonValueBody(
+  body: Uint8Array,
+  { parameters, pointers, splitPointer }: JsonValueBodyOptions,
+  sink: RecordSink,
+  codec: Codec,
+): BodyValidationError | null {
+  const bytes = decodeByteOrderMark(asPlainUint8Array(body))
+  const end = bytes.length
+  if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
+  const start = skipJsonSpace(bytes, 0, end)
+  if (start === end) return createBodyError('malformed', '', 'the body is empty')
+  const words = createInt32ViewForJsonScan(bytes)
+  const values = new JsonValueReader(sink, parameters, pointers)
+  values.setInput(bytes, words)
+  values.mayContainLineBreaks = bytes.includes(0x0a) || bytes.includes(0x0d)
+  if (splitPointer === null) {
+    const after = values.scan(start, end)
+    return validateEnd(bytes, after) ?? values.emit(start, after)
+  }
+  const array = new JsonPointerResolver([splitPointer.steps])
+  const error = validateEnd(bytes, array.search(bytes, start, end, words))
+  if (error !== null) return error
+  if (bytes[array.startOf(0)] !== OPEN_ARRAY) return notAnArrayError(splitPointer)
+  const arrayEnd = array.endOf(0) - 1
+  for (let at = skipJsonSpace(bytes, array.startOf(0) + 1, end), index = 0; at < arrayEnd; index++) {
+    const after = values.scan(at, arrayEnd)
+    const invalid = values.emit(at, after)
+    if (invalid !== null)
+      return { ...invalid, pointer: `${splitPointer.text}/${index}${invalid.pointer}`, record: index }
+    // Skip the comma or the closing bracket.
+    at = skipJsonSpace(bytes, skipJsonSpace(bytes, after, end) + 1, end)
+  }
+  return null
+}
+
+/** Validates that a scan succeeded and that only whitespace follows. `after` is the result of the scan. */
+function validateEnd(bytes: Uint8Array, after: number): BodyValidationError | null {
+  if (after < 0) return jsonSyntaxError(bytes, 0, bytes.length, -1 - after)
+  const at = skipJsonSpace(bytes, after, bytes.length)
+  if (at === bytes.length) return null
+  const error = jsonSyntaxError(bytes, 0, bytes.length, at)
+  return { ...error, message: `${error.message}. If each line is one JSON value, add split=lines.` }
+}
+
+function notAnArrayError({ text }: JsonPointerPath): BodyValidationError {
+  const message =
+    text === ''
+      ? 'the body must be an array to be split. To split a nested array, set splitPointer.'
+      : 'splitPointer must select an array'
+  return createBodyError('invalid', text, message)
+}

@@ -1,0 +1,136 @@
+// Decompresses and compresses byte streams with node:zlib, which does the work outside the event loop.
+
+import type { Transform } from 'node:stream'
+import type { Zlib } from 'node:zlib'
+import { Problem } from '../problems/problem.ts'
+import { type ChunkDecoder, DecodingError } from './chunk-decoder.ts'
+
+export const CONTENT_CODINGS = ['gzip', 'deflate', 'zstd', 'br'] as const
+export type ContentCoding = (typeof CONTENT_CODINGS)[number]
+
+type ZlibStream = Transform & Zlib
+
+const OUTPUT_CHUNK_BYTES = 64 * 1024
+/** Limits the zstd window, and thus the decoder's memory, to the 8 MiB that RFC 9659 specifies for HTTP. */
+const ZSTD_WINDOW_LOG_MAX = 23
+const PROBE = Buffer.from('end of input')
+
+export function createDecompressor(coding: ContentCoding): ChunkDecoder {
+  return async function* (chunks) {
+    const zlib = await import('node:zlib')
+    const chunkSize = OUTPUT_CHUNK_BYTES
+    const params = { [zlib.constants.ZSTD_d_windowLogMax]: ZSTD_WINDOW_LOG_MAX }
+    const open = {
+      gzip: () => zlib.createGunzip({ chunkSize }),
+      deflate: () => zlib.createInflate({ chunkSize }),
+      zstd: () => zlib.createZstdDecompress({ chunkSize, params }),
+      br: () => zlib.createBrotliDecompress({ chunkSize }),
+    }[coding]
+    const invalid = (error: Error): Error =>
+      new DecodingError(new Problem('malformed', `The body is not valid ${coding} data: ${error.message}`))
+    let pump: ZlibPump | null = null
+    try {
+      for await (let rest of chunks) {
+        while (rest.length > 0) {
+          pump ??= new ZlibPump(open(), invalid)
+          const unread = yield* pump.write(rest)
+          // The decoder stops at the end of a compressed stream, so any further input must be another stream.
+          if (unread > 0) {
+            pump.close()
+            pump = null
+          }
+          rest = rest.subarray(rest.length - unread)
+        }
+      }
+      if (pump === null) return
+      if (coding !== 'zstd') yield* pump.end()
+      else if (!(await isAtFrameEnd(pump, zlib.zstdCompressSync(PROBE))))
+        throw invalid(new Error('unexpected end of file'))
+    } finally {
+      pump?.close()
+    }
+  }
+}
+
+/**
+ * Returns true if a zstd decoder has read a complete frame. node:zlib does not report truncated zstd input, so this
+ * writes one more frame, which the decoder reads as such only at a frame boundary.
+ */
+async function isAtFrameEnd(pump: ZlibPump, probeFrame: Uint8Array): Promise<boolean> {
+  const outputs = pump.write(probeFrame)
+  const { done, value } = await outputs.next()
+  return done === true ? value === probeFrame.length : PROBE.equals(value)
+}
+
+/** Compresses `chunks` at the fastest level. */
+export async function* compressChunks(
+  chunks: AsyncIterable<Uint8Array>,
+  coding: 'gzip' | 'zstd',
+): AsyncIterable<Uint8Array> {
+  const zlib = await import('node:zlib')
+  const chunkSize = OUTPUT_CHUNK_BYTES
+  const stream =
+    coding === 'gzip'
+      ? zlib.createGzip({ chunkSize, level: 1 })
+      : zlib.createZstdCompress({ chunkSize, params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } })
+  const pump = new ZlibPump(stream, (error) => error)
+  try {
+    for await (const chunk of chunks) yield* pump.write(chunk)
+    yield* pump.end()
+  } finally {
+    pump.close()
+  }
+}
+
+/** Drives a zlib stream on demand. Unlike a pipe, it never reads input ahead of its consumer. */
+class ZlibPump {
+  readonly #stream: ZlibStream
+  #error: Error | null = null
+  #hasEnded = false
+  #wake: () => void = () => {}
+
+  constructor(stream: ZlibStream, mapError: (error: Error) => Error) {
+    this.#stream = stream
+    stream.on('readable', () => this.#wake())
+    stream.on('end', () => {
+      this.#hasEnded = true
+      this.#wake()
+    })
+    stream.on('error', (error: Error) => {
+      this.#error = mapError(error)
+      this.#wake()
+    })
+  }
+
+  /** Yields the output for `input`. Returns the number of input bytes that follow the end of the stream. */
+  async *write(input: Uint8Array): AsyncGenerator<Uint8Array, number> {
+    const before = this.#stream.bytesWritten
+    let isWritten = false
+    this.#stream.write(input, (error) => {
+      isWritten = error === null || error === undefined
+      this.#wake()
+    })
+    yield* this.#readUntil(() => isWritten)
+    return input.length - (this.#stream.bytesWritten - before)
+  }
+
+  /** Ends the input and yields the remaining output. */
+  end(): AsyncIterable<Uint8Array> {
+    this.#stream.end()
+    return this.#readUntil(() => this.#hasEnded)
+  }
+
+  close(): void {
+    this.#stream.destroy()
+  }
+
+  async *#readUntil(isDone: () => boolean): AsyncIterable<Uint8Array> {
+    for (;;) {
+      if (this.#error !== null) throw this.#error
+      const output = this.#stream.read() as Uint8Array | null
+      if (output !== null) yield output
+      else if (isDone()) return
+      else await new Promise<void>((resolve) => (this.#wake = resolve))
+    }
+  }
+}

@@ -1,0 +1,180 @@
+// Converts CSV to NDJSON with one object per row. The header row names the fields, and every value stays a string.
+// Each object is written on the line on which its row starts, so later errors report line numbers of the CSV file.
+
+import type Papa from 'papaparse'
+import { limits } from '../../../core/base/index.ts'
+import { Utf8Transcoder } from '../bodies/text-encoding.ts'
+import type { ChunkDecoder, DecodingError } from './chunk-decoder.ts'
+import {
+  countLineFeeds,
+  csvError,
+  type CsvLayout,
+  type CsvOptions,
+  type CsvRow,
+  detectCsvLayout,
+  isBlank,
+  parseCsvRows,
+} from './csv-layout.ts'
+
+/** The layout is detected when this many lines or characters have arrived, or at the end of the input. */
+const SAMPLE_LINES = 50
+const SAMPLE_CHARS = 128 * 1024
+/** An incomplete row above this length is parsed again only after it has doubled, which keeps the total work linear. */
+const LONG_ROW_CHARS = 16 * 1024
+const OUTPUT_CHUNK_CHARS = 64 * 1024
+const encoder = new TextEncoder()
+
+export function createCsvDecoder(options: CsvOptions): ChunkDecoder {
+  return async function* (chunks) {
+    const converter = new CsvConverter((await import('papaparse')).default, options)
+    for await (const chunk of chunks) yield* converter.convert(chunk, false)
+    yield* converter.convert(new Uint8Array(0), true)
+  }
+}
+
+interface Column {
+  /** The column's name as a JSON string, followed by a colon. */
+  readonly prefix: string
+  /** False if the header field is blank. Such a column is omitted from the rows in which it is blank too. */
+  readonly isNamed: boolean
+}
+
+class CsvConverter {
+  readonly #papa: typeof Papa
+  readonly #options: CsvOptions
+  readonly #transcoder: Utf8Transcoder
+  readonly #utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+  #endsWithCarriageReturn = false
+  /** The text that has not been converted yet, and the line on which it starts. */
+  #pending = ''
+  #pendingLine = 1
+  /** The length that `#pending` must reach before it is parsed again. */
+  #parseAtChars = 0
+  #layout: CsvLayout | null = null
+  #columns: readonly Column[] | null = null
+  #outputLine = 1
+
+  constructor(papa: typeof Papa, options: CsvOptions) {
+    this.#papa = papa
+    this.#options = options
+    this.#transcoder = new Utf8Transcoder(options.encoding)
+  }
+
+  *convert(chunk: Uint8Array, isLast: boolean): Iterable<Uint8Array> {
+    this.#pending += this.#decode(chunk, isLast)
+    if (!isLast && this.#pending.length < this.#parseAtChars) return
+    const { delimiter, headerLine } = this.#layout ?? this.#detectLayout(isLast) ?? {}
+    if (delimiter === undefined || headerLine === undefined || !this.#skipToLine(headerLine)) return
+    const { rows, rest, nextLine } = parseCsvRows(this.#papa, this.#pending, delimiter, this.#pendingLine, isLast)
+    this.#pending = rest
+    this.#pendingLine = nextLine
+    this.#parseAtChars = rest.length > LONG_ROW_CHARS ? Math.min(2 * rest.length, limits.LINE_BYTES_MAX + 1) : 0
+    let output = ''
+    for (const row of rows) {
+      const error = this.#validateRow(row, headerLine)
+      if (error === null) output += this.#convertRow(row)
+      // The rows before an invalid one are emitted, regardless of how the input was divided into chunks.
+      if (output.length >= (error === null ? OUTPUT_CHUNK_CHARS : 1)) {
+        yield encoder.encode(output)
+        output = ''
+      }
+      if (error !== null) throw error
+    }
+    if (output !== '') yield encoder.encode(output)
+    if (rest.length > limits.LINE_BYTES_MAX)
+      throw csvError(nextLine, `the row exceeds the limit of ${limits.LINE_BYTES_MAX} bytes, or a quote is not closed`)
+  }
+
+  /** Decodes a chunk and converts its line breaks to LF, including those in quoted fields. */
+  #decode(chunk: Uint8Array, isLast: boolean): string {
+    const bytes = this.#transcoder.convert(chunk, isLast)
+    if (bytes === null) throw this.#encodingError('', `the text is not valid ${this.#transcoder.encoding}`, 'utf-8')
+    let text: string
+    try {
+      text = this.#utf8.decode(bytes, { stream: !isLast })
+    } catch {
+      // A chunk can start with the last bytes of a valid character, which also decode to U+FFFD.
+      const [valid] = new TextDecoder()
+        .decode(bytes)
+        .replace(/^\ufffd{1,3}/, '')
+        .split('\ufffd', 1)
+      throw this.#encodingError(valid, 'the text is not valid UTF-8', 'windows-1252')
+    }
+    if (text.includes('\0'))
+      throw this.#encodingError(text.split('\0', 1)[0], 'the text contains a NUL character', 'utf-16le')
+    if (text === '') return text
+    const start = this.#endsWithCarriageReturn && text[0] === '\n' ? 1 : 0
+    this.#endsWithCarriageReturn = text.endsWith('\r')
+    return text.slice(start).replace(/\r\n?/g, '\n')
+  }
+
+  /** `valid` is the text of the current chunk that precedes the error. */
+  #encodingError(valid: string, cause: string, example: string): DecodingError {
+    const line = this.#pendingLine + countLineFeeds(this.#pending + valid.replace(/\r\n?/g, '\n'))
+    return csvError(line, `${cause}. Set ${this.#options.optionNames.encoding} to its encoding, such as ${example}.`)
+  }
+
+  /** Returns null if more input is needed. */
+  #detectLayout(isLast: boolean): CsvLayout | null {
+    const { delimiter, headerLine } = this.#options
+    const lines = delimiter !== null && headerLine !== null ? headerLine : (headerLine ?? 0) + SAMPLE_LINES
+    if (!isLast && this.#pending.length < SAMPLE_CHARS && countLineFeeds(this.#pending) < lines) return null
+    this.#layout = detectCsvLayout(this.#papa, this.#pending, isLast, this.#options)
+    return this.#layout
+  }
+
+  /** Discards the lines before `line` without parsing them. Returns false if more input is needed. */
+  #skipToLine(line: number): boolean {
+    for (; this.#pendingLine < line; this.#pendingLine++) {
+      const end = this.#pending.indexOf('\n')
+      this.#pending = end < 0 ? '' : this.#pending.slice(end + 1)
+      if (end < 0) return false
+    }
+    return true
+  }
+
+  #validateRow({ line, fields, hasQuoteError }: CsvRow, headerLine: number): DecodingError | null {
+    if (hasQuoteError) return csvError(line, 'a quoted field is not closed, or has text after its closing quote')
+    const columns = this.#columns
+    if (columns === null || fields.length === columns.length) return null
+    const isPadded =
+      fields.length > columns.length
+        ? fields.slice(columns.length).every(isBlank)
+        : columns.slice(fields.length).every(({ isNamed }) => !isNamed)
+    if (isPadded) return null
+    const names = this.#options.optionNames
+    return csvError(
+      line,
+      `the field count is ${fields.length}, but ${columns.length} in the header row on line ${headerLine}. ` +
+        `Correct the row, or set ${names.delimiter} or ${names.headerLine}.`,
+    )
+  }
+
+  #convertRow(row: CsvRow): string {
+    const columns = this.#columns
+    if (columns === null) {
+      this.#columns = parseHeader(row)
+      return ''
+    }
+    let members = ''
+    for (let i = 0; i < columns.length; i++) {
+      const field = row.fields[i] ?? ''
+      if (columns[i].isNamed || !isBlank(field))
+        members += `${members === '' ? '' : ','}${columns[i].prefix}${JSON.stringify(field)}`
+    }
+    const blankLines = '\n'.repeat(row.line - this.#outputLine)
+    this.#outputLine = row.line + 1
+    return `${blankLines}{${members}}\n`
+  }
+}
+
+function parseHeader({ line, fields }: CsvRow): Column[] {
+  const names = new Set<string>()
+  return fields.map((field, index) => {
+    const name = field.trim() || `column${index + 1}`
+    if (names.has(name))
+      throw csvError(line, `the header row has two columns named ${JSON.stringify(name.slice(0, 64))}. Rename one.`)
+    names.add(name)
+    return { prefix: `${JSON.stringify(name)}:`, isNamed: !isBlank(field) }
+  })
+}
