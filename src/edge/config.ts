@@ -383,6 +383,16 @@ export const SETTINGS = {
       'Idle timeout for streamed uploads. When it expires, the broker ends the upload and reports which records ' +
       'it stored.',
   },
+  pushAllow: {
+    schema: list,
+    argument: 'hosts',
+    default: [],
+    about:
+      'Comma-separated destinations to which queues may push records: host names (hooks.example.org, ' +
+      '*.example.org), IP addresses, networks (10.0.0.0/8), public (all public addresses), loopback, or none. ' +
+      'Defaults to loopback if --host is a loopback address, and otherwise to none. Link-local addresses and the ' +
+      'ports of the brokers are always denied. Use the same value on every broker.',
+  },
   pushConnectionsMax: {
     ...numericSetting('number', 1, 1_000_000),
     default: 20_000,

@@ -47,6 +47,7 @@ const SIMULATION_BY_BUG = {
   'pass-leased': 'cluster',
   'copy-without-key': 'cluster',
   'ignore-key-order': 'cluster',
+  'ack-unanswered-push': 'cluster',
   'repeat-blindly': 'cluster',
   'serve-first-open': 'cluster',
   'mark-undecided': 'cluster',

@@ -8,7 +8,13 @@ import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../
 import { TopicRoutingTable } from '../../src/core/replicas/index.ts'
 import type { TopicCommand, TopicConfigPatch } from '../../src/core/cluster/index.ts'
 import { isSegmentPath } from '../../src/core/log/index.ts'
-import { type Disk, type EventLogger, type Meter, NO_PEER_NETWORK } from '../../src/core/ports/index.ts'
+import {
+  type Disk,
+  type EventLogger,
+  type Meter,
+  NO_PEER_NETWORK,
+  type PushSender,
+} from '../../src/core/ports/index.ts'
 import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { JournaledDisk } from '../../src/core/volume/index.ts'
 import { hostCodec } from '../../src/edge/host/index.ts'
@@ -34,6 +40,7 @@ export interface BrokerRigOptions extends SimDiskOptions {
   metadataSnapshotBytes?: number
   scheduleSnapshotBytes?: number
   seed?: number
+  pushSender?: PushSender
   /** If true, the broker runs as the first and only member of a cluster instead of standalone. */
   isFirst?: boolean
 }
@@ -114,6 +121,7 @@ export class BrokerRig {
         this.halts.push(`${why}: ${String(error)}`)
         this.onHalt?.()
       },
+      ...(this.#options.pushSender && { pushSender: this.#options.pushSender }),
       ...(isFirst && { cluster: FIRST_BROKER_CLUSTER_OPTIONS }),
       ...(metadataSnapshotBytes === undefined ? {} : { metadataSnapshotBytes }),
       ...(scheduleSnapshotBytes === undefined ? {} : { scheduleSnapshotBytes }),

@@ -37,6 +37,8 @@ type GroupBug =
   | 'older-position-while-pending'
 
 type BrokerBug =
+  /** A queue acknowledges a pushed record although the endpoint did not respond. */
+  | 'ack-unanswered-push'
   /** A follower reports a log end offset that it has not synced. */
   | 'count-unsynced'
   /** A follower truncates to its high watermark instead of the point where the logs diverge (KIP-101). */

@@ -25,6 +25,8 @@ import {
   type Meter,
   NO_CRON_EVALUATOR,
   NO_PEER_NETWORK,
+  NO_PUSH_SENDER,
+  type PushSender,
   type Random,
 } from '../ports/index.ts'
 import { replicaIdOf } from '../raft/index.ts'
@@ -79,6 +81,8 @@ export interface BrokerOptions {
   events: EventLogger
   /** Evaluates cron expressions. If absent, schedules can repeat only at fixed intervals. */
   cronTimes?: CronEvaluator
+  /** Sends the requests of queues that push to a URL. If absent, every URL is denied. */
+  pushSender?: PushSender
   settings: BrokerSettings
   /** The cluster configuration. Absent for a standalone broker. */
   cluster?: BrokerClusterOptions
@@ -418,6 +422,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: QueueService = new QueueService({
+    pushSender: options.pushSender ?? NO_PUSH_SENDER,
+    meter,
     schedules,
     routes,
     fetchPath,

@@ -484,6 +484,12 @@ export const LOG_EVENT_CATALOGUE = {
       'or add workers.',
     'topic queue partition count',
   ),
+  'push-endpoint-down': warn(
+    'Several push requests of a queue have failed in a row. The broker sends only probes until the endpoint ' +
+      'recovers. Check the endpoint, and that --push-allow allows it on every broker.',
+    'topic queue origin why',
+  ),
+  'push-endpoint-up': info('The push endpoint of a queue has recovered, and delivery resumes.', 'topic queue origin'),
   'delivery-failed': error(
     'Delivery of delayed records failed because of an internal error. Include this log line in a bug report.',
     'topicId why',

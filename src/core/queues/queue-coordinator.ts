@@ -31,6 +31,7 @@ import type {
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
 import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
+import type { QueuePushService } from './push/push-service.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { type QueueDispatcherCoordinator, QueueDispatcher, type QueueDispatcherContext } from './queue-feed.ts'
@@ -39,6 +40,7 @@ import { type QueueDispatcherCoordinator, QueueDispatcher, type QueueDispatcherC
 export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, QueueMachineOptions {
   readonly events: EventLogger
   readonly pen: StateBatchEncoder
+  readonly push: QueuePushService
   readonly trimmer: AcknowledgedRecordTrimmer
   readonly notCoordinator: (partition: number) => NotCoordinatorRefusal
   readonly hasLease: () => boolean
@@ -300,11 +302,14 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
     for (const [key, name] of this.#machine.takeDied()) {
       this.#deadLetters.copy(key, name)
     }
+    for (const name of this.#machine.takeReconfigured()) this.#context.push.sync(this, name)
     this.#trimmedRecordSweeper.watch()
     for (const { topicId } of this.#machine.takeProgressed()) this.#context.trimmer.progressed(topicId)
   }
 
+  /** Completes the waiting receive calls and stops pushing, after the coordinator has ended. */
   #wakeAll(): void {
+    this.#context.push.stopAll(this)
     for (const feed of this.#feeds.values()) feed.wake()
   }
 

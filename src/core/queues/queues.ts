@@ -54,11 +54,13 @@ import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './do
 import { generateLeaseId } from './lease-name.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
 import { QueueDescriber } from './queue-describer.ts'
+import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
 import type { QueueCommandSender } from './peer-commands.ts'
 
 /** The broker services that the queue service depends on. */
-export interface QueueServiceOptions extends CoordinatorRegistryContext {
+export interface QueueServiceOptions
+  extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'pushSender' | 'meter'> {
   readonly producePath: ProduceService
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
@@ -78,6 +80,7 @@ export interface QueueServiceOptions extends CoordinatorRegistryContext {
 type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind }>
 
 export class QueueService implements CoordinatedService {
+  readonly push: QueuePushService
   readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies
   readonly #random: Random
@@ -103,8 +106,10 @@ export class QueueService implements CoordinatedService {
         return topic === null || 'logStartOffset' in (await fetchPath.trim(topic.name, partition, beforeOffset))
       },
     })
+    this.push = new QueuePushService(options)
     const context = {
       ...options,
+      push: this.push,
       trimmer: this.#trimmer,
       pen: new StateBatchEncoder(codec, clock),
       readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),

@@ -11,7 +11,7 @@ import {
   NEWEST_FEATURE_LEVEL,
 } from '../../core/cluster/index.ts'
 import { isSegmentPath } from '../../core/log/index.ts'
-import type { ArchiveStorage, Disk, EventLogger, Meter } from '../../core/ports/index.ts'
+import type { ArchiveStorage, Disk, EventLogger, Meter, PushSender } from '../../core/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
@@ -43,6 +43,7 @@ import {
   registerProcessMetrics,
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
+import { createHostPushSender } from '../outbound/index.ts'
 import { PushServer, type PushServerOptions } from '../push/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
@@ -54,6 +55,7 @@ import {
   loadTokenVerifier,
 } from './access.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
+import { loadPushAllowlist } from './push-allowlist.ts'
 import { startMonitoring } from './monitoring.ts'
 import {
   createAdminKeyReloader,
@@ -73,6 +75,8 @@ import { parseTopicDefaults } from './topic-defaults.ts'
 const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
 /** A socket is closed if it receives nothing, not even a pong, for this many seconds. */
 const SOCKET_IDLE_TIMEOUT_S = 60
+/** Longest wait for outgoing push requests at shutdown. The next coordinator repeats the unfinished ones. */
+const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
 
 /**
@@ -107,6 +111,7 @@ export async function serve(config: Config): Promise<void> {
   const adminKey = loadAdminKey(config)
   const tokens = loadTokenVerifier(config, events)
   const audit = openAuditLog(config, hostClock, metrics)
+  const allowlist = loadPushAllowlist(config)
   const certificates = loadCertificates(config)
   const error = checkFolderAccess(config.data)
   if (error !== null) {
@@ -174,7 +179,8 @@ export async function serve(config: Config): Promise<void> {
     connectToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
   )
   link?.transport.start()
-  broker = await startBroker(disk, loop, config, maxPartitionsFor(filesMax), link, events, metrics, halt)
+  const pushSender = createHostPushSender({ allowlist, ownPort: server.port, clock: hostClock, codec: hostCodec })
+  broker = await startBroker(disk, loop, config, maxPartitionsFor(filesMax), link, pushSender, events, metrics, halt)
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
@@ -309,6 +315,7 @@ async function startBroker(
   config: Config,
   partitionsMax: number,
   link: ClusterConnection | null,
+  pushSender: PushSender,
   events: EventLogger,
   meter: Meter,
   halt: (why: string, error: unknown) => void,
@@ -320,6 +327,7 @@ async function startBroker(
       random: hostRandom,
       codec: loop.instrumentCodec(hostCodec),
       cronTimes: hostCronEvaluator,
+      pushSender,
       meter,
       events,
       settings: {
@@ -365,6 +373,7 @@ async function shutDown(
   link: ClusterConnection | null,
   config: Config,
 ): Promise<void> {
+  await broker.queues.push.drain(Math.min(config.drainMs, PUSH_REQUEST_DRAIN_MS_MAX))
   // Transfer leadership before the port closes, so that rejected clients can find a leader on another broker.
   await broker.transferLeaderships()
   broker.stopTakingWork()

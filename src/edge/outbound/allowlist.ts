@@ -5,10 +5,10 @@ import { BlockList, isIP } from 'node:net'
 const HOST_PATTERN = /^(?:\*\.)?(?:[a-z0-9_-]+\.)*[a-z0-9_-]*[a-z_-][a-z0-9_-]*$/
 const NETWORK_PATTERN = /^([^/%]+)(?:\/(\d{1,3}))?$/
 
-/** A set of IP networks. An IPv4 network also contains the IPv4-mapped IPv6 form of its addresses. */
+/** A set of IP networks. The families are stored separately, because `BlockList` lets `::/0` match IPv4 addresses. */
 class NetworkSet {
   isEmpty = true
-  readonly #list = new BlockList()
+  readonly #lists = { ipv4: new BlockList(), ipv6: new BlockList() }
 
   constructor(networks: readonly string[] = []) {
     for (const network of networks) this.add(network)
@@ -21,13 +21,16 @@ class NetworkSet {
     const bitsMax = version === 4 ? 32 : 128
     const bits = prefix === undefined ? bitsMax : Number(prefix)
     if (version === 0 || bits > bitsMax) return false
-    this.#list.addSubnet(address, bits, version === 4 ? 'ipv4' : 'ipv6')
+    const family = version === 4 ? 'ipv4' : 'ipv6'
+    this.#lists[family].addSubnet(address, bits, family)
     this.isEmpty = false
     return true
   }
 
+  /** `address` must be normalized with `normalizeAddress`. */
   has(address: string): boolean {
-    return this.#list.check(address, address.includes(':') ? 'ipv6' : 'ipv4')
+    const family = address.includes(':') ? 'ipv6' : 'ipv4'
+    return this.#lists[family].check(address, family)
   }
 }
 

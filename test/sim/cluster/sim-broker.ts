@@ -6,7 +6,7 @@ import { Broker } from '../../../src/core/broker/index.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
 import type { SeedStatus } from '../../../src/core/control/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
-import type { ArchiveStorage, Disk, EventLogger, Meter, Peer } from '../../../src/core/ports/index.ts'
+import type { ArchiveStorage, Disk, EventLogger, Meter, Peer, PushSender } from '../../../src/core/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/volume/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
@@ -36,6 +36,8 @@ export interface SimBrokerEnvironment {
   readonly links: SimPeerNetwork
   /** Creates the archive client of one process. If omitted, the cluster has no archive. */
   readonly archive?: ((nodeId: number, clock: SimClock) => ArchiveStorage) | undefined
+  /** Creates the push sender of one process. If omitted, every push URL is denied. */
+  readonly pushSender?: ((clock: SimClock) => PushSender) | undefined
   brokerOf(nodeId: number): SimBroker | null
   /** Called when the broker has a durable identity and starts to report its cluster id. */
   onIdentity(broker: SimBroker, clusterId: string): void
@@ -164,7 +166,7 @@ export class SimBroker {
   }
 
   async #run(life: SimBrokerProcess): Promise<void> {
-    const { shape, links, archive } = this.#around
+    const { shape, links, archive, pushSender } = this.#around
     const random = new SimRandom(shape.seed, `broker ${this.nodeId} ${this.#lives}`)
     const note = (event: string, fields?: unknown): void => this.#around.note(this, event, fields)
     const events: EventLogger = { info: note, warn: note, error: note }
@@ -183,6 +185,7 @@ export class SimBroker {
       codec: hostCodec,
       meter,
       events,
+      ...(pushSender && { pushSender: pushSender(life.clock) }),
       settings: {
         ...(shape.hasScrub === true && { scrub: { intervalMs: 1_000, bytesPerS: 8 << 20 } }),
         autoCreateTopics: true,

@@ -37,7 +37,7 @@ export interface AdmissionDeps {
  * Administrative actions that are written to the audit log. Routine operations on records, members and transactions are
  * not.
  */
-const AUDITED_ACTIONS: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access'])
+const AUDITED_ACTIONS: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access', 'push'])
 const DENIAL_STATUSES: ReadonlySet<number> = new Set([401, 403, 429])
 const PRODUCE_ROUTES: ReadonlySet<RouteLabel> = new Set([
   'produce',

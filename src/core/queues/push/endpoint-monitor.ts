@@ -1,0 +1,118 @@
+// A circuit breaker for the endpoint of one queue. The endpoint is down after several records have failed in a row in a
+// way that indicates an outage. The queue then sends one probe at a time, at growing intervals, so that the other
+// records keep their attempts. The state is not replicated: a new coordinator assumes that the endpoint is up.
+
+import { limits } from '../../base/index.ts'
+import type { Clock, PushResult } from '../../ports/index.ts'
+
+/** The number of different records that must fail in a row before the endpoint is down. */
+const FAILURES_UNTIL_DOWN = 5
+const PROBE_INTERVAL_MS_MIN = 1_000
+const PROBE_INTERVAL_MS_MAX = 60_000
+const UNAVAILABLE_STATUSES: ReadonlySet<number> = new Set([429, 502, 503, 504])
+
+/**
+ * The classification of a push result:
+ *
+ * - `delivered`: status 2xx.
+ * - `rejected`: the endpoint is running, but did not accept this record.
+ * - `failed`: an error or timeout, which either the record or an outage may have caused.
+ * - `unavailable`: the endpoint cannot accept any record at present.
+ * - `denied`: the address policy denies the URL.
+ */
+export type PushOutcome = 'delivered' | 'rejected' | 'failed' | 'unavailable' | 'denied'
+
+export function classifyPushResult(result: PushResult): PushOutcome {
+  if (result.kind === 'denied') return 'denied'
+  if (result.kind !== 'response') return result.kind === 'unreachable' ? 'unavailable' : 'failed'
+  const { status } = result
+  if (status >= 200 && status < 300) return 'delivered'
+  if (UNAVAILABLE_STATUSES.has(status)) return 'unavailable'
+  return status >= 500 || status === 408 ? 'failed' : 'rejected'
+}
+
+export function describePushFailure(result: PushResult): string {
+  return (result.kind === 'response' ? `HTTP ${result.status}` : result.reason).slice(0, limits.QUEUE_REASON_CHARS_MAX)
+}
+
+/** Returns the delay that the endpoint requested with `Retry-After`, or 0 if there is none. */
+export function requestedDelayMs(result: PushResult): number {
+  return result.kind === 'response' ? Math.min(result.retryAfterMs ?? 0, limits.QUEUE_DELAY_MS_MAX) : 0
+}
+
+/** The state of an endpoint as observed by the current coordinator. Times are in Unix milliseconds. */
+export interface PushEndpointStatus {
+  readonly lastSuccessAt: number | null
+  readonly lastFailureAt: number | null
+  readonly lastFailure: string | null
+  /** Null while the endpoint is up. */
+  readonly downSince: number | null
+  /** The earliest time of the next request, or null if requests are not being delayed. */
+  readonly nextProbeAt: number | null
+}
+
+export class PushEndpointMonitor {
+  /** The monotonic time before which no request may start. */
+  resumeAtMs = 0
+  readonly #clock: Clock
+  /** The records that have failed since the endpoint was last seen running. */
+  readonly #failedRecords = new Set<string>()
+  #probeIntervalMs = PROBE_INTERVAL_MS_MIN
+  /** The monotonic time until which the endpoint has asked for a pause with `Retry-After`. */
+  #pausedUntilMs = 0
+  #downSince: number | null = null
+  #lastSuccessAt: number | null = null
+  #lastFailureAt: number | null = null
+  #lastFailure: string | null = null
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  get isDown(): boolean {
+    return this.#downSince !== null
+  }
+
+  get status(): PushEndpointStatus {
+    const waitMs = Math.ceil(this.resumeAtMs - this.#clock.monotonic())
+    return {
+      lastSuccessAt: this.#lastSuccessAt,
+      lastFailureAt: this.#lastFailureAt,
+      lastFailure: this.#lastFailure,
+      downSince: this.#downSince,
+      nextProbeAt: waitMs > 0 ? this.#clock.now() + waitMs : null,
+    }
+  }
+
+  /** Updates the state with the result of a request. `isProbe` is true if it was started while the endpoint was down. */
+  observe(result: PushResult, messageId: string, attempt: number, isProbe: boolean): void {
+    const outcome = classifyPushResult(result)
+    if (outcome === 'delivered') this.#lastSuccessAt = this.#clock.now()
+    else {
+      this.#lastFailureAt = this.#clock.now()
+      this.#lastFailure = describePushFailure(result)
+    }
+    if (outcome === 'delivered' || outcome === 'rejected') return this.#markUp()
+    const nowMs = this.#clock.monotonic()
+    if (outcome === 'unavailable') this.#pausedUntilMs = Math.max(this.#pausedUntilMs, nowMs + requestedDelayMs(result))
+    this.resumeAtMs = Math.max(this.resumeAtMs, this.#pausedUntilMs)
+    if (this.isDown) {
+      if (!isProbe) return
+      this.#probeIntervalMs = Math.min(this.#probeIntervalMs * 2, PROBE_INTERVAL_MS_MAX)
+    } else {
+      // A record that fails repeatedly counts once, unless the endpoint never received it.
+      this.#failedRecords.add(result.kind === 'unreachable' ? `${messageId}/${attempt}` : messageId)
+      if (outcome !== 'denied' && this.#failedRecords.size < FAILURES_UNTIL_DOWN) return
+      this.#downSince = this.#clock.now()
+    }
+    this.resumeAtMs = Math.max(this.resumeAtMs, nowMs + this.#probeIntervalMs)
+  }
+
+  #markUp(): void {
+    if (this.#failedRecords.size === 0) return
+    this.#failedRecords.clear()
+    this.#downSince = null
+    this.#probeIntervalMs = PROBE_INTERVAL_MS_MIN
+    this.resumeAtMs = this.#pausedUntilMs
+  }
+}

@@ -1,0 +1,66 @@
+// Submits the acknowledgements, failures and releases of pushed records. Acknowledgements that arrive during a commit
+// share the next command.
+
+import type { Random } from '../../ports/index.ts'
+import type { Timers } from '../../timers/index.ts'
+import { generateLeaseId } from '../lease-name.ts'
+import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
+import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
+
+const RETRY_INTERVAL_MS = 250
+/** A settlement is abandoned after this many attempts. Its leases then expire, and the records are sent again. */
+const SUBMIT_ATTEMPTS_MAX = 20
+
+export interface PushSettlerContext {
+  readonly timers: Timers
+  readonly random: Random
+}
+
+export class PushSettler {
+  readonly #name: QueueId
+  readonly #coordinator: QueueDispatcherCoordinator
+  readonly #context: PushSettlerContext
+  readonly #onIdle: () => void
+  #acknowledged: DeliveryReceipt[] = []
+  #isAcknowledging = false
+  #runningCount = 0
+
+  /** `onIdle` is called whenever the last running settlement ends. */
+  constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: PushSettlerContext, onIdle: () => void) {
+    this.#name = name
+    this.#coordinator = coordinator
+    this.#context = context
+    this.#onIdle = onIdle
+  }
+
+  get isIdle(): boolean {
+    return this.#runningCount === 0 && !this.#isAcknowledging
+  }
+
+  acknowledge(receipt: DeliveryReceipt): void {
+    this.#acknowledged.push(receipt)
+    if (!this.#isAcknowledging) void this.#flushAcknowledgements()
+  }
+
+  async #flushAcknowledgements(): Promise<void> {
+    this.#isAcknowledging = true
+    while (this.#acknowledged.length > 0) await this.settle(this.#acknowledged.splice(0), { kind: 'ack' })
+    this.#isAcknowledging = false
+    if (this.isIdle) this.#onIdle()
+  }
+
+  /** Applies a settlement. Retries if the coordinator rejects it temporarily, for example because its disk is full. */
+  async settle(receipts: readonly DeliveryReceipt[], settlement: QueueSettlement): Promise<void> {
+    const { random, timers } = this.#context
+    this.#runningCount++
+    for (let left = receipts, failures = 0; left.length > 0;) {
+      const timer = generateLeaseId(random)
+      const reply = await this.#coordinator.submit({ kind: 'settle', ...this.#name, timer, receipts: left, settlement })
+      if (reply.kind === 'settled') left = left.slice(reply.count)
+      else if (++failures === SUBMIT_ATTEMPTS_MAX || this.#coordinator.queue(this.#name) === null) break
+      else await timers.sleep(RETRY_INTERVAL_MS)
+    }
+    this.#runningCount--
+    if (this.isIdle) this.#onIdle()
+  }
+}

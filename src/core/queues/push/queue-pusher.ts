@@ -1,0 +1,317 @@
+// Pushes the records of one queue to its endpoint. The pusher is an ordinary receiver of the queue: it leases as many
+// records as it has free request slots, sends one request for each, and settles the record according to the response.
+
+import { isBugInjected, limits } from '../../base/index.ts'
+import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSender } from '../../ports/index.ts'
+import { RecordReader } from '../../record/index.ts'
+import type { TimerHandle } from '../../timers/index.ts'
+import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
+import { pushOrigin } from '../machine/push-settings.ts'
+import type { QueueSettingsRecord } from '../machine/records.ts'
+import { redeliveryBackoffMs, type QueueSettings } from '../machine/settings.ts'
+import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
+import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal } from '../requests.ts'
+import {
+  classifyPushResult,
+  describePushFailure,
+  PushEndpointMonitor,
+  type PushEndpointStatus,
+  type PushOutcome,
+  requestedDelayMs,
+} from './endpoint-monitor.ts'
+import { PushSettler, type PushSettlerContext } from './push-settler.ts'
+
+/** The coordinator operations that a pusher depends on. */
+export interface QueuePusherCoordinator extends QueueDispatcherCoordinator {
+  receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal>
+}
+
+/** The requests in flight and the total size of their records. */
+export interface PushUsage {
+  requests: number
+  bytes: number
+}
+
+/** Dependencies shared by all pushers of a broker. */
+export interface QueuePusherContext extends PushSettlerContext {
+  readonly sender: PushSender
+  readonly clock: Clock
+  readonly codec: Codec
+  readonly events: EventLogger
+  readonly brokerUsage: PushUsage
+  readonly requestCounters: Readonly<Record<PushOutcome, Counter>>
+  readonly requestSeconds: Histogram
+  readonly brokerUrls: () => readonly string[]
+  readonly topicName: (name: QueueId) => string | null
+}
+
+export interface QueuePushStatus extends PushEndpointStatus {
+  readonly inFlight: number
+}
+
+/** The time by which a lease outlasts the request timeout. It covers the commits of the lease and of the result. */
+const LEASE_MARGIN_MS = 10_000
+/** Duration of one receive call. After it, the pusher calls again. */
+const RECEIVE_WAIT_MS = 60_000
+const RECEIVE_RETRY_MS = 500
+/** Maximum bytes per receive call. It bounds the time for which encoding and signing hold the event loop. */
+const RECEIVE_BYTES_MAX = 2 << 20
+/**
+ * The number of records from which a probe is chosen. Choosing one with few attempts prevents records that always fail
+ * from making a running endpoint appear to be down.
+ */
+const PROBE_CANDIDATES = 16
+/** A retry delay is extended by a random fraction up to this value. */
+const JITTER_RATIO = 0.2
+const RELEASE = { kind: 'release' } as const
+const encoder = new TextEncoder()
+
+interface LeasedPushRecord {
+  readonly receipt: DeliveryReceipt
+  readonly attempt: number
+  readonly leasedUntil: number
+  readonly batch: Uint8Array
+  readonly bytes: number
+}
+
+export class QueuePusher {
+  readonly name: QueueId
+  readonly #coordinator: QueuePusherCoordinator
+  readonly #context: QueuePusherContext
+  readonly #settler: PushSettler
+  readonly #reader = new RecordReader()
+  readonly #usage: PushUsage = { requests: 0, bytes: 0 }
+  /** The queue's current settings and credentials. */
+  #record: QueueSettingsRecord
+  #endpoint: PushEndpointMonitor
+  #messageIdPrefix: string
+  #isStopped = false
+  /** Ends the pause of the main loop, or is null if the loop is not paused. */
+  #resume: (() => void) | null = null
+  #cancelReceive: (() => void) | null = null
+  /** Resolves after `stop`, once all requests have ended and their results are committed. */
+  readonly finished: Promise<void>
+
+  /** Starts pushing. `record` must have push settings. */
+  constructor(record: QueueSettingsRecord, coordinator: QueuePusherCoordinator, context: QueuePusherContext) {
+    this.name = { topicId: record.topicId, queue: record.queue }
+    this.#record = record
+    this.#coordinator = coordinator
+    this.#context = context
+    this.#endpoint = new PushEndpointMonitor(context.clock)
+    this.#messageIdPrefix = buildMessageIdPrefix(record, context.codec)
+    this.#settler = new PushSettler(this.name, coordinator, context, () => {
+      if (this.#isStopped) this.#resume?.()
+    })
+    this.finished = this.#run()
+  }
+
+  get status(): QueuePushStatus {
+    return { ...this.#endpoint.status, inFlight: this.#usage.requests }
+  }
+
+  get origin(): string {
+    return pushOrigin(this.#record.settings.push!.url)
+  }
+
+  /** Applies changed settings. If the URL has changed, the new endpoint is assumed to be up. */
+  reconfigure(record: QueueSettingsRecord): void {
+    if (record.settings.push!.url !== this.#record.settings.push!.url)
+      this.#endpoint = new PushEndpointMonitor(this.#context.clock)
+    this.#record = record
+    this.#messageIdPrefix = buildMessageIdPrefix(record, this.#context.codec)
+    this.#interrupt()
+  }
+
+  /** Stops leasing records. Requests in flight continue. */
+  stop(): void {
+    this.#isStopped = true
+    this.#interrupt()
+  }
+
+  #interrupt(): void {
+    this.#cancelReceive?.()
+    this.#resume?.()
+  }
+
+  async #run(): Promise<void> {
+    const { timers } = this.#context
+    while (!this.#isStopped) {
+      const { resumeAtMs } = this.#endpoint
+      if (resumeAtMs > timers.nowMs()) await this.#pause(resumeAtMs)
+      else if (this.#freeSlots() === 0) await this.#pause(null)
+      else if (!(await this.#receiveAndSend())) await this.#pause(timers.nowMs() + RECEIVE_RETRY_MS)
+    }
+    while (this.#usage.requests > 0 || !this.#settler.isIdle) await this.#pause(null)
+  }
+
+  /** Waits until a request ends, the settings change or the monotonic time `untilMs` is reached. */
+  #pause(untilMs: number | null): Promise<void> {
+    const { timers } = this.#context
+    return new Promise((resolve) => {
+      let timer: TimerHandle | null = null
+      const resume = (): void => {
+        if (timer !== null) timers.cancel(timer)
+        this.#resume = null
+        resolve()
+      }
+      const expire = (): void => {
+        timer = null
+        resume()
+      }
+      if (untilMs !== null) timer = timers.at(untilMs, { expire })
+      this.#resume = resume
+    })
+  }
+
+  /**
+   * Returns the number of requests that may start now. A queue without requests in flight may always start one, so that
+   * slow endpoints cannot stop other queues by using up the limits of the broker.
+   */
+  #freeSlots(): number {
+    const { requests, bytes } = this.#usage
+    const { brokerUsage } = this.#context
+    const isLimited =
+      this.#endpoint.isDown || bytes >= limits.QUEUE_PUSH_BYTES_MAX || brokerUsage.bytes >= limits.BROKER_PUSH_BYTES_MAX
+    const free = Math.min(
+      this.#record.settings.push!.concurrency - requests,
+      limits.BROKER_PUSH_REQUESTS_MAX - brokerUsage.requests,
+    )
+    return Math.max(requests === 0 ? 1 : 0, isLimited ? 0 : free)
+  }
+
+  /** Leases records and starts their requests. Resolves to false if the queue rejected the receive call. */
+  async #receiveAndSend(): Promise<boolean> {
+    const { timers, clock, topicName } = this.#context
+    const delivery = await this.#coordinator.receive(this.name, {
+      recordsMax: this.#endpoint.isDown ? PROBE_CANDIDATES : this.#freeSlots(),
+      bytesMax: RECEIVE_BYTES_MAX,
+      leaseMs: this.#record.settings.push!.timeoutMs + LEASE_MARGIN_MS,
+      isDone: false,
+      deadlineMs: timers.nowMs() + RECEIVE_WAIT_MS,
+      onPark: (cancel) => (this.#cancelReceive = cancel),
+    })
+    this.#cancelReceive = null
+    if (delivery.kind !== 'delivery') return false
+    const leased = this.#listRecords(delivery)
+    if (this.#endpoint.isDown) this.#moveProbeToFront(leased)
+    // The endpoint may have gone down while the leases were being committed.
+    const topic = this.#isStopped || this.#endpoint.resumeAtMs > timers.nowMs() ? null : topicName(this.name)
+    // A request must end before its lease does. Otherwise the next record with the same key could overtake it.
+    const endsAt = clock.now() + this.#record.settings.push!.timeoutMs
+    const unsent: DeliveryReceipt[] = []
+    for (const record of leased) {
+      if (topic !== null && record.leasedUntil >= endsAt && this.#freeSlots() > 0) void this.#send(record, topic)
+      else unsent.push(record.receipt)
+    }
+    if (unsent.length > 0) await this.#settler.settle(unsent, RELEASE)
+    return topic !== null || this.#isStopped
+  }
+
+  #listRecords({ parts }: QueueDelivery): LeasedPushRecord[] {
+    const reader = this.#reader
+    const records: LeasedPushRecord[] = []
+    for (const { partition, lease, leasedUntil, attempts, batches } of parts) {
+      for (const batch of batches) {
+        reader.open(batch, 0, this.#context.codec)
+        for (let record = reader.next(); record !== null; record = reader.next()) {
+          const { offset, payloadBytes: bytes } = record
+          const attempt = attempts.get(offset)
+          if (attempt === undefined) continue
+          records.push({ receipt: { partition, offset, lease }, attempt, leasedUntil, batch, bytes })
+        }
+      }
+    }
+    return records
+  }
+
+  /** Moves a random one of the records with the fewest attempts to the front. */
+  #moveProbeToFront(records: LeasedPushRecord[]): void {
+    if (records.length === 0) return
+    records.sort((a, b) => a.attempt - b.attempt)
+    const candidates = records.filter(({ attempt }) => attempt === records[0].attempt).length
+    records.unshift(...records.splice(this.#context.random.u32() % candidates, 1))
+  }
+
+  async #send(leased: LeasedPushRecord, topic: string): Promise<void> {
+    const { sender, clock, brokerUrls, requestCounters, requestSeconds } = this.#context
+    const { receipt, attempt, batch, bytes } = leased
+    const { partition, offset } = receipt
+    const { url, timeoutMs, format } = this.#record.settings.push!
+    const { secret, previous, headers } = this.#record.pushCredentials!
+    const secrets = previous !== null && previous.expiresAt > clock.now() ? [secret, previous.secret] : [secret]
+    const messageId = `${this.#messageIdPrefix}_${partition}_${offset}`
+    const { queue } = this.name
+    const endpoint = this.#endpoint
+    const isProbe = endpoint.isDown
+    const startedAtMs = clock.monotonic()
+    this.#addUsage(1, bytes)
+    const result = await sender.send({
+      url,
+      timeoutMs,
+      format,
+      headers,
+      secrets,
+      brokerUrls,
+      messageId,
+      topic,
+      queue,
+      partition,
+      offset,
+      attempt,
+      batch,
+    })
+    this.#addUsage(-1, -bytes)
+    const outcome = classifyPushResult(result)
+    requestCounters[outcome].add(1)
+    requestSeconds.observe((clock.monotonic() - startedAtMs) / 1_000)
+    const wasDown = endpoint.isDown
+    endpoint.observe(result, messageId, attempt, isProbe)
+    if (endpoint === this.#endpoint && endpoint.isDown !== wasDown) this.#reportTransition(topic)
+    this.#settle(leased, result, isProbe)
+    this.#resume?.()
+  }
+
+  #addUsage(requests: number, bytes: number): void {
+    const { brokerUsage } = this.#context
+    this.#usage.requests += requests
+    this.#usage.bytes += bytes
+    brokerUsage.requests += requests
+    brokerUsage.bytes += bytes
+  }
+
+  #reportTransition(topic: string): void {
+    const { events } = this.#context
+    const fields = { topic, queue: this.name.queue, origin: this.origin }
+    const { isDown, status } = this.#endpoint
+    if (isDown) events.warn('push-endpoint-down', { ...fields, why: status.lastFailure ?? '' })
+    else events.info('push-endpoint-up', fields)
+    // The pending receive call requests a number of records that suits the previous state.
+    this.#cancelReceive?.()
+  }
+
+  #settle({ receipt, attempt }: LeasedPushRecord, result: PushResult, isProbe: boolean): void {
+    const outcome = classifyPushResult(result)
+    const isAssumedDelivered = NARU_INJECT_BUGS && isBugInjected('ack-unanswered-push') && result.kind === 'no-response'
+    if (outcome === 'delivered' || isAssumedDelivered) return this.#settler.acknowledge(receipt)
+    // The record did not cause these failures, so they do not count as attempts.
+    if (outcome === 'denied' || (isProbe && outcome === 'unavailable'))
+      return void this.#settler.settle([receipt], RELEASE)
+    const delayMs = Math.max(this.#backoffMs(this.#record.settings, attempt), requestedDelayMs(result))
+    void this.#settler.settle([receipt], { kind: 'nack', delayMs, isDead: false, reason: describePushFailure(result) })
+  }
+
+  #backoffMs(settings: QueueSettings, attempt: number): number {
+    const jitter = 1 + (JITTER_RATIO * this.#context.random.u32()) / 2 ** 32
+    return Math.min(Math.round(redeliveryBackoffMs(settings, attempt) * jitter), limits.QUEUE_DELAY_MS_MAX)
+  }
+}
+
+/**
+ * Returns the part of the message ids that identifies the queue. Two queues that push the same record use different
+ * ids, so that an endpoint does not discard one of the requests as a duplicate.
+ */
+function buildMessageIdPrefix({ topicId, queue, createdAt }: QueueSettingsRecord, codec: Codec): string {
+  const digest = codec.sha256(encoder.encode(`${topicId}/${queue}/${createdAt}`))
+  return `msg_${digest.subarray(0, 10).toHex()}`
+}

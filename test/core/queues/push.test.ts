@@ -1,0 +1,312 @@
+// Tests the pusher of a queue on virtual time, with a scripted sender in place of the network.
+
+import { describe, expect, test } from 'bun:test'
+import type { PushRequest, PushResult } from '../../../src/core/ports/index.ts'
+import type { PushUpdate, QueueSettings } from '../../../src/core/queues/index.ts'
+import { decodeBatchRecords } from '../../support/broker-rig.ts'
+import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
+
+const HOUR_MS = 3_600_000
+const URL = 'https://endpoint.example/hook'
+const UNREACHABLE = { kind: 'unreachable', reason: 'the connection failed' } as const
+
+interface SentRequest extends PushRequest {
+  readonly value: string
+  readonly atMs: number
+}
+
+/** A broker with the topic `jobs`, whose push requests are answered by `respond` after `delayMs`. */
+class PushRig {
+  readonly sent: SentRequest[] = []
+  respond: (request: SentRequest) => PushResult = () => response(200)
+  delayMs = 5
+  inFlight = 0
+  inFlightPeak = 0
+  readonly rig: QueueRig = new QueueRig({
+    pushSender: { check: () => Promise.resolve(null), send: (request) => this.#send(request) },
+  })
+
+  constructor() {
+    this.rig.start().create('jobs')
+  }
+
+  #send(request: PushRequest): Promise<PushResult> {
+    const { clock } = this.rig
+    const { value } = decodeBatchRecords(request.batch).find(({ offset }) => offset === request.offset)!
+    const sent = { ...request, value, atMs: clock.monotonic() }
+    this.sent.push(sent)
+    this.inFlightPeak = Math.max(this.inFlightPeak, ++this.inFlight)
+    return new Promise((resolve) => {
+      clock.after(this.delayMs, () => {
+        this.inFlight--
+        resolve(this.respond(sent))
+      })
+    })
+  }
+
+  put(
+    push: Partial<PushUpdate> | null = {},
+    settings: Partial<QueueSettings> = {},
+  ): { isPushNew: boolean } & QueueSettings {
+    const update = push && { url: URL, secretIfNew: 'whsec_first', ...push }
+    const request = { ...JOBS_QUEUE, settings, push: update, deadLetterIfNew: 'jobs.q.dead' }
+    const put = this.rig.run(this.rig.broker.queues.put({ ...request, from: { kind: 'earliest' } }))
+    if ('kind' in put) throw new Error(put.kind)
+    return { isPushNew: put.isPushNew, ...put.queue.settings }
+  }
+
+  /** Produces `count` records and lets `ms` pass. */
+  produce(count: number, ms: number): void {
+    this.rig.produce(
+      'jobs',
+      Array.from({ length: count }, (_, i) => `v${i}`),
+    )
+    this.rig.pass(ms)
+  }
+
+  get isDown(): boolean {
+    return [...this.rig.broker.queues.push.localStatuses()][0].downSince !== null
+  }
+
+  /** The intervals between consecutive requests, starting at request `from`. */
+  gapsMs(from = 0): number[] {
+    return this.sent.slice(from + 1).map(({ atMs }, i) => atMs - this.sent[from + i].atMs)
+  }
+}
+
+function response(status: number, retryAfterMs: number | null = null): PushResult {
+  return { kind: 'response', status, retryAfterMs }
+}
+
+const finalState = (next: number, dead = 0): string[] => [
+  `next ${next} backlog 0 ready 0 leased 0 waiting 0 dead ${dead}`,
+]
+
+test('pushes every record once, with at most `concurrency` requests in flight', () => {
+  const push = new PushRig()
+  push.put({ concurrency: 3 })
+  push.produce(50, 1_000)
+  expect(push.sent.map(({ offset }) => offset)).toEqual(Array.from({ length: 50 }, (_, i) => i))
+  expect(new Set(push.sent.map(({ messageId }) => messageId)).size).toBe(50)
+  expect(push.inFlightPeak).toBe(3)
+  expect(push.rig.states()).toEqual(finalState(50))
+})
+
+test('the default retries of a queue that pushes span about a day', () => {
+  const { attemptsMax, backoffMs } = new PushRig().put()
+  expect(backoffMs).toHaveLength(attemptsMax - 1)
+  expect(backoffMs.reduce((sum, ms) => sum + ms) / HOUR_MS).toBeWithin(23, 25)
+})
+
+test('retries have jitter, keep the message id, and end with the status as the reason', () => {
+  const push = new PushRig()
+  push.respond = () => response(500)
+  const { backoffMs } = push.put({}, { backoffMs: [5_000] })
+  push.produce(1, 60_000)
+  expect(push.sent.map(({ attempt }) => attempt)).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9])
+  expect(new Set(push.sent.map(({ messageId }) => messageId)).size).toBe(1)
+  const ratios = push.gapsMs().map((gapMs) => gapMs / backoffMs[0])
+  expect(ratios.filter((ratio) => ratio < 1 || ratio > 1.21)).toEqual([])
+  expect(Math.max(...ratios) - Math.min(...ratios)).toBeGreaterThan(0.05)
+  const { rig } = push
+  const dead = rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1, bytesMax: 100 }))
+  expect('parts' in dead && dead.parts[0].held.get(0)?.reason).toBe('HTTP 500')
+  expect(rig.values('jobs.q.dead')).toEqual(['v0'])
+})
+
+test('enabling push keeps retry settings that differ from the defaults', () => {
+  const push = new PushRig()
+  push.rig.put({ attemptsMax: 2 })
+  expect(push.put()).toMatchObject({ attemptsMax: 2, backoffMs: [1_000, 5_000, 30_000, 120_000] })
+})
+
+test.each([301, 400, 404])('status %d uses an attempt and does not mark the endpoint as down', (status) => {
+  const push = new PushRig()
+  push.respond = () => response(status)
+  push.put({}, { attemptsMax: 2, backoffMs: [10] })
+  push.produce(30, 2_000)
+  expect([push.sent.length, push.isDown]).toEqual([60, false])
+  expect(push.rig.states()).toEqual(finalState(30, 30))
+})
+
+describe('Retry-After', () => {
+  test('delays only the rejected record if the status is not 429 or 502 to 504', () => {
+    const push = new PushRig()
+    push.respond = ({ offset, attempt }) => (offset === 0 && attempt === 1 ? response(409, 20_000) : response(200))
+    push.put({ concurrency: 1 }, { backoffMs: [10] })
+    push.produce(2, 30_000)
+    expect(push.sent.map(({ offset }) => offset)).toEqual([0, 1, 0])
+    expect(push.gapsMs().map((gapMs) => Math.round(gapMs / 1_000))).toEqual([0, 20])
+  })
+
+  test('pauses the entire queue if the status is 429', () => {
+    const push = new PushRig()
+    push.respond = () => (push.sent.length === 1 ? response(429, 20_000) : response(200))
+    push.put({ concurrency: 1 }, { backoffMs: [10] })
+    push.produce(3, 30_000)
+    expect(push.gapsMs().map((gapMs) => Math.round(gapMs / 1_000))).toEqual([20, 0, 0])
+    expect(push.rig.states()).toEqual(finalState(3))
+  })
+})
+
+describe('an endpoint that is down', () => {
+  test.each([
+    ['refuses connections', UNREACHABLE],
+    ['returns 503', response(503)],
+    ['is denied by the address policy', { kind: 'denied', reason: 'not listed' } as const],
+  ])('and %s is probed with backoff, and no record becomes dead', (_, result) => {
+    const push = new PushRig()
+    push.respond = () => result
+    push.put({}, { attemptsMax: 3, backoffMs: [100] })
+    push.produce(100, 200_000)
+    expect(push.isDown).toBe(true)
+    expect(push.rig.complaints).toEqual(['push-endpoint-down'])
+    const gapsS = push.gapsMs().map((gapMs) => Math.round(gapMs / 1_000))
+    expect(gapsS.filter((gapS) => gapS > 0).slice(0, 8)).toEqual([1, 2, 4, 8, 16, 32, 60, 60])
+    expect(push.sent.length).toBeLessThan(25)
+    push.respond = () => response(200)
+    push.rig.pass(61_000)
+    expect([push.isDown, push.rig.states()]).toEqual([false, finalState(100)])
+  })
+
+  test('and times out spreads its probes over the records', () => {
+    const push = new PushRig()
+    push.respond = () => ({ kind: 'no-response', reason: 'timeout' })
+    push.put({}, { attemptsMax: 3, backoffMs: [100] })
+    push.produce(100, 5 * 60_000)
+    expect(push.rig.states()[0]).toEndWith('dead 0')
+  })
+
+  test('only because some records always fail does not block the other records', () => {
+    const push = new PushRig()
+    push.respond = ({ offset }) => response(offset < 8 ? 502 : 200)
+    push.put({}, { backoffMs: [100] })
+    push.produce(8, 500)
+    expect(push.isDown).toBe(true)
+    push.produce(40, 10_000)
+    expect(new Set(push.sent.map(({ offset }) => offset)).size).toBe(48)
+  })
+
+  test('is assumed to be up after the URL changes', () => {
+    const push = new PushRig()
+    push.respond = ({ url }) => (url === URL ? UNREACHABLE : response(200))
+    push.put({}, { backoffMs: [100] })
+    push.produce(20, 70_000)
+    push.put({ url: `${URL}2` })
+    push.rig.pass(200)
+    expect(push.rig.states()).toEqual(finalState(20))
+  })
+})
+
+test('a key-ordered queue sends the next record of a key only after the previous one is accepted', () => {
+  const push = new PushRig()
+  push.respond = ({ value, attempt }) => response(value === 'a1' && attempt < 3 ? 500 : 200)
+  push.put({}, { order: 'key', backoffMs: [100] })
+  push.rig.produce(
+    'jobs',
+    ['a1', 'a2', 'b1', 'b2'].map((value) => ({ key: value[0], value })),
+  )
+  push.rig.pass(1_000)
+  expect(push.sent.map(({ value }) => value)).toEqual(['a1', 'b1', 'b2', 'a1', 'a1', 'a2'])
+})
+
+test('a request that is slower than the lease duration of the queue is not repeated', () => {
+  const push = new PushRig()
+  push.delayMs = 50_000
+  push.put({ timeoutMs: 60_000 }, { leaseMs: 1_000 })
+  push.produce(1, 120_000)
+  expect([push.sent.length, push.rig.states()]).toEqual([1, finalState(1)])
+})
+
+test('pause, inFlightMax and ratePerS apply to a queue that pushes', () => {
+  const push = new PushRig()
+  push.put({}, { paused: true, inFlightMax: 2 })
+  push.produce(20, 5_000)
+  expect(push.sent).toEqual([])
+  push.put({}, { paused: false })
+  push.rig.pass(1_000)
+  expect([push.sent.length, push.inFlightPeak]).toEqual([20, 2])
+  push.put({}, { ratePerS: 5 })
+  push.produce(100, 4_000)
+  expect(push.sent.length - 20).toBeWithin(15, 27)
+})
+
+describe('push credentials', () => {
+  const headers = [{ name: 'authorization', value: 'Bearer token' }]
+  const sendOne = (push: PushRig): Pick<PushRequest, 'secrets' | 'headers'> => {
+    push.produce(1, 100)
+    const { secrets, headers: sentHeaders } = push.sent.at(-1)!
+    return { secrets, headers: sentHeaders }
+  }
+
+  test('survive an update and a restart, and are not part of the settings', () => {
+    const push = new PushRig()
+    expect(push.put({ headers }).isPushNew).toBe(true)
+    const updated = push.put({ url: `${URL}/other`, secretIfNew: 'whsec_second' })
+    expect(updated).toMatchObject({ isPushNew: false, push: { headerNames: ['authorization'] } })
+    expect(JSON.stringify(updated)).not.toMatch(/whsec|Bearer/)
+    push.rig.crash()
+    expect(sendOne(push)).toEqual({ secrets: ['whsec_first'], headers })
+  })
+
+  test('lose their headers if the origin of the URL changes', () => {
+    const push = new PushRig()
+    push.put({ headers })
+    push.put({ url: 'https://endpoint.example.org/hook' })
+    expect(sendOne(push)).toEqual({ secrets: ['whsec_first'], headers: [] })
+  })
+
+  test('are deleted when push is disabled', () => {
+    const push = new PushRig()
+    push.put({ headers })
+    push.put(null)
+    push.produce(1, 1_000)
+    expect(push.sent).toEqual([])
+    const { rig } = push
+    expect(rig.run(rig.broker.queues.rotatePushSecret(JOBS_QUEUE, 'whsec_x', 0)).kind).toBe('not-pushing')
+    expect(push.put({ secretIfNew: 'whsec_second' }).isPushNew).toBe(true)
+    expect(sendOne(push)).toEqual({ secrets: ['whsec_second'], headers: [] })
+  })
+
+  test('include the previous secret until the grace period of a rotation ends', () => {
+    const push = new PushRig()
+    push.put()
+    const { rig } = push
+    rig.run(rig.broker.queues.rotatePushSecret(JOBS_QUEUE, 'whsec_second', 10_000))
+    rig.restart()
+    expect(sendOne(push).secrets).toEqual(['whsec_second', 'whsec_first'])
+    rig.pass(10_000)
+    expect(sendOne(push).secrets).toEqual(['whsec_second'])
+  })
+})
+
+test('a record whose request was in flight during a crash is sent again with the same message id', () => {
+  const push = new PushRig()
+  push.delayMs = 1_000
+  push.put()
+  push.produce(1, 500)
+  push.rig.crash().pass(60_000)
+  expect(push.sent.map(({ attempt }) => attempt)).toEqual([1, 2])
+  expect(push.sent[1].messageId).toBe(push.sent[0].messageId)
+})
+
+test('draining waits for the requests in flight, so that a restart repeats none', () => {
+  const push = new PushRig()
+  push.delayMs = 1_000
+  push.put({ concurrency: 2 })
+  push.produce(4, 500)
+  const { rig } = push
+  rig.run(rig.broker.queues.push.drain(5_000))
+  expect(push.sent).toHaveLength(2)
+  rig.restart().pass(60_000)
+  expect(push.sent.map(({ offset }) => offset)).toEqual([0, 1, 2, 3])
+})
+
+test('deleting a queue stops its requests', () => {
+  const push = new PushRig()
+  push.put()
+  const { rig } = push
+  rig.run(rig.broker.queues.delete(JOBS_QUEUE))
+  push.produce(1, 1_000)
+  expect([push.sent, [...rig.broker.queues.push.localStatuses()]]).toEqual([[], []])
+})
