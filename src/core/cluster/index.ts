@@ -122,3 +122,4 @@ export {
 } from './topic-config.ts'
 export type { TopicDefaults } from './topics/topics.ts'
 export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'
+export { type BrokerLocation, hostOfBroker } from './placement/placement.ts'

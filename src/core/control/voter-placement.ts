@@ -1,13 +1,12 @@
 // Decides which brokers should vote on the metadata. The quorum has one, three or five voters, depending on the number
 // of registered brokers, and is spread over racks so that it survives the loss of a rack if any placement does. A
-// broker without a rack counts as a rack of its own. A broker that is down still counts, so a failure alone never
-// changes the voters.
+// broker without a rack counts as a rack of its own. Among equally good racks, voters are spread over hosts. A broker
+// that is down still counts, so a failure alone never changes the voters.
 
+import { type BrokerLocation, hostOfBroker } from '../cluster/index.ts'
 import { majorityQuorumSize } from '../raft/index.ts'
 
-export interface VoterCandidate {
-  readonly nodeId: number
-  readonly rack: string | null
+export interface VoterCandidate extends BrokerLocation {
   readonly isFenced: boolean
 }
 
@@ -18,12 +17,18 @@ export interface VoterChange {
 
 /**
  * Returns the number of voters that the cluster should have: one, three or five. It prefers the largest count that
- * survives the loss of any rack. For example, three voters in three racks are better than five voters with three in one
+ * survives the loss of any rack or host. For example, three voters in three racks are better than five voters with three in one
  * rack.
  */
 export function targetVoterCount(brokers: readonly VoterCandidate[]): number {
   const counts = [5, 3].filter((count) => count <= brokers.length)
-  return counts.find((count) => rackWithMajority(extend([], brokers, count)) === null) ?? counts[0] ?? 1
+  const rackTolerant = counts.filter((count) => rackWithMajority(extend([], brokers, count)) === null)
+  const preferred = rackTolerant.length > 0 ? rackTolerant : counts
+  return preferred.find((count) => survivesHostLoss(extend([], brokers, count))) ?? preferred[0] ?? 1
+}
+
+function survivesHostLoss(voters: readonly VoterCandidate[]): boolean {
+  return voters.every((voter) => voters.length - countOnHost(voters, voter) >= majorityQuorumSize(voters.length))
 }
 
 /** Returns a rack whose loss would leave no majority of `voters`, or null if there is none. */
@@ -47,15 +52,7 @@ export function nextVoterChange(
     (nodeId) => brokers.find((broker) => broker.nodeId === nodeId) ?? { nodeId, rack: null, isFenced: true },
   )
   const target = targetVoterCount(brokers)
-  if (voters.length > target) {
-    const [surplus] = voters.toSorted(
-      (a, b) =>
-        Number(b.isFenced) - Number(a.isFenced) ||
-        countInRack(voters, b) - countInRack(voters, a) ||
-        b.nodeId - a.nodeId,
-    )
-    return { kind: 'remove-voter', nodeId: surplus.nodeId }
-  }
+  if (voters.length > target) return { kind: 'remove-voter', nodeId: surplusVoter(voters).nodeId }
   const candidates = brokers.filter(
     ({ nodeId, isFenced }) => !isFenced && !voterIds.includes(nodeId) && !excluded.has(nodeId),
   )
@@ -71,11 +68,25 @@ export function nextVoterChange(
   }
   // Moving a voter to another rack temporarily makes the number of voters even, so start a move only if all voters are
   // up.
+  if (voters.some(({ isFenced }) => isFenced)) return null
   const fullestRack = Math.max(...voters.map((voter) => countInRack(voters, voter)))
-  return voters.every(({ isFenced }) => !isFenced) && countInRack(voters, next) + 1 < fullestRack ? add : null
+  if (countInRack(voters, next) + 1 < fullestRack) return add
+  const withNext = [...voters, next]
+  return countOnHost(withNext, next) < countOnHost(voters, surplusVoter(withNext)) ? add : null
 }
 
-/** Adds candidates until there are `count` voters, each time from the rack with the fewest voters. */
+/** Chooses the voter to remove: one that is down, or otherwise one in the fullest rack and on its fullest host. */
+function surplusVoter(voters: readonly VoterCandidate[]): VoterCandidate {
+  return voters.toSorted(
+    (a, b) =>
+      Number(b.isFenced) - Number(a.isFenced) ||
+      countInRack(voters, b) - countInRack(voters, a) ||
+      countOnHost(voters, b) - countOnHost(voters, a) ||
+      b.nodeId - a.nodeId,
+  )[0]
+}
+
+/** Adds candidates until there are `count` voters, each time from the rack and host with the fewest voters. */
 function extend(
   voters: readonly VoterCandidate[],
   candidates: readonly VoterCandidate[],
@@ -84,7 +95,12 @@ function extend(
   const chosen = [...voters]
   const rest = [...candidates]
   while (chosen.length < count && rest.length > 0) {
-    rest.sort((a, b) => countInRack(chosen, a) - countInRack(chosen, b) || a.nodeId - b.nodeId)
+    rest.sort(
+      (a, b) =>
+        countInRack(chosen, a) - countInRack(chosen, b) ||
+        countOnHost(chosen, a) - countOnHost(chosen, b) ||
+        a.nodeId - b.nodeId,
+    )
     chosen.push(rest.shift()!)
   }
   return chosen
@@ -92,4 +108,9 @@ function extend(
 
 function countInRack(voters: readonly VoterCandidate[], broker: VoterCandidate): number {
   return voters.filter(({ nodeId, rack }) => (rack === null ? nodeId === broker.nodeId : rack === broker.rack)).length
+}
+
+function countOnHost(voters: readonly VoterCandidate[], broker: VoterCandidate): number {
+  const host = hostOfBroker(broker)
+  return voters.filter((voter) => hostOfBroker(voter) === host).length
 }

@@ -1,11 +1,19 @@
 // Rack-aware replica placement. Leaders are assigned round-robin. The replicas of a partition are on distinct brokers
-// and span as many racks as possible. Brokers without a rack count as one rack. The result is deterministic.
+// and span as many racks as possible, and then as many hosts as possible. Brokers without a rack count as one rack. The
+// result is deterministic.
 
 import type { BrokerImage } from '../image.ts'
 
 export interface BrokerLocation {
   readonly nodeId: number
   readonly rack: string | null
+  /** The advertised URL. A broker without one counts as the only broker on its host. */
+  readonly address?: string
+}
+
+/** Returns the host of the broker's advertised address. Brokers with the same host fail together. */
+export function hostOfBroker({ nodeId, address }: BrokerLocation): string {
+  return address === undefined ? `#${nodeId}` : address.replace(/^\w+:\/\/|(:\d+)?\/?$/g, '').toLowerCase()
 }
 
 /**
@@ -16,18 +24,19 @@ export function acceptsReplicas({ drains }: BrokerImage): boolean {
   return drains !== 'replicas'
 }
 
-/** Orders the brokers so that adjacent ones are in different racks, as far as the rack sizes allow. */
+/** Orders the brokers so that adjacent ones are in different racks and on different hosts, as far as possible. */
 export function interleaveByRack(brokers: Iterable<BrokerLocation>): readonly BrokerLocation[] {
-  const racks = new Map<string | null, BrokerLocation[]>()
-  for (const site of [...brokers].sort((a, b) => a.nodeId - b.nodeId)) {
-    const rack = racks.get(site.rack)
-    if (rack === undefined) racks.set(site.rack, [site])
-    else rack.push(site)
-  }
+  const sorted = [...brokers].sort((a, b) => a.nodeId - b.nodeId)
+  const racks = [...Map.groupBy(sorted, ({ rack }) => rack).values()]
+  return interleave(racks.map((rack) => interleave([...Map.groupBy(rack, hostOfBroker).values()])))
+}
+
+/** Takes the first broker of each group, then the second, and so on. */
+function interleave(groups: readonly (readonly BrokerLocation[])[]): BrokerLocation[] {
   const ring: BrokerLocation[] = []
-  const deepest = Math.max(0, ...[...racks.values()].map((rack) => rack.length))
+  const deepest = Math.max(0, ...groups.map((group) => group.length))
   for (let depth = 0; depth < deepest; depth++) {
-    for (const rack of racks.values()) if (depth < rack.length) ring.push(rack[depth])
+    for (const group of groups) if (depth < group.length) ring.push(group[depth])
   }
   return ring
 }
@@ -51,7 +60,7 @@ export function placeReplicas(
   if (replicas.length === 0) replicas.push(ring[rotation % count].nodeId)
   const first = rotation + 1 + (count > 1 ? Math.floor(rotation / count) % (count - 1) : 0)
   while (replicas.length < factor) {
-    const next = leastUsedRack(ring, first, replicas)
+    const next = leastUsedLocation(ring, first, replicas)
     if (next === null) break
     replicas.push(next.nodeId)
   }
@@ -59,20 +68,24 @@ export function placeReplicas(
 }
 
 /**
- * Returns the first unused broker in a least-used rack, searching the ring from index `first`. Returns null if all
- * brokers are used.
+ * Returns the first unused broker on a least-used host of a least-used rack, searching the ring from index `first`.
+ * Returns null if all brokers are used.
  */
-function leastUsedRack(
+function leastUsedLocation(
   ring: readonly BrokerLocation[],
   first: number,
   taken: readonly number[],
 ): BrokerLocation | null {
   let best: BrokerLocation | null = null
   let bestUses = Infinity
+  const used = ring.filter(({ nodeId }) => taken.includes(nodeId))
+  const usedHosts = used.map(hostOfBroker)
   for (let step = 0; step < ring.length; step++) {
     const site = ring[(first + step) % ring.length]
     if (taken.includes(site.nodeId)) continue
-    const uses = ring.filter(({ nodeId, rack }) => rack === site.rack && taken.includes(nodeId)).length
+    const host = hostOfBroker(site)
+    const rackUses = used.filter(({ rack }) => rack === site.rack).length
+    const uses = rackUses * ring.length + usedHosts.filter((other) => other === host).length
     if (uses < bestUses) [best, bestUses] = [site, uses]
   }
   return best

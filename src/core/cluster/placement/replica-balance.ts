@@ -8,7 +8,7 @@ import type { BalanceReplicasCommand, LeaderMove } from '../operations.ts'
 import type { ClusterRecord } from '../records.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
 import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
-import type { BrokerLocation } from './placement.ts'
+import { type BrokerLocation, hostOfBroker } from './placement.ts'
 import { startReassignment, type OperatorDecision, refuseOperation } from './reassignment.ts'
 
 /** Maximum number of partitions changed by one decision, which must fit in one batch. */
@@ -71,7 +71,7 @@ function countLoads(image: ClusterImage, brokers: readonly BrokerLocation[]): Ma
  * Returns the replica move for this partition that improves the balance most, or null if no move improves it.
  *
  * The gain of moving a preferred leader is doubled if preferred leaders are unbalanced too, and halved otherwise. A
- * replica never moves to a rack that holds more of the partition's other replicas than its current rack does.
+ * replica never moves to a rack or host that has more of the partition's other replicas than its current one.
  */
 function findBestMove(
   image: ClusterImage,
@@ -86,11 +86,17 @@ function findBestMove(
     // When counting replicas per rack, include those on drained and fenced brokers.
     const others = replicas.filter((nodeId) => nodeId !== from.nodeId).map((nodeId) => image.broker(nodeId))
     const usesOf = (rack: string | null): number => others.filter((other) => other?.rack === rack).length
+    const otherHosts = others.map((other) => other && hostOfBroker(other))
+    const hostUsesOf = (broker: BrokerLocation): number => {
+      const host = hostOfBroker(broker)
+      return otherHosts.filter((other) => other === host).length
+    }
     const most = loads.get(from.nodeId)!
     for (const to of brokers) {
       const least = loads.get(to.nodeId)!
       const evened = most.replicas - least.replicas
       if (evened < 2 || replicas.includes(to.nodeId) || usesOf(to.rack) > usesOf(from.rack)) continue
+      if (hostUsesOf(to) > hostUsesOf(from)) continue
       const leadFactor = most.preferredLeaders > least.preferredLeaders + 1 ? 2 : 0.5
       const gain = evened * (replicas[0] === from.nodeId ? leadFactor : 1)
       if (gain <= bestGain) continue
