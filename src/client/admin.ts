@@ -1,0 +1,271 @@
+// Creates and configures topics, queues and schedules. Each method wraps one call of the generated API client, and adds
+// authentication, failover and retries.
+
+import type { Client } from '../../openapi/client/client/index.ts'
+import * as api from '../../openapi/client/index.ts'
+import { Backoff, sleep } from './backoff.ts'
+import { type ApiKeySource, BrokerSelector } from './brokers.ts'
+import { NaruError } from './naru-error.ts'
+import { StopController } from './stop.ts'
+
+/** Options for {@link Admin}. */
+export interface AdminOptions {
+  /** One or more broker URLs. The client fails over between them. */
+  brokers: string | readonly string[]
+  /**
+   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request.
+   */
+  key?: ApiKeySource
+  /** Total time for one call, including retries. Default: 30 seconds. */
+  timeoutMs?: number
+}
+
+/** The position of a record in its topic. A job or a listed queue record can be passed as it is. */
+export interface RecordPosition {
+  readonly partition: number
+  readonly offset: number
+}
+
+/** A delivered but unacknowledged record, with its state, attempts and last failure reason. */
+export type QueueRecord = api.HeldRecords['records'][number]
+export type TopicSummary = api.TopicList['topics'][number]
+export type QueueSummary = api.QueuePage['queues'][number]
+
+/** The arguments that every generated call receives. */
+interface RequestArguments {
+  readonly client: Client
+  readonly signal: AbortSignal
+}
+
+type Send<Data> = (request: RequestArguments) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
+
+/**
+ * Manages topics, queues and schedules. Methods reject with a {@link NaruError}. A call that may have taken effect is
+ * retried only if it is idempotent.
+ *
+ * @example
+ * const admin = new Admin({ brokers })
+ * await admin.putQueue('mail', 'send', { attemptsMax: 3, ratePerS: 10 })
+ */
+export class Admin {
+  readonly #brokers: BrokerSelector
+  readonly #timeoutMs: number
+  readonly #stopping = new StopController()
+
+  /** @throws {TypeError} If an option is invalid. */
+  constructor({ brokers, key, timeoutMs = 30_000 }: AdminOptions) {
+    if (!(timeoutMs > 0 && timeoutMs < 2 ** 31)) {
+      throw new TypeError(`timeoutMs must be between 1 and ${2 ** 31 - 1}, got ${timeoutMs}`)
+    }
+    this.#brokers = new BrokerSelector(brokers, key)
+    this.#timeoutMs = timeoutMs
+  }
+
+  // --- topics ---
+
+  /** Creates a topic. Succeeds if the topic already exists with the same settings. */
+  createTopic(topic: string, settings: api.TopicCreate = {}): Promise<api.Topic> {
+    return this.#idempotent((request) => api.createTopic({ ...request, path: { topic }, body: settings }))
+  }
+
+  /** Changes the given settings of a topic. Null resets a setting to its default. */
+  alterTopic(topic: string, changes: api.TopicAlter): Promise<api.Topic> {
+    return this.#idempotent((request) => api.alterTopic({ ...request, path: { topic }, body: changes }))
+  }
+
+  /** Adds partitions until the topic has `count` of them. */
+  addPartitions(topic: string, { count }: api.PartitionsAdd): Promise<api.Topic> {
+    return this.#idempotent((request) => api.addPartitions({ ...request, path: { topic }, body: { count } }))
+  }
+
+  /** Returns the settings and partitions of a topic. */
+  getTopic(topic: string): Promise<api.Topic> {
+    return this.#idempotent((request) => api.getTopic({ ...request, path: { topic } }))
+  }
+
+  /** Returns all topics, ordered by name. */
+  listTopics(): Promise<TopicSummary[]> {
+    return collectPages(async (query) => {
+      const { topics, after } = await this.#idempotent<api.TopicList>((request) => api.listTopics({ ...request, query }))
+      return [topics, after]
+    })
+  }
+
+  /** Deletes a topic with its records and queues. */
+  async deleteTopic(topic: string): Promise<void> {
+    await this.#once((request) => api.deleteTopic({ ...request, path: { topic } }))
+  }
+
+  // --- queues ---
+
+  /** Creates a queue or changes the given settings. Also creates the topic, if the broker allows it. */
+  putQueue(topic: string, queue: string, settings: api.QueuePut = {}): Promise<api.Queue> {
+    return this.#idempotent((request) => api.putQueue({ ...request, path: { topic, queue }, body: settings }))
+  }
+
+  /** Returns the settings and record counts of a queue. */
+  getQueue(topic: string, queue: string): Promise<api.Queue> {
+    return this.#idempotent((request) => api.getQueue({ ...request, path: { topic, queue } }))
+  }
+
+  /** Returns the queues of all topics, with their record counts. */
+  listQueues(): Promise<QueueSummary[]> {
+    return collectPages(async (query) => {
+      const { queues, after } = await this.#idempotent<api.QueuePage>((request) => api.listAllQueues({ ...request, query }))
+      return [queues, after]
+    })
+  }
+
+  /** Stops deliveries to all workers. Jobs in progress can still be acknowledged. */
+  pauseQueue(topic: string, queue: string): Promise<api.Queue> {
+    return this.#idempotent((request) => api.pauseQueue({ ...request, path: { topic, queue } }))
+  }
+
+  /** Resumes deliveries after {@link Admin.pauseQueue}. */
+  resumeQueue(topic: string, queue: string): Promise<api.Queue> {
+    return this.#idempotent((request) => api.resumeQueue({ ...request, path: { topic, queue } }))
+  }
+
+  /** Returns the records in one state without leasing them. By default, it returns the first 100 dead records. */
+  async listQueueRecords(
+    topic: string,
+    queue: string,
+    query: NonNullable<api.GetQueueRecordsData['query']> = {},
+  ): Promise<QueueRecord[]> {
+    const send: Send<api.HeldRecords> = (request) => api.getQueueRecords({ ...request, path: { topic, queue }, query })
+    return (await this.#idempotent(send)).records
+  }
+
+  /** Delivers dead records again with their attempts reset, and returns their number. Default: all dead records. */
+  async redrive(
+    topic: string,
+    queue: string,
+    { records, ...range }: Omit<api.QueueRedrive, 'records'> & { records?: readonly RecordPosition[] } = {},
+  ): Promise<number> {
+    if (records?.length === 0) return 0
+    const body = records === undefined ? range : { ...range, records: toPositions(records) }
+    return (await this.#once<api.Settled>((request) => api.redrive({ ...request, path: { topic, queue }, body }))).count
+  }
+
+  /** Removes the given dead records, or all of them, from the queue and returns their number. */
+  async discard(topic: string, queue: string, records: readonly RecordPosition[] | 'all'): Promise<number> {
+    if (records.length === 0) return 0
+    const path = { topic, queue }
+    const send: Send<api.Settled> = (request) =>
+      records === 'all'
+        ? api.discardDead({ ...request, path })
+        : api.discardRecords({ ...request, path, body: { records: toPositions(records) } })
+    return (await this.#once(send)).count
+  }
+
+  /** Deletes a queue. Its records stay in the topic. */
+  async deleteQueue(topic: string, queue: string): Promise<void> {
+    await this.#once((request) => api.deleteQueue({ ...request, path: { topic, queue } }))
+  }
+
+  // --- recurring schedules ---
+
+  /** Creates or replaces a recurring schedule. Repeating the same definition changes nothing. */
+  putSchedule(schedule: string, definition: api.SchedulePut): Promise<api.Schedule> {
+    return this.#idempotent((request) => api.putSchedule({ ...request, path: { schedule }, body: definition }))
+  }
+
+  /** Returns the definition and state of a schedule. */
+  getSchedule(schedule: string): Promise<api.Schedule> {
+    return this.#idempotent((request) => api.getSchedule({ ...request, path: { schedule } }))
+  }
+
+  /** Returns all schedules, ordered by name. */
+  async listSchedules(): Promise<api.Schedule[]> {
+    return (await this.#idempotent<api.ScheduleList>((request) => api.listSchedules(request))).schedules
+  }
+
+  /** Stops a schedule from running until it is resumed. */
+  pauseSchedule(schedule: string): Promise<api.Schedule> {
+    return this.#idempotent((request) => api.pauseSchedule({ ...request, path: { schedule } }))
+  }
+
+  /** Resumes a schedule after {@link Admin.pauseSchedule}. */
+  resumeSchedule(schedule: string): Promise<api.Schedule> {
+    return this.#idempotent((request) => api.resumeSchedule({ ...request, path: { schedule } }))
+  }
+
+  /** Delivers the record of a schedule once, now. */
+  runSchedule(schedule: string): Promise<api.Schedule> {
+    return this.#once((request) => api.runSchedule({ ...request, path: { schedule } }))
+  }
+
+  /** Deletes a schedule. */
+  async deleteSchedule(schedule: string): Promise<void> {
+    await this.#once((request) => api.deleteSchedule({ ...request, path: { schedule } }))
+  }
+
+  // --- requests ---
+
+  /** Aborts the calls in progress. They and all later calls reject with `closed`. Closing is optional. */
+  close(): void {
+    this.#stopping.abort(new Error('the admin client was closed'))
+  }
+
+  /** Closes the client at the end of an `await using` block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close()
+  }
+
+  /**
+   * Sends a request that must not be applied twice. A request without a response cannot be repeated, so a health check
+   * first selects a broker that responds.
+   */
+  async #once<Data>(send: Send<Data>): Promise<Data> {
+    const deadlineMs = Date.now() + this.#timeoutMs
+    await this.#request((request) => api.getHealth(request), true, deadlineMs)
+    return this.#request(send, false, deadlineMs)
+  }
+
+  #idempotent<Data>(send: Send<Data>): Promise<Data> {
+    return this.#request(send, true, Date.now() + this.#timeoutMs)
+  }
+
+  async #request<Data>(send: Send<Data>, isIdempotent: boolean, deadlineMs: number): Promise<Data> {
+    const brokers = this.#brokers
+    const backoff = new Backoff(50, 2_000)
+    let isUncertain = false
+    while (!this.#stopping.aborted) {
+      const { url } = brokers
+      const response = await brokers.request(deadlineMs - Date.now(), this.#stopping, (client, signal) =>
+        send({ client, signal }),
+      )
+      if (response.kind === 'done') return response.data
+      // A rejected retry does not prove that an earlier attempt was not applied.
+      const error: NaruError =
+        response.kind === 'lost'
+          ? brokers.unreachableError(response.error)
+          : NaruError.of(response.problem, isUncertain ? 'unknown' : response.problem.outcome)
+      isUncertain ||= error.outcome !== 'none'
+      if (this.#stopping.aborted) break
+      const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)
+      if (!error.retryable || (isUncertain && !isIdempotent) || Date.now() + waitMs >= deadlineMs) throw error
+      if (response.kind === 'refused') brokers.markFailed(url)
+      await sleep(waitMs, this.#stopping)
+    }
+    throw new NaruError('closed', 'The admin client is closed', { outcome: isUncertain ? 'unknown' : 'none', retryable: false })
+  }
+}
+
+/** Requests pages until the last one and concatenates their items. */
+async function collectPages<Item>(
+  fetchPage: (query: { after?: string }) => Promise<[items: Item[], after: string | null]>,
+): Promise<Item[]> {
+  let [items, after] = await fetchPage({})
+  while (after !== null) {
+    const [more, next] = await fetchPage({ after })
+    items = items.concat(more)
+    after = next
+  }
+  return items
+}
+
+/** Removes all other fields from the records, because the broker rejects unknown fields. */
+function toPositions(records: readonly RecordPosition[]): RecordPosition[] {
+  return records.map(({ partition, offset }) => ({ partition, offset }))
+}

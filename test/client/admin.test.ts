@@ -1,0 +1,85 @@
+// Tests the admin client against the executable.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { Admin, NonRetryableError, Worker } from '../../src/client/index.ts'
+import { BrokerFixture } from './broker-fixture.ts'
+import { badGatewayResponse, FaultyProxy } from './faulty-proxy.ts'
+
+let fixture: BrokerFixture
+let admin: Admin
+
+beforeAll(async () => {
+  fixture = await BrokerFixture.start()
+  admin = new Admin({ brokers: fixture.url })
+})
+afterAll(() => fixture.end())
+
+const failureOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error)
+
+test('creates, changes, lists and deletes a topic', async () => {
+  await admin.createTopic('orders', { partitions: 2 })
+  await admin.alterTopic('orders', { config: { retentionMs: 3_600_000 } })
+  await admin.addPartitions('orders', { count: 3 })
+  expect(await admin.getTopic('orders')).toMatchObject({ config: { retentionMs: 3_600_000 } })
+  expect(await admin.listTopics()).toContainEqual(expect.objectContaining({ topic: 'orders', partitions: 3 }))
+  await admin.deleteTopic('orders')
+  expect(await failureOf(admin.getTopic('orders'))).toMatchObject({ name: 'NaruError', code: 'unknown-topic' })
+})
+
+test('configures, pauses and lists queues, and redrives or discards chosen dead records', async () => {
+  expect(await admin.putQueue('mail', 'send', { ratePerS: 500 })).toMatchObject({ ratePerS: 500 })
+  expect(await admin.pauseQueue('mail', 'send')).toMatchObject({ paused: true })
+  expect(await admin.resumeQueue('mail', 'send')).toMatchObject({ paused: false })
+  await fixture.broker.call('POST', '/v1/topics/mail/records', { records: [0, 1, 2, 3].map((value) => ({ value })) })
+  const worker = new Worker({ brokers: fixture.url, topic: 'mail', queue: 'send' })
+  await worker.run(({ value }) => {
+    if (value === 3) void worker.close()
+    throw new NonRetryableError('bounced')
+  })
+  const dead = await admin.listQueueRecords('mail', 'send')
+  expect(dead.map(({ reason }) => reason)).toEqual(['bounced', 'bounced', 'bounced', 'bounced'])
+  expect(await admin.redrive('mail', 'send', { records: [] })).toBe(0)
+  expect(await admin.redrive('mail', 'send', { records: [dead[1]] })).toBe(1)
+  expect(await admin.listQueueRecords('mail', 'send', { state: 'ready' })).toMatchObject([{ value: 1 }])
+  expect(await admin.discard('mail', 'send', [dead[0]])).toBe(1)
+  expect(await admin.discard('mail', 'send', 'all')).toBe(2)
+  expect(await admin.listQueues()).toMatchObject([{ topic: 'mail', queue: 'send', ready: 1, dead: 0 }])
+  await admin.deleteQueue('mail', 'send')
+  expect(await failureOf(admin.getQueue('mail', 'send'))).toMatchObject({ code: 'unknown-queue' })
+})
+
+test('creates, pauses, runs and deletes a schedule', async () => {
+  await admin.createTopic('reports')
+  await admin.putSchedule('yearly', { cron: '0 3 1 1 *', topic: 'reports', record: { value: 'go' } })
+  expect(await admin.pauseSchedule('yearly')).toMatchObject({ state: 'paused' })
+  await admin.resumeSchedule('yearly')
+  expect(await admin.getSchedule('yearly')).toMatchObject({ state: 'active' })
+  await admin.runSchedule('yearly')
+  expect(await fixture.broker.call('GET', '/v1/topics/reports/records?wait=30s')).toMatchObject({ records: [{ value: 'go' }] })
+  await admin.deleteSchedule('yearly')
+  expect(await admin.listSchedules()).toEqual([])
+})
+
+test('repeats an idempotent call after a lost response, but not a call that could be applied twice', async () => {
+  const proxy = new FaultyProxy(() => fixture.url)
+  const viaProxy = new Admin({ brokers: proxy.url })
+  proxy.fault = (_, nth) => (nth === 0 ? { kind: 'lose-answer' } : null)
+  expect(await viaProxy.createTopic('twice')).toMatchObject({ topic: 'twice' })
+  let deletes = 0
+  proxy.fault = ({ method }) => (method === 'DELETE' && ++deletes > 0 ? { kind: 'lose-answer' } : null)
+  expect(await failureOf(viaProxy.deleteTopic('twice'))).toMatchObject({ code: 'unreachable', outcome: 'unknown' })
+  expect(deletes).toBe(1)
+  await proxy.end()
+})
+
+test('fails over from an unavailable broker, times out without one, and rejects calls after close', async () => {
+  const down = new FaultyProxy(() => fixture.url)
+  down.fault = () => ({ kind: 'refuse', response: badGatewayResponse() })
+  await admin.createTopic('failover')
+  const failingOver = new Admin({ brokers: [down.url, fixture.url] })
+  await failingOver.deleteTopic('failover')
+  expect(await failureOf(new Admin({ brokers: down.url, timeoutMs: 100 }).listTopics())).toMatchObject({ code: 'unreachable' })
+  await failingOver[Symbol.asyncDispose]()
+  expect(await failureOf(failingOver.listTopics())).toMatchObject({ code: 'closed', outcome: 'none' })
+  await down.end()
+})
