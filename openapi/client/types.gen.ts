@@ -4226,6 +4226,10 @@ export type Received = {
      */
     waiting: number;
     /**
+     * Present if the request had a body. Lists the receipts that were not acknowledged because their leases were lost. All other receipts were acknowledged.
+     */
+    lost?: Array<string>;
+    /**
      * Present if the response has one record whose last attempt ended without a response. The record may have crashed its receiver, so process no other record at the same time.
      */
     alone?: true;

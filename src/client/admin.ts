@@ -37,7 +37,9 @@ interface RequestArguments {
   readonly signal: AbortSignal
 }
 
-type Send<Data> = (request: RequestArguments) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
+type Send<Data> = (
+  request: RequestArguments,
+) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
 
 /**
  * Manages topics, queues and schedules. Methods reject with a {@link NaruError}. A call that may have taken effect is
@@ -86,7 +88,9 @@ export class Admin {
   /** Returns all topics, ordered by name. */
   listTopics(): Promise<TopicSummary[]> {
     return collectPages(async (query) => {
-      const { topics, after } = await this.#idempotent<api.TopicList>((request) => api.listTopics({ ...request, query }))
+      const { topics, after } = await this.#idempotent<api.TopicList>((request) =>
+        api.listTopics({ ...request, query }),
+      )
       return [topics, after]
     })
   }
@@ -111,7 +115,9 @@ export class Admin {
   /** Returns the queues of all topics, with their record counts. */
   listQueues(): Promise<QueueSummary[]> {
     return collectPages(async (query) => {
-      const { queues, after } = await this.#idempotent<api.QueuePage>((request) => api.listAllQueues({ ...request, query }))
+      const { queues, after } = await this.#idempotent<api.QueuePage>((request) =>
+        api.listAllQueues({ ...request, query }),
+      )
       return [queues, after]
     })
   }
@@ -248,7 +254,10 @@ export class Admin {
       if (response.kind === 'refused') brokers.markFailed(url)
       await sleep(waitMs, this.#stopping)
     }
-    throw new NaruError('closed', 'The admin client is closed', { outcome: isUncertain ? 'unknown' : 'none', retryable: false })
+    throw new NaruError('closed', 'The admin client is closed', {
+      outcome: isUncertain ? 'unknown' : 'none',
+      retryable: false,
+    })
   }
 }
 

@@ -1,5 +1,20 @@
-export { Admin, type AdminOptions, type QueueRecord, type QueueSummary, type RecordPosition, type TopicSummary } from './admin.ts'
-export type { Queue, QueuePut, Schedule, SchedulePut, Topic, TopicAlter, TopicCreate } from '../../openapi/client/index.ts'
+export {
+  Admin,
+  type AdminOptions,
+  type QueueRecord,
+  type QueueSummary,
+  type RecordPosition,
+  type TopicSummary,
+} from './admin.ts'
+export type {
+  Queue,
+  QueuePut,
+  Schedule,
+  SchedulePut,
+  Topic,
+  TopicAlter,
+  TopicCreate,
+} from '../../openapi/client/index.ts'
 export { Consumer, type ConsumerOptions, type Transport } from './consumer.ts'
 export type { RecordBatch, Reset } from './consumer/prefetch-buffer.ts'
 export type { GroupOptions, GroupPartition } from './consumer/membership.ts'

@@ -20,7 +20,7 @@ test('creates, changes, lists and deletes a topic', async () => {
   await admin.createTopic('orders', { partitions: 2 })
   await admin.alterTopic('orders', { config: { retentionMs: 3_600_000 } })
   await admin.addPartitions('orders', { count: 3 })
-  expect(await admin.getTopic('orders')).toMatchObject({ config: { retentionMs: 3_600_000 } })
+  expect(await admin.getTopic('orders')).toMatchObject({ config: { retentionMs: { value: 3_600_000 } } })
   expect(await admin.listTopics()).toContainEqual(expect.objectContaining({ topic: 'orders', partitions: 3 }))
   await admin.deleteTopic('orders')
   expect(await failureOf(admin.getTopic('orders'))).toMatchObject({ name: 'NaruError', code: 'unknown-topic' })
@@ -55,7 +55,9 @@ test('creates, pauses, runs and deletes a schedule', async () => {
   await admin.resumeSchedule('yearly')
   expect(await admin.getSchedule('yearly')).toMatchObject({ state: 'active' })
   await admin.runSchedule('yearly')
-  expect(await fixture.broker.call('GET', '/v1/topics/reports/records?wait=30s')).toMatchObject({ records: [{ value: 'go' }] })
+  expect(await fixture.broker.call('GET', '/v1/topics/reports/records?wait=30s')).toMatchObject({
+    records: [{ value: 'go' }],
+  })
   await admin.deleteSchedule('yearly')
   expect(await admin.listSchedules()).toEqual([])
 })
@@ -78,7 +80,9 @@ test('fails over from an unavailable broker, times out without one, and rejects 
   await admin.createTopic('failover')
   const failingOver = new Admin({ brokers: [down.url, fixture.url] })
   await failingOver.deleteTopic('failover')
-  expect(await failureOf(new Admin({ brokers: down.url, timeoutMs: 100 }).listTopics())).toMatchObject({ code: 'unreachable' })
+  expect(await failureOf(new Admin({ brokers: down.url, timeoutMs: 100 }).listTopics())).toMatchObject({
+    code: 'unreachable',
+  })
   await failingOver[Symbol.asyncDispose]()
   expect(await failureOf(failingOver.listTopics())).toMatchObject({ code: 'closed', outcome: 'none' })
   await down.end()

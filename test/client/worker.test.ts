@@ -11,6 +11,7 @@ import {
   StopWorkerError,
   Worker,
 } from '../../src/client/index.ts'
+import { Problem } from '../../src/edge/wire/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
@@ -105,7 +106,8 @@ test('a worker extends the lease of a long job and picks up a job whose lease ha
   await waitFor(() => tried.length === 2)
   await worker.close()
   await running
-  expect(tried).toEqual(['2 false', '1 false'])
+  // The job whose lease expired runs alone, so it waits for the long job.
+  expect(tried).toEqual(['1 false', '2 false'])
   expect(await fetchQueueCounts(queue)).toMatchObject({ leased: 0 })
 })
 
@@ -344,4 +346,70 @@ test('the Worker constructor rejects invalid options', () => {
   expect(() => new Worker({ ...queue, queues: [queue] })).toThrow('cannot be used together')
   expect(() => new Worker({ brokers: fixture.url, queues: [] })).toThrow('at least one queue')
   expect(() => new Worker({ ...queue, schema: {} as z.ZodAny })).toThrow('Standard Schema')
+})
+
+test('a receive request acknowledges the receipts in its body and reports those whose lease was lost', async () => {
+  const queue = await createQueueWithJobs(3)
+  const path = `/v1/topics/${queue.topic}/queues/q`
+  const receive = (limit: number, body?: object): Promise<{ records: { receipt: string }[]; lost?: string[] }> =>
+    fixture.broker.call('POST', `${path}/receive?limit=${limit}`, body)
+  const first = await receive(2)
+  expect(first.lost).toBeUndefined()
+  const receipts = first.records.map(({ receipt }) => receipt)
+  await fixture.broker.call('POST', `${path}/nack`, { receipts: [receipts[1]], dead: true })
+  expect(await receive(1, { receipts: ['bad'] }).catch(String)).toContain('is not a valid receipt')
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 1, leased: 1 })
+  expect(await receive(1, { receipts })).toMatchObject({ records: [{ attempt: 1 }], lost: [receipts[1]] })
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, leased: 1, dead: 1, completed: 1 })
+})
+
+test.each([
+  ['acknowledges in its receive requests', false, { ack: 1, combined: 4 }],
+  [
+    'sends separate acknowledgements if the broker rejects a receive request with a body',
+    true,
+    { ack: 5, combined: 1 },
+  ],
+])('a busy worker %s', async (_, isOldBroker, expected) => {
+  const queue = await createQueueWithJobs(5)
+  const proxy = new FaultyProxy(() => fixture.url)
+  const requests = { ack: 0, combined: 0 }
+  proxy.fault = ({ url, headers }) => {
+    if (url.endsWith('/ack')) requests.ack++
+    if (!url.includes('/receive') || !headers.has('content-type')) return null
+    requests.combined++
+    const response = new Problem('malformed', 'A receive request must not have a body.').response()
+    return isOldBroker ? { kind: 'refuse', response } : null
+  }
+  const worker = new Worker({ ...queue, brokers: proxy.url })
+  let runs = 0
+  await worker.run(() => void (++runs === 5 && worker.close()))
+  expect(requests).toEqual(expected)
+  expect(await fetchQueueCounts(queue)).toMatchObject({ completed: 5, leased: 0 })
+  await proxy.end()
+})
+
+test('a job whose earlier worker vanished waits for the running jobs and runs alone', async () => {
+  const queue = await createQueueWithJobs(2, { backoffMs: [0] })
+  const path = `/v1/topics/${queue.topic}`
+  const worker = new Worker({ ...queue, concurrency: 5 })
+  const events: string[] = []
+  const abandoned = await fixture.broker.call<{ records: { receipt: string }[] }>(
+    'POST',
+    `${path}/queues/q/receive?lease=1h`,
+  )
+  await worker.run(async ({ value, attempt }) => {
+    const name = attempt === 2 ? 'suspect' : value === 'late' ? 'late' : 'first'
+    events.push(`start ${name}`)
+    if (name === 'first') {
+      const receipts = [abandoned.records[0].receipt]
+      await fixture.broker.call('POST', `${path}/queues/q/extend`, { receipts, leaseMs: 1_000 })
+      await waitFor(async () => (await listRecords(queue, 'leased')).some(({ attempts }) => attempts === 2))
+    }
+    if (name === 'suspect') await fixture.broker.call('POST', `${path}/records`, { value: 'late' })
+    if (name === 'late') void worker.close()
+    await Bun.sleep(50)
+    events.push(`end ${name}`)
+  })
+  expect(events).toEqual(['start first', 'end first', 'start suspect', 'end suspect', 'start late', 'end late'])
 })

@@ -12,14 +12,6 @@ import type { CommonWorkerOptions, QueueAddress } from './options.ts'
 const REQUEST_TIMEOUT_MS = 30_000
 const JSON_HEADERS = { 'content-type': 'application/json' }
 
-/** The response to a receive request. */
-export interface Delivery extends Pick<Received, 'records'> {
-  /** True if the only record may have crashed an earlier receiver, so that it must run with no other job. */
-  readonly alone?: boolean
-  /** The receipts that the request could not acknowledge because their leases were lost. */
-  readonly lost?: readonly string[]
-}
-
 export interface ReceiveRequest {
   readonly limit: number
   readonly leaseMs: number
@@ -60,11 +52,11 @@ export class QueueApiClient {
     return response instanceof FailedRequest ? response : (JSON.parse(response) as Queue).leaseMs
   }
 
-  async receive({ limit, leaseMs, waitMs, receipts }: ReceiveRequest): Promise<Delivery | FailedRequest> {
+  async receive({ limit, leaseMs, waitMs, receipts }: ReceiveRequest): Promise<Received | FailedRequest> {
     const query = { limit, lease: `${leaseMs}ms`, wait: `${waitMs}ms` }
     const init = receipts === undefined ? { query } : { query, body: { receipts }, headers: JSON_HEADERS }
     const response = await this.#request('post', '/receive', init, this.#stopping)
-    return response instanceof FailedRequest ? response : (this.#readDelivery(response) as Delivery)
+    return response instanceof FailedRequest ? response : (this.#readDelivery(response) as Received)
   }
 
   /**

@@ -1,6 +1,7 @@
 // A worker's session with one queue. It receives jobs, extends their leases until they are settled, and batches their
 // acknowledgements.
 
+import type { Received } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
@@ -9,7 +10,7 @@ import type { StopSignal } from '../stop.ts'
 import { RetryAfterError } from './job-errors.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
-import { type Delivery, FailedRequest, QueueApiClient } from './queue-calls.ts'
+import { FailedRequest, QueueApiClient } from './queue-calls.ts'
 
 /** How long the `leaseMs` setting of the queue is cached. */
 const SETTINGS_CACHE_MS = 30_000
@@ -144,14 +145,14 @@ export class QueueSession {
     return null
   }
 
-  #deliver({ records, alone = false }: Delivery, limit: number, leaseMs: number): void {
+  #deliver({ records, alone }: Received, limit: number, leaseMs: number): void {
     this.#hasBacklog = records.length === limit
     const { topic, queue } = this.#address
     const jobs = records.map((record): LeasedJob => {
       const lease = new WorkerLease(record.receipt!, leaseMs)
       this.#leases.add(lease)
       const job = Object.assign(toConsumedRecord(record, topic), { queue }) as Job
-      return { job, lease, session: this, isExclusive: alone }
+      return { job, lease, session: this, isExclusive: alone === true }
     })
     // The queue's setting changed while the request was in flight, so these leases do not match the extension interval.
     if (leaseMs !== this.#leaseMs) void this.#extend()
@@ -196,7 +197,7 @@ export class QueueSession {
    * Acknowledges jobs and receives as many new ones in one request. Returns null if no new jobs are expected or
    * wanted, or if the request failed. The caller must then send a plain acknowledgement.
    */
-  async #ackAndReceive(receipts: readonly string[], leaseMs: number): Promise<Delivery | null> {
+  async #ackAndReceive(receipts: readonly string[], leaseMs: number): Promise<Received | null> {
     if (!this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this)) return null
     const delivery = await this.#calls.receive({ limit: receipts.length, leaseMs, waitMs: 0, receipts })
     if (!(delivery instanceof FailedRequest)) return delivery

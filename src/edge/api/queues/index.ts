@@ -7,6 +7,7 @@ export {
   UNACKNOWLEDGED_STATES,
   UnacknowledgedRecordsSchema,
   queueSocketMessageSchemas,
+  QueueAckRequestSchema,
   type QueueView,
   ReceiptSchema,
   ReceivedRecordSchema,

@@ -1,12 +1,14 @@
 // Routes that return queue records. POST …/receive leases records to a receiver until it acknowledges them or the lease
-// expires. GET …/records lists the records that were delivered but not acknowledged.
+// expires. Its optional body acknowledges earlier records first. GET …/records lists the records that were delivered but
+// not acknowledged.
 
 import { limits, schema } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
-import { UNACKNOWLEDGED_STATES } from './schemas.ts'
-import { Problem } from '../../wire/index.ts'
+import { parseReceipts } from './receipt.ts'
+import { QueueAckRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
+import { parseJsonWithSchema, Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import {
   type RouteParams,
@@ -16,6 +18,7 @@ import {
   type DataPathDeps,
   disableIdleTimeout,
   restoreIdleTimeout,
+  mediaTypeOf,
   negotiateFormat,
   QueryParams,
   type ResponseMemoryReservation,
@@ -30,6 +33,14 @@ const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
 interface ReceiveCall extends Pick<QueueReceiveRequest, 'recordsMax' | 'bytesMax' | 'leaseMs' | 'isDone'> {
   readonly waitMs: number
   readonly isLines: boolean
+  readonly hasBody: boolean
+}
+
+/** The result of the acknowledgements in the body of a receive request. */
+interface Acknowledged {
+  readonly count: number
+  /** The receipts whose leases were lost. */
+  readonly lost: readonly string[]
 }
 
 export async function receiveFromQueue(
@@ -41,7 +52,13 @@ export async function receiveFromQueue(
   if (receiveCall instanceof Problem) {
     return path.bodies.refuse(call.request, parseContentLength(call.headers['content-length']), receiveCall)
   }
-  const { waitMs, isLines: _, ...ask } = receiveCall
+  const acknowledged = receiveCall.hasBody ? await acknowledgeBody(path, { topic, queue }, call) : null
+  if (acknowledged instanceof Response) return acknowledged
+  const refuse = (problem: Problem): Response => {
+    const isPartial = acknowledged !== null && acknowledged.count > 0 && problem.outcome === 'none'
+    return problemResponse(isPartial ? problem.with({ ...acknowledged }, 'partial') : problem)
+  }
+  const { waitMs, isLines: _, hasBody: __, ...ask } = receiveCall
   const { broker } = path
   const { signal } = call.request
   let cancel = (): void => {}
@@ -53,7 +70,7 @@ export async function receiveFromQueue(
   const share = path.responseMemory.reserve(call)
   try {
     // Reserve response memory first, so that records are not leased if they cannot be sent.
-    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return problemResponse(share.refusal())
+    if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return refuse(share.refusal())
     const delivery = await broker.queues.receive(
       { topic, queue },
       {
@@ -66,10 +83,10 @@ export async function receiveFromQueue(
         },
       },
     )
-    if (delivery.kind !== 'delivery') return queueErrorResponse(delivery, topic)
+    if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
     const refusal = denied()
-    if (refusal !== null) return problemResponse(refusal)
-    return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller)
+    if (refusal !== null) return refuse(refusal)
+    return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged)
   } finally {
     unwatch()
     signal.removeEventListener('abort', cancel)
@@ -78,10 +95,36 @@ export async function receiveFromQueue(
   }
 }
 
+/** Acknowledges the receipts in the request body. Returns null if the body is empty, and a response on an error. */
+async function acknowledgeBody(
+  { bodies, bodyMemory, broker }: DataPathDeps,
+  address: Pick<RouteParams, 'topic' | 'queue'>,
+  { request, headers, caller }: HttpRequestContext,
+): Promise<Acknowledged | Response | null> {
+  const declared = parseContentLength(headers['content-length'])
+  const share = bodyMemory.reserve()
+  try {
+    const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
+    if (body instanceof Problem) return await bodies.refuse(request, declared, body)
+    if (body.length === 0) return null
+    const given = parseJsonWithSchema(QueueAckRequestSchema, body)
+    if (given instanceof Problem) return problemResponse(given)
+    const receipts = parseReceipts(given.receipts, caller)
+    if (receipts instanceof Problem) return problemResponse(receipts)
+    const done = await broker.queues.settle({ ...address, receipts, settlement: { kind: 'ack' } })
+    if ('kind' in done) return queueErrorResponse(done, address.topic)
+    return { count: receipts.length - done.lost.length, lost: done.lost.map((i) => given.receipts[i]) }
+  } finally {
+    share.end()
+  }
+}
+
 function readReceiveCall({ request, queryText, headers }: HttpRequestContext): ReceiveCall | Problem {
   const declared = parseContentLength(headers['content-length'])
-  if (declared > 0 || (declared < 0 && request.body !== null)) {
-    return new Problem('malformed', 'A receive request must not have a body. Pass the options as query parameters.')
+  const hasBody = declared > 0 || (declared < 0 && request.body !== null)
+  if (hasBody && mediaTypeOf(headers['content-type'] ?? 'application/json') !== 'application/json') {
+    const detail = 'The body of a receive request must be JSON with receipts. Pass the options as query parameters.'
+    return new Problem('malformed', detail)
   }
   const query = QueryParams.parse(queryText, RECEIVE_PARAMETERS)
   if (query instanceof Problem) return query
@@ -104,12 +147,14 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   const form = negotiateFormat(headers['accept'], ['json', 'lines'])
   if (form === null) return new Problem('not-acceptable', 'Accept must allow application/json or application/x-ndjson')
   return {
+    hasBody,
     recordsMax,
     bytesMax,
     waitMs,
     ...(hasLease ? { leaseMs } : null),
     isDone: ack === 'now',
-    isLines: form === 'lines',
+    // NDJSON has no field for the lost receipts.
+    isLines: form === 'lines' && !hasBody,
   }
 }
 
@@ -120,6 +165,7 @@ function deliveryResponse(
   receiveCall: ReceiveCall,
   share: ResponseMemoryReservation,
   caller: AuthenticatedCaller,
+  acknowledged: Acknowledged | null,
 ): Response {
   const out = share.buffer()
   if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
@@ -128,7 +174,8 @@ function deliveryResponse(
   path.broker.throughput.recordFetch('queue', topic, count, out.length)
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
-  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${isAlone ? ',"alone":true' : ''}}`)
+  const lost = acknowledged === null ? '' : `,"lost":${JSON.stringify(acknowledged.lost)}`
+  out.text(`],"ready":${ready},"waiting":${waiting}${isFull}${lost}${isAlone ? ',"alone":true' : ''}}`)
   return share.json()
 }
 

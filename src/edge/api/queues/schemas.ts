@@ -354,6 +354,13 @@ export const QueueReceiveResponseSchema = z
         'every offset that the queue has not read yet, even if the offset has no record to deliver.',
     ),
     waiting: Count.describe('Number of failed records that are waiting for their next attempt.'),
+    lost: z
+      .array(ReceiptSchema)
+      .optional()
+      .describe(
+        'Present if the request had a body. Lists the receipts that were not acknowledged because their leases were ' +
+          'lost. All other receipts were acknowledged.',
+      ),
     alone: z
       .literal(true)
       .optional()

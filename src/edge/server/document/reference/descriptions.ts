@@ -171,7 +171,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     receive:
       'Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease ' +
       'expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long ' +
-      'polling.',
+      'polling. To save a request, pass the receipts of finished records in the body. The broker acknowledges them ' +
+      'before it leases new records, and the response is always JSON.',
     getQueueRecords:
       'Returns records in the given state with their attempt counts and last failure reasons. The request does not ' +
       'lease or change the records. Records that have never been delivered are not included.',
