@@ -4,7 +4,7 @@
 import { type Grant, validateGrants, isClusterActionAllowed, type Quota } from '../access/index.ts'
 import { isBugInjected } from '../base/index.ts'
 import type { StateMachineDecision } from '../machine/index.ts'
-import { type ClusterRecord, PUSH_FEATURE_LEVEL } from './records.ts'
+import { type ClusterRecord, PUSH_FEATURE_LEVEL, RECOVERY_FEATURE_LEVEL } from './records.ts'
 import {
   applyAccessRecord,
   type AccessImage,
@@ -18,6 +18,7 @@ import {
   ACCESS_CONTROL_FEATURE_LEVEL,
   type AccessMode,
   API_KEY_QUOTAS_FEATURE_LEVEL,
+  type ApiKeySecret,
   type ApiKeyUpsertedRecord,
   type ApiKeyRemovedRecord,
 } from './access/access-records.ts'
@@ -35,6 +36,8 @@ export interface CreateApiKeyCommand extends AuthenticatedCommand {
    */
   id: string
   hash: string
+  /** See `ApiKeySecret`. Requires feature level 6. */
+  proofKey?: string
   name: string
   grants: readonly Grant[]
   expiresAt: number | null
@@ -56,6 +59,8 @@ export interface RotateApiKeyCommand extends AuthenticatedCommand {
   kind: 'rotate-key'
   id: string
   hash: string
+  /** See `ApiKeySecret`. Requires feature level 6. */
+  proofKey?: string
   overlapMs: number
 }
 
@@ -108,17 +113,18 @@ export function decideAccessCommand(
   // Older brokers cannot read a grant with the `push` action.
   if (featureLevel < PUSH_FEATURE_LEVEL && grantsIn(command).some(({ actions }) => actions.includes('push')))
     return refused('level-too-low')
+  if ('proofKey' in command && featureLevel < RECOVERY_FEATURE_LEVEL) return refused('level-too-low')
   if (!canChangeAccess(access, command.by, now)) return refused('not-allowed')
   if ('grants' in command && command.grants !== undefined && validateGrants(command.grants).length > 0) {
     return refused('bad-grants')
   }
   switch (command.kind) {
     case 'create-key': {
-      const { by, kind: _, hash, ...given } = command
+      const { by, kind: _, hash, proofKey, ...given } = command
       // Ids are random, so a collision is treated as an attempt to take over the existing key.
       if (access.keys.get(given.id) !== undefined) return refused('not-allowed')
       if (access.keys.size >= KEYS_MAX) return refused('too-many-keys')
-      return keyPut({ ...given, secrets: [{ hash, until: null }], createdAt: now, createdBy: by })
+      return keyPut({ ...given, secrets: [newSecret(hash, proofKey)], createdAt: now, createdBy: by })
     }
     case 'alter-key': {
       const { id, name, grants, expiresAt, quota } = command
@@ -135,11 +141,11 @@ export function decideAccessCommand(
       return isLockOut ? refused('would-lock-out') : keyPut(key)
     }
     case 'rotate-key': {
-      const { id, hash, overlapMs } = command
+      const { id, hash, proofKey, overlapMs } = command
       const known = access.keys.get(id)
       if (known === undefined) return refused('unknown-key')
-      const before = overlapMs > 0 ? [{ hash: known.secrets[0].hash, until: now + overlapMs }] : []
-      return keyPut({ ...known, secrets: [{ hash, until: null }, ...before] })
+      const before = overlapMs > 0 ? [{ ...known.secrets[0], until: now + overlapMs }] : []
+      return keyPut({ ...known, secrets: [newSecret(hash, proofKey), ...before] })
     }
     case 'remove-key': {
       const { id } = command
@@ -156,6 +162,10 @@ export function decideAccessCommand(
 function grantsIn(command: AccessCommand): readonly Grant[] {
   if (command.kind === 'set-access') return command.anonymous ?? []
   return 'grants' in command ? (command.grants ?? []) : []
+}
+
+function newSecret(hash: string, proofKey: string | undefined): ApiKeySecret {
+  return { hash, until: null, ...(proofKey === undefined ? null : { proofKey }) }
 }
 
 function decideMode(access: AccessImage, command: SetAccessPolicyCommand, now: number): AccessDecision {

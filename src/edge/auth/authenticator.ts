@@ -14,6 +14,8 @@ import {
   ANONYMOUS_PRINCIPAL,
   grantsOf,
   PRINCIPAL_BINDING_FEATURE_LEVEL,
+  RECOVERY_FEATURE_LEVEL,
+  TOKEN_PRINCIPAL_PREFIX,
   type ApiKeyImage,
 } from '../../core/cluster/index.ts'
 import type { Clock } from '../../core/ports/index.ts'
@@ -23,6 +25,7 @@ import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signatu
 import { isSameHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
 import { AccessMetadataRefresher } from './latest-access.ts'
 import { serializeTokenIdentity, type TokenIdentity, parseTokenIdentity } from './identity.ts'
+import { derivePrincipalSecret } from './proof.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 import { parseUnverifiedTicket, isTicketSignatureValid, type ReadTicket, encodeTicket } from './ticket.ts'
 
@@ -238,6 +241,22 @@ export class RequestAuthenticator {
     return secrets.filter(({ until }) => until === null || until > nowMs).map(({ hash }) => hash)
   }
 
+  /** Returns the secrets that verify a caller's ownership proofs. New proofs are derived from the first. */
+  #proofSecretsOf(access: AccessImage, principal: string, identity: string): readonly string[] {
+    const nowMs = this.#source.nowMs()
+    const key = identity.startsWith('key:') ? access.keys.get(identity.slice('key:'.length)) : undefined
+    if (key !== undefined) {
+      const valid = key.secrets.filter(({ until }) => until === null || until > nowMs)
+      return valid.map(({ hash, proofKey }) => proofKey ?? hash)
+    }
+    const shared = this.#hashesOf(access, identity, nowMs)
+    if (!principal.startsWith(TOKEN_PRINCIPAL_PREFIX)) return shared
+    // Below level 6, all JWT callers share their secrets, because older brokers verify only those. Proofs that were
+    // issued then remain valid. No client can compute further ones, because the shared secrets never leave the brokers.
+    const own = shared.map((secret) => derivePrincipalSecret(secret, principal))
+    return this.#source.image.featureLevel >= RECOVERY_FEATURE_LEVEL ? [...own, ...shared] : [...shared, ...own]
+  }
+
   /** Authenticates a request that another broker forwarded, by its forwarding signature. */
   authenticateForwarded(mark: string, request: SignedRequestTarget): AuthenticatedCaller | Problem {
     // Older brokers do not sign forwarded requests. At feature levels that allow such brokers, access is always open.
@@ -384,7 +403,7 @@ export class RequestAuthenticator {
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image
       const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_FEATURE_LEVEL
-      return isDistinguished ? this.#hashesOf(access, identity, source.nowMs()) : []
+      return isDistinguished ? this.#proofSecretsOf(access, principal, identity) : []
     }
     return new AuthenticatedCaller({ principal, identity, secrets }, currentPermissions)
   }

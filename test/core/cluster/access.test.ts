@@ -106,6 +106,20 @@ test('rotate-key keeps the previous secret valid for overlapMs', () => {
   expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([{ hash: hash('c'), until: null }])
 })
 
+test('a proof key is rejected below feature level 6, and stays with its secret through rotations', () => {
+  const bench = createBenchAtLevel3()
+  bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
+  const rotate = (letter: string, proofKey: string) =>
+    bench.submit({ kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL, hash: hash(letter), proofKey, overlapMs: 5_000 })
+  const proofKeys = () => bench.image.access.keys.get(id('a'))?.secrets.map(({ proofKey }) => proofKey)
+  expect(rotate('b', hash('1'))).toEqual({ kind: 'access-refused', why: 'level-too-low' })
+  bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })
+  rotate('b', hash('1'))
+  expect(proofKeys()).toEqual([hash('1'), undefined])
+  rotate('c', hash('2'))
+  expect(proofKeys()).toEqual([hash('2'), hash('1')])
+})
+
 test('a snapshot restores the keys, the access mode and the anonymous grants', () => {
   const bench = createBenchAtLevel3()
   bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))

@@ -37,6 +37,11 @@ const SECRET_SCHEMA = {
   hash: isKeyHash,
   /** The time at which a rotated secret expires. Null for the current secret. */
   until: nullable(isCount),
+  /**
+   * A random value from which the key's ownership proofs are derived. Unlike the hash, the key's holder cannot compute
+   * it. Absent if the secret was issued below feature level 6.
+   */
+  proofKey: optional(isKeyHash),
 }
 
 /**

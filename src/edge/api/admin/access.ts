@@ -1,7 +1,7 @@
 // Access control operations: /v1/keys, /v1/access and /v1/whoami. This broker generates the secret of an API key and
 // returns it once. Only the hash of the secret is sent to the controller and stored.
 
-import { randomFillSync } from 'node:crypto'
+import { randomBytes, randomFillSync } from 'node:crypto'
 import { z } from '@hono/zod-openapi'
 import {
   type Action,
@@ -12,7 +12,7 @@ import {
   isActionIn,
   TOPIC_ACTIONS,
 } from '../../../core/access/index.ts'
-import { type AccessCommand, type ApiKeyImage, BROKER_SESSION_TIMEOUT_MS } from '../../../core/cluster/index.ts'
+import { type AccessCommand, type ApiKeyImage, BROKER_SESSION_TIMEOUT_MS, RECOVERY_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import { type AuthenticatedCaller, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,
@@ -308,7 +308,7 @@ async function createKey(path: ControlPathDeps, { caller, body }: ControlRequest
   return submitKeyCommand(
     path,
     caller,
-    { kind: 'create-key', by: caller.principal, ...parseApiKey(text)!, ...attributes },
+    { kind: 'create-key', by: caller.principal, ...parseApiKey(text)!, ...generateProofKey(path), ...attributes },
     text,
   )
 }
@@ -335,7 +335,13 @@ async function rotateKey(path: ControlPathDeps, { address, caller, body }: Contr
   const text = generateApiKey(randomFillSync, id)
   const { hash } = parseApiKey(text)!
   const { overlapMs = 0 } = given
-  return submitKeyCommand(path, caller, { kind: 'rotate-key', by: caller.principal, id, hash, overlapMs }, text)
+  const secret = { hash, ...generateProofKey(path) }
+  return submitKeyCommand(path, caller, { kind: 'rotate-key', by: caller.principal, id, ...secret, overlapMs }, text)
+}
+
+/** Generates the key for a new secret's ownership proofs, if the cluster's feature level can store it. */
+function generateProofKey({ broker }: ControlPathDeps): { proofKey?: string } {
+  return broker.image.featureLevel < RECOVERY_FEATURE_LEVEL ? {} : { proofKey: randomBytes(32).toString('hex') }
 }
 
 /**
