@@ -110,7 +110,14 @@ test('a proof key is rejected below feature level 6, and stays with its secret t
   const bench = createBenchAtLevel3()
   bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
   const rotate = (letter: string, proofKey: string) =>
-    bench.submit({ kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL, hash: hash(letter), proofKey, overlapMs: 5_000 })
+    bench.submit({
+      kind: 'rotate-key',
+      id: id('a'),
+      by: ANONYMOUS_PRINCIPAL,
+      hash: hash(letter),
+      proofKey,
+      overlapMs: 5_000,
+    })
   const proofKeys = () => bench.image.access.keys.get(id('a'))?.secrets.map(({ proofKey }) => proofKey)
   expect(rotate('b', hash('1'))).toEqual({ kind: 'access-refused', why: 'level-too-low' })
   bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })

@@ -33,11 +33,16 @@ async function produce(key: string, { producerId, producerEpoch }: Producer, seq
     'producer-epoch': String(producerEpoch),
     'producer-seq': String(sequence),
   }
-  const response = await fetch(`${broker.url}/v1/topics/orders/partitions/0/records`, { method: 'POST', headers, body: 'x' })
+  const response = await fetch(`${broker.url}/v1/topics/orders/partitions/0/records`, {
+    method: 'POST',
+    headers,
+    body: 'x',
+  })
   return ((await response.json()) as { code?: string }).code ?? 'stored'
 }
 
-const createKey = (name: string): Promise<{ id: string; key: string }> => send(admin, 'POST', '/v1/keys', { name, grants })
+const createKey = (name: string): Promise<{ id: string; key: string }> =>
+  send(admin, 'POST', '/v1/keys', { name, grants })
 
 beforeAll(async () => {
   const [adminFile, jwtFile] = [join(folder, 'admin.key'), join(folder, 'issuers.json')]

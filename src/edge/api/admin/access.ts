@@ -12,7 +12,12 @@ import {
   isActionIn,
   TOPIC_ACTIONS,
 } from '../../../core/access/index.ts'
-import { type AccessCommand, type ApiKeyImage, BROKER_SESSION_TIMEOUT_MS, RECOVERY_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import {
+  type AccessCommand,
+  type ApiKeyImage,
+  BROKER_SESSION_TIMEOUT_MS,
+  RECOVERY_FEATURE_LEVEL,
+} from '../../../core/cluster/index.ts'
 import { type AuthenticatedCaller, parseApiKey, generateApiKey } from '../../auth/index.ts'
 import {
   AccessCheckRequestSchema,
