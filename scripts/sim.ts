@@ -6,7 +6,7 @@
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
 //   … --transactions               adds transactional clients to every cluster, instead of only to some
 //   … --schedules                  does the same for delayed records
-//   … --queues                     does the same for queue receivers
+//   … --queues                     does the same for queue receivers and queue limits
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
@@ -70,7 +70,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
   bugs: bugsDetectedBy('cluster'),
   run: (seed, options) => {
     const { transactions, schedules, queues, keys } = values
-    return cluster.runClusterSim(seed, { ...options, transactions, schedules, queues, keys })
+    return cluster.runClusterSim(seed, { ...options, transactions, schedules, queues, queueControls: queues, keys })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  ` +

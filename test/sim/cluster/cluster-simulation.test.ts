@@ -19,6 +19,8 @@ const EASILY_DETECTED_BUGS: readonly InjectedBug[] = [
   ...(['count-unsynced', 'commit-alone', 'commit-below-minimum', 'forget-producers'] as const),
   ...(['answer-before-watermark', 'serve-above-watermark', 'append-unchecked', 'serve-first-open'] as const),
 ]
+/** The first seed that is run with the workload for queue limits. */
+const QUEUE_CONTROLS_SEED = 1
 const TIMEOUT_MS = 120_000
 
 test(
@@ -62,6 +64,25 @@ test(
   () => {
     const { failure, faults } = runClusterSim(2055)
     expect([failure, faults.has('lost-disk')]).toEqual([null, true])
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'pause, rate and in-flight limits hold with ten workers while brokers fail',
+  () => expect(runClusterSim(QUEUE_CONTROLS_SEED, { queueControls: true }).failure).toBeNull(),
+  TIMEOUT_MS,
+)
+
+test.each([
+  ['ignore-pause', 'L1'],
+  ['ignore-in-flight-limit', 'L2'],
+  ['ignore-queue-rate', 'L3'],
+] as const)(
+  'the cluster simulation detects the injected bug %s as a violation of invariant %s',
+  (bug, invariant) => {
+    const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + QUEUE_CONTROLS_SEED)
+    expect(seeds.some((seed) => runClusterSim(seed, { bug, queueControls: true }).failure?.includes(invariant))).toBe(true)
   },
   TIMEOUT_MS,
 )

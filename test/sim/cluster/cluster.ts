@@ -15,6 +15,7 @@ import { SimPeerNetwork } from './links.ts'
 import { createGroupClients } from './group-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
 import { QueueExpiryClients } from './expiry-clients.ts'
+import { QueueControlClients } from './queue-control-clients.ts'
 import { QueueClients } from './queue-clients.ts'
 import { ConvergenceChecker } from './convergence.ts'
 import { ScheduleClients } from './schedule-clients.ts'
@@ -81,6 +82,7 @@ export class ClusterSimulation {
   readonly #options: ClusterSimOptions
   readonly #clients: SimBrokerClient[]
   readonly #queue: QueueClients | null
+  readonly #queueControls: QueueControlClients | null
   readonly #expirers: QueueExpiryClients | null
   readonly #transactions: TransactionClients | null
   readonly #schedules: ScheduleClients | null
@@ -105,6 +107,10 @@ export class ClusterSimulation {
     if (swarm.hasGroups) this.#clients.push(...createGroupClients(this.random))
     this.#queue = swarm.hasQueues ? new QueueClients(this.random, swarm.isQueueOrdered, () => this.world.now) : null
     this.#clients.push(...(this.#queue?.clients ?? []))
+    this.#queueControls = swarm.hasQueueControls
+      ? new QueueControlClients(new SimRandom(swarm.seed, 'limited workers'), () => this.world.now)
+      : null
+    this.#clients.push(...(this.#queueControls?.clients ?? []))
     this.#expirers = swarm.hasExpired ? new QueueExpiryClients(new SimRandom(swarm.seed, 'expirers')) : null
     this.#clients.push(...(this.#expirers?.clients ?? []))
     this.#transactions = swarm.hasTransactions ? new TransactionClients(new SimRandom(swarm.seed, 'transactors')) : null
@@ -189,7 +195,7 @@ export class ClusterSimulation {
     rest.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
     if (this.#schedules !== null) this.#checkSchedules(this.#schedules)
-    for (const queue of [this.#queue, this.#expirers]) if (queue !== null) this.#workOff(queue)
+    for (const queue of [this.#queue, this.#expirers, this.#queueControls]) if (queue !== null) this.#workOff(queue)
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)

@@ -46,6 +46,7 @@ export interface ClusterSwarmConfig {
   readonly hasQueues: boolean
   readonly isQueueOrdered: boolean
   readonly hasExpired: boolean
+  readonly hasQueueControls: boolean
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
   readonly hasKeys: boolean
@@ -61,6 +62,7 @@ export interface RequiredWorkloads {
   readonly transactions?: boolean
   readonly schedules?: boolean
   readonly queues?: boolean
+  readonly queueControls?: boolean
   readonly keys?: boolean
 }
 
@@ -108,6 +110,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasQueues: needs.queues === true || new SimRandom(seed, 'queues').chance(0.3),
     isQueueOrdered: new SimRandom(seed, 'queue order').chance(0.5),
     hasExpired: new SimRandom(seed, 'expired').chance(needs.queues === true ? 0.5 : 0.1),
+    hasQueueControls: needs.queueControls === true || new SimRandom(seed, 'queue controls').chance(0.15),
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
