@@ -112,6 +112,10 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
     'Queues, schedules and transactions': [
       panel('Queue records by state', 'naru_queue_records', 'topic', 'queue', 'state'),
       panel('Age of the oldest queue record', 'naru_queue_oldest_seconds', 'topic', 'queue'),
+      panel('Completed queue records', 'naru_queue_completed_total', 'topic', 'queue'),
+      panel('Failed queue deliveries', 'naru_queue_failed_total', 'topic', 'queue'),
+      panel('Queue records lost to retention', 'naru_queue_lost_total', 'topic', 'queue'),
+      panel('Paused queues', 'naru_queue_paused', 'topic', 'queue'),
       panel('Queues', 'naru_queues', 'instance'),
       panel('Push requests by outcome', 'naru_queue_push_requests_total', 'outcome'),
       panel('Push request duration (p99)', 'naru_queue_push_seconds', 'instance'),

@@ -81,6 +81,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
     for: '5m',
     expr: 'sum by (topic, queue) (naru_queue_records{state!="backlog"}) >= 10000',
   },
+  'queue-records-lost': { for: '0m', expr: 'sum by (topic, queue) (increase(naru_queue_lost_total[1h])) > 0' },
   'queue-dead': { for: '0m', expr: 'sum by (topic, queue) (naru_queue_records{state="dead"}) > 0' },
   'push-endpoint-down': { for: '1m', expr: 'max by (topic, queue) (naru_queue_push_down) > 0' },
   'transaction-hangs': { for: '1m', expr: 'max(naru_transactions_oldest_seconds) > 300' },

@@ -243,6 +243,14 @@ groups:
           summary: 'A queue has reached its limit of unacknowledged records in a partition. Records count toward the limit if they are in flight, waiting for a retry, or dead (failed permanently). The queue delivers no new records from that partition until workers acknowledge some of the outstanding records.'
           action: 'Run `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state leased` to list the in-flight records and their lease expiry. Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged records are redelivered when their leases expire.'
           runbook: /docs/runbooks/queue-full
+      - alert: NaruQueueRecordsLost
+        expr: 'sum by (topic, queue) (increase(naru_queue_lost_total[1h])) > 0'
+        for: 0m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Within the last hour, retention or a trim deleted records from a topic before a queue had processed them. The queue will never deliver these records.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. Start more workers or increase the retention of the topic. Produce the lost records again if they are still needed.'
+          runbook: /docs/runbooks/queue-records-lost
       - alert: NaruQueueDead
         expr: 'sum by (topic, queue) (naru_queue_records{state="dead"}) > 0'
         for: 0m

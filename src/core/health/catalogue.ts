@@ -295,6 +295,19 @@ export const HEALTH_FINDING_CATALOGUE = {
       'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.',
     prevent: 'Run several instances of the endpoint, and keep the retention of the topic longer than an outage.',
   },
+  'queue-records-lost': {
+    severity: 'warning',
+    scope: 'queue',
+    means:
+      'Within the last hour, retention or a trim deleted records from a topic before a queue had processed them. ' +
+      'The queue will never deliver these records.',
+    doNext:
+      'Run `naru queue describe TOPIC QUEUE` to see the backlog and whether the queue is paused or limited. Start ' +
+      'more workers or increase the retention of the topic. Produce the lost records again if they are still needed.',
+    prevent:
+      'If only queues read the topic, set its retentionMs to -1 and enable deleteDone on the queues, so that ' +
+      'records are deleted only after they are processed.',
+  },
   'queue-dead': {
     severity: 'warning',
     scope: 'queue',

@@ -12,6 +12,8 @@ const GROUP_STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
 /** How long a queue must stay full before it is reported. Fast workers drain a full queue quickly. */
 const QUEUE_FULL_MS = 2 * MINUTE_MS
+/** How long a queue is reported after it has lost records. */
+const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
@@ -61,7 +63,7 @@ function stuckSince({ appendedAt, committedAt }: UnreadOffsetWithAppendTime): nu
 async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
   const { queues, image } = broker
   const findings: HealthFinding[] = []
-  for (const { topicId, queue, places, settings } of queues.localQueues()) {
+  for (const { topicId, queue, places, settings, totals } of queues.localQueues()) {
     const topic = image.topicById(topicId)?.name
     if (topic === undefined || findings.length >= FINDINGS_PER_CODE_MAX) continue
     const full = places.filter(({ held }) => held.ready + held.leased + held.waiting + held.dead >= QUEUE_HELD_MAX)
@@ -81,6 +83,10 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
           `many are unacknowledged (${leased} in flight, ${waiting} waiting for a retry, ${dead} dead)${left}`,
         reportAfterMs: QUEUE_FULL_MS,
       })
+    }
+    if (totals !== null && totals.lostAt !== null && broker.nowMs() - totals.lostAt < QUEUE_LOSS_REPORT_MS) {
+      const what = `Records of topic ${topic} were deleted before queue ${queue} processed them (up to ${totals.lost} in total)`
+      findings.push({ code: 'queue-records-lost', subject: { topic, queue }, what })
     }
     const dead = places.reduce((sum, { held }) => sum + held.dead, 0)
     if (dead === 0) continue

@@ -215,7 +215,8 @@ export const METRIC_CATALOGUE = {
   naru_group_commits_total: counter('Offset commit requests that succeeded.'),
   naru_group_fenced_total: counter('Requests rejected because the group member was fenced and must rejoin.'),
   naru_group_lag_records: gauge(
-    'Consumer lag in records, by group and topic (--metrics-top limits the number of series).',
+    'Consumer lag in records, by group and topic (--metrics-top limits the number of series). A large lag is ' +
+      'counted by offset, which gives an upper bound.',
     'group',
     'topic',
   ),
@@ -246,7 +247,8 @@ export const METRIC_CATALOGUE = {
   // --- Queue metrics, reported by the queue coordinator ---
   naru_queues: gauge('Queues that this broker coordinates.'),
   naru_queue_records: gauge(
-    'Records in each queue, by state. The backlog state counts records that have not been delivered yet.',
+    'Records in each queue, by state. The backlog state counts records that have not been delivered yet. A long ' +
+      'backlog is counted by offset, which gives an upper bound.',
     'topic',
     'queue',
     'state',
@@ -259,6 +261,14 @@ export const METRIC_CATALOGUE = {
   naru_queue_push_seconds: histogram('Duration of push requests in seconds.', REQUEST_BUCKETS_SECONDS),
   naru_queue_push_in_flight: gauge('Push requests in flight.'),
   naru_queue_push_down: gauge('1 if the push endpoint of a queue is down, and otherwise 0.', 'topic', 'queue'),
+  naru_queue_paused: gauge('1 if the queue is paused, otherwise 0.', 'topic', 'queue'),
+  naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
+  naru_queue_failed_total: counter('Deliveries of each queue that ended with a nack or an expired lease.', 'topic', 'queue'),
+  naru_queue_lost_total: counter(
+    'Records that retention or a trim deleted before the queue processed them, counted by offset.',
+    'topic',
+    'queue',
+  ),
   naru_queue_oldest_seconds: gauge(
     'Age in seconds of the oldest record in each queue that is neither acknowledged nor dead-lettered. 0 ' +
       'if there is none.',

@@ -105,6 +105,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     'naru_queue_records{instance="a", topic="t", queue="q", state="leased"}',
     '10000x60',
   ),
+  'queue-records-lost': singleSeriesScenario('naru_queue_lost_total{instance="a", topic="t", queue="q"}', '0+1x60'),
   'queue-dead': singleSeriesScenario('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
   'push-endpoint-down': singleSeriesScenario('naru_queue_push_down{instance="a", topic="t", queue="q"}', '1x60'),
   'transaction-hangs': singleSeriesScenario('naru_transactions_oldest_seconds{instance="a"}', '0+60x60'),

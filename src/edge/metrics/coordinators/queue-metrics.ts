@@ -9,17 +9,22 @@ import type { MetricsRegistry } from '../registry.ts'
 const MEASURED_PARTITIONS_MAX = 1_000
 const STATES = ['ready', 'leased', 'waiting', 'dead'] as const
 
+type MeasuredQueue = Awaited<ReturnType<Broker['queues']['measure']>>[number]
 type Sample = readonly [MetricLabels, number]
 
 export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, namesMax: number): void {
   const { queues } = broker
   let samples: readonly Sample[] = []
   let ages: readonly Sample[] = []
+  let reported: readonly MeasuredQueue[] = []
+  const samplesOf = (valueOf: (queue: MeasuredQueue) => number): Sample[] =>
+    reported.map((one) => [{ topic: one.topic, queue: one.queue }, valueOf(one)])
   registry.beforeScrape(async () => {
     const measured = await queues.measure(MEASURED_PARTITIONS_MAX)
-    const hasDead = ({ places }: (typeof measured)[number]): boolean => places.some(({ held }) => held.dead > 0)
-    // Queues with dead records come first, because an alert depends on their series.
-    const reported = [...measured.filter(hasDead), ...measured.filter((one) => !hasDead(one))].slice(0, namesMax)
+    const hasFailures = ({ places, totals }: MeasuredQueue): boolean =>
+      (totals?.lost ?? 0) > 0 || places.some(({ held }) => held.dead > 0)
+    // Queues with dead or lost records come first, because alerts depend on their series.
+    reported = [...measured.filter(hasFailures), ...measured.filter((one) => !hasFailures(one))].slice(0, namesMax)
     const nowMs = broker.nowMs()
     ages = reported.map(({ topic, queue, oldestAt }): Sample => {
       return [{ topic, queue }, oldestAt === null ? 0 : Math.max(0, nowMs - oldestAt) / 1_000]
@@ -35,6 +40,10 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   })
   registry.gauge('naru_queues', () => queues.count)
   registry.gauges('naru_queue_records', () => samples)
+  registry.gauges('naru_queue_paused', () => samplesOf(({ settings }) => Number(settings.paused)))
+  registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
+  registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
+  registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))
   registry.gauges('naru_queue_oldest_seconds', () => ages)
   registry.gauge('naru_metrics_untracked', () => queues.count - samples.length / (STATES.length + 1), {
     kind: 'queues',
