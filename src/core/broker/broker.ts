@@ -15,7 +15,7 @@ import type {
   ProduceRefusal,
   PartitionLimitRefusal,
 } from '../contracts/index.ts'
-import type { FetchSession } from '../fetch/index.ts'
+import { countLocalRecords, type FetchSession } from '../fetch/index.ts'
 import type { GroupService } from '../groups/index.ts'
 import type { GroupRetryService } from '../redelivery/index.ts'
 import type { QueueService } from '../queues/index.ts'
@@ -121,6 +121,11 @@ export class Broker {
   /** Returns the topic's statistics for the partitions that this broker leads and serves. */
   statsOf({ id, name }: TopicImage): TopicStats {
     return computeTopicStats(name, this.#parts.routes.route(id), this.throughput)
+  }
+
+  /** Counts the readable records of topics in the partitions that this broker leads, as far as one budget allows. */
+  countRecords(topics: readonly TopicImage[]): ReturnType<typeof countLocalRecords> {
+    return countLocalRecords(this.#parts.fetchPath, topics.map(({ id }) => id))
   }
 
   /** Updates the per-topic throughput rates. Called every few seconds. */

@@ -1,6 +1,6 @@
 export { isBatchExpired } from './expiry.ts'
 export { FetchService } from './fetch-path.ts'
-export { RecordCounter } from './record-counter.ts'
+export { countLocalRecords, RecordCounter } from './record-counter.ts'
 export { resolveReplicaPosition } from './positions.ts'
 export {
   applyFetchEndTimestamp,

@@ -55,9 +55,14 @@ export class RecordCounter {
     this.#host = host
   }
 
+  /** Whether the budget is used up, so that all further counts are estimates. */
+  get isExhausted(): boolean {
+    return this.#bytesLeft <= 0
+  }
+
   count(range: CountedRange): Promise<RecordCount> {
     const { from, end } = range
-    if (from >= end || end - from > limits.COUNT_SCAN_OFFSETS_MAX || this.#bytesLeft <= 0)
+    if (from >= end || end - from > limits.COUNT_SCAN_OFFSETS_MAX || this.isExhausted)
       return Promise.resolve(addUnreadOffsets(emptyCount(), from, end))
     const counted = this.#scanning.then(() => this.#scan(range))
     this.#scanning = counted.catch(() => {})
@@ -69,7 +74,7 @@ export class RecordCounter {
     const host = this.#host
     const total = emptyCount()
     const route = host.route(topicId)
-    if (this.#bytesLeft <= 0 || route?.has(partition) !== true) return addUnreadOffsets(total, from, end)
+    if (this.isExhausted || route?.has(partition) !== true) return addUnreadOffsets(total, from, end)
     const start = { kind: 'cursor', entries: [{ topicId, partition, offset: from, epoch: null }] } as const
     const request = { topics: [], partition: null, start, until: null, clamp: true, isStanding: true }
     const position = await host.positionIn(route, partition, request)
@@ -81,7 +86,7 @@ export class RecordCounter {
       // Archived records are not read, because each count would then download them again.
       const isAffordable =
         position.offset >= reader.sealedEnd && reader.bytesBetween(position.offset, end) <= this.#bytesLeft
-      while (isAffordable && position.offset < end && this.#bytesLeft > 0) {
+      while (isAffordable && position.offset < end && !this.isExhausted) {
         if (session.ready() === null) {
           if (!session.isPending) break
           // One unresponsive leader ends all scans, so that the timeouts do not add up.
@@ -125,6 +130,32 @@ export class RecordCounter {
     this.#reader.skipTo(from)
     return this.#reader.ordinal + 1
   }
+}
+
+/**
+ * Counts the readable records in the locally led partitions of topics, in the given order and within one budget. Topics
+ * beyond the budget, and topics with a partition whose commit point is unknown, are left out of the result.
+ */
+export async function countLocalRecords(
+  host: FetchSessionDependencies,
+  topicIds: readonly TopicId[],
+): Promise<Map<TopicId, Pick<RecordCount, 'count' | 'isEstimate'>>> {
+  const counter = new RecordCounter(host)
+  const counts = new Map<TopicId, Pick<RecordCount, 'count' | 'isEstimate'>>()
+  for (const topicId of topicIds) {
+    if (counter.isExhausted) break
+    const replicas = [...(host.route(topicId)?.replicas ?? [])]
+    if (replicas.some(({ isEndUnknown }) => isEndUnknown)) continue
+    const total = { count: 0, isEstimate: false }
+    for (const { partition, startOffset: from, visibleEnd: end } of replicas) {
+      const { count, isEstimate } = await counter.count({ topicId, partition, from, end })
+      total.count += count
+      total.isEstimate ||= isEstimate
+    }
+    counts.set(topicId, total)
+    await host.waiting.yieldToEventLoop()
+  }
+  return counts
 }
 
 function emptyCount(): RecordCount {

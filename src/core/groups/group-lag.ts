@@ -10,8 +10,9 @@ import type { Clock } from '../ports/index.ts'
 import type { FetchRefusal } from '../contracts/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
 import type { ConsumerOffsetBounds } from './end-offsets.ts'
-import { computeConsumerLag } from './group-positions.ts'
-import type { UnreadOffsetWithAppendTime, GroupFirstUnreadOffset } from '../fetch/index.ts'
+import type { GroupView } from './machine/view.ts'
+import { computeOffsetLag } from './group-positions.ts'
+import type { UnreadOffsetWithAppendTime, GroupFirstUnreadOffset, RecordCounter } from '../fetch/index.ts'
 
 /** Idle time after which a tracked group may be evicted in favour of another. */
 const IDLE_EVICTION_MS = 10 * 60_000
@@ -35,18 +36,28 @@ export interface TopicLag {
 export interface GroupLagTotal {
   readonly topics: number
   readonly records: number
+  /** Whether `records` is an upper bound. */
+  readonly isEstimate: boolean
 }
 
-/** Provides the committed offsets of all groups of one coordinator. */
+/** Provides the groups of one coordinator and their committed offsets. */
 export interface CommittedOffsetSource {
+  readonly groups: ReadonlyMap<string, GroupView>
   committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }>
 }
 
-/** A remotely led partition and the offsets that groups have committed in it. */
+/** The position of a group in a partition, and the tags that the group reads. */
+interface LagPosition extends GroupFirstUnreadOffset {
+  readonly tags: readonly string[]
+  /** Null if the group has not committed in the partition and starts at its first record. */
+  readonly committed: CommittedOffset | null
+}
+
+/** A remotely led partition and the positions of groups in it. */
 interface RemotePartitionOffsets {
   readonly topicId: TopicId
   readonly partition: number
-  readonly groups: Pick<GroupFirstUnreadOffset, 'group' | 'nextOffset' | 'committedAt'>[]
+  readonly groups: LagPosition[]
 }
 
 export interface GroupLagContext {
@@ -59,6 +70,7 @@ export interface GroupLagContext {
   ): Promise<Pick<ConsumerOffsetBounds, 'logStartOffset' | 'visibleEnd'> | FetchRefusal>
   /** Determines how long each position has had unread records. */
   agesOf(unread: readonly GroupFirstUnreadOffset[]): Promise<readonly UnreadOffsetWithAppendTime[]>
+  createCounter(): RecordCounter
   readonly clock: Clock
   /** Returns the monotonic time. */
   nowMs(): number
@@ -153,21 +165,19 @@ export class GroupLagTracker {
   }
 
   async #measure(): Promise<void> {
-    const sums = new LagSums()
+    const sums = new LagSums(this.#context.createCounter())
     const remotePartitions = new Map<string, RemotePartitionOffsets>()
     let unmeasured = 0
     const slices = new TimeSlicer(this.#context.clock)
     for (const coordinator of this.#context.coordinators()) {
-      for (const { group, offsets } of coordinator.committed()) {
-        for (const offset of offsets) {
-          const { topicId, partition } = offset
-          const replica = this.#context.routes.route(topicId)?.replica(partition) ?? null
-          if (replica !== null && !replica.isEndUnknown)
-            sums.add({ ...offset, group }, computeConsumerLag(replica, offset))
-          else if (!this.#queueRemoteLookup(remotePartitions, group, offset)) unmeasured++
-          const pause = slices.pause()
-          if (pause !== undefined) await pause
-        }
+      for (const position of this.#positionsOf(coordinator)) {
+        const replica = this.#context.routes.route(position.topicId)?.replica(position.partition) ?? null
+        if (replica !== null && !replica.isEndUnknown) {
+          const { visibleEnd } = replica
+          await sums.add(position, visibleEnd - computeOffsetLag(replica, position.committed), visibleEnd)
+        } else if (!this.#queueRemoteLookup(remotePartitions, position)) unmeasured++
+        const pause = slices.pause()
+        if (pause !== undefined) await pause
       }
     }
     await this.#addRemoteLag(remotePartitions, sums)
@@ -177,18 +187,46 @@ export class GroupLagTracker {
     this.#measuredAtMs = this.#context.nowMs()
   }
 
-  /** Adds an offset in a remote partition to the pending lookups. Returns false if the partition limit is reached. */
-  #queueRemoteLookup(
-    remotePartitions: Map<string, RemotePartitionOffsets>,
-    group: string,
-    { topicId, partition, nextOffset, committedAt }: CommittedOffset,
-  ): boolean {
+  /** Yields each group's position in every partition of the topics that it subscribes to or has committed in. */
+  *#positionsOf(coordinator: CommittedOffsetSource): Iterable<LagPosition> {
+    const { image } = this.#context.routes
+    const offsetsByGroup = new Map(Array.from(coordinator.committed(), ({ group, offsets }) => [group, offsets]))
+    for (const { name: group, settings: { from, tags }, members } of coordinator.groups.values()) {
+      const committedIn = new Map<TopicId, Set<number>>()
+      // A partition without a committed offset has been waiting since the group last committed or gained a member.
+      let activeAt = 0
+      for (const committed of offsetsByGroup.get(group) ?? []) {
+        const { topicId, partition, nextOffset, committedAt } = committed
+        committedIn.set(topicId, (committedIn.get(topicId) ?? new Set<number>()).add(partition))
+        activeAt = Math.max(activeAt, committedAt)
+        yield { group, topicId, partition, nextOffset, committedAt, tags, committed }
+      }
+      if (from === 'none') continue
+      for (const { topics, joinedAt } of members.values()) {
+        activeAt = Math.max(activeAt, joinedAt)
+        for (const name of topics) {
+          const topicId = image.topicNamed(name)?.id
+          if (topicId !== undefined && !committedIn.has(topicId)) committedIn.set(topicId, new Set())
+        }
+      }
+      for (const [topicId, partitions] of committedIn) {
+        for (const { partition } of image.topicById(topicId)?.partitions ?? []) {
+          if (!partitions.has(partition))
+            yield { group, topicId, partition, nextOffset: 0, committedAt: activeAt, tags, committed: null }
+        }
+      }
+    }
+  }
+
+  /** Adds a position in a remote partition to the pending lookups. Returns false if the partition limit is reached. */
+  #queueRemoteLookup(remotePartitions: Map<string, RemotePartitionOffsets>, position: LagPosition): boolean {
+    const { topicId, partition } = position
     if (this.#context.routes.image.topicById(topicId) === null) return true
     const key = `${topicId}/${partition}`
     const known = remotePartitions.get(key)
     if (known === undefined && remotePartitions.size >= REMOTE_LOOKUPS_MAX) return false
     const groups = known?.groups ?? []
-    groups.push({ group, nextOffset, committedAt })
+    groups.push(position)
     if (known === undefined) remotePartitions.set(key, { topicId, partition, groups })
     return true
   }
@@ -204,16 +242,13 @@ export class GroupLagTracker {
         const end = await this.#context.endOf(topicId, partition)
         if ('kind' in end) return
         const { visibleEnd, logStartOffset } = end
-        for (const at of groups) {
-          const records = Math.max(0, visibleEnd - Math.max(at.nextOffset, logStartOffset))
-          sums.add({ ...at, topicId, partition }, records)
-        }
+        for (const at of groups) await sums.add(at, Math.max(at.nextOffset, logStartOffset), visibleEnd)
       })
       await Promise.all(lookups)
     }
   }
 
-  async #publish({ byGroup }: LagSums, slices: TimeSlicer): Promise<void> {
+  async #publish({ byGroup, estimated }: LagSums, slices: TimeSlicer): Promise<void> {
     const lags: TopicLag[] = []
     const behind = new Map<string, GroupLagTotal>()
     let totalRecords = 0
@@ -221,7 +256,7 @@ export class GroupLagTracker {
     for (const [group, byTopic] of byGroup) {
       await slices.pause()
       const records = byTopic.values().reduce((sum, one) => sum + one, 0)
-      behind.set(group, { topics: byTopic.size, records })
+      behind.set(group, { topics: byTopic.size, records, isEstimate: estimated.has(group) })
       totalRecords += records
       if (!this.isTracked(group)) continue
       for (const [topicId, ofTopic] of byTopic) {
@@ -241,11 +276,21 @@ export class GroupLagTracker {
 class LagSums {
   readonly byGroup = new Map<string, Map<TopicId, number>>()
 
+  /** The groups whose lag is an upper bound. */
+  readonly estimated = new Set<string>()
   readonly unread: GroupFirstUnreadOffset[] = []
+  readonly #counter: RecordCounter
 
-  add(position: GroupFirstUnreadOffset, records: number): void {
-    const { group, topicId } = position
-    if (records > 0 && this.unread.length < UNREAD_MAX) this.unread.push(position)
+  constructor(counter: RecordCounter) {
+    this.#counter = counter
+  }
+
+  /** Counts the records that a group would receive from the offsets `from` up to `end`, and adds them to its lag. */
+  async add({ group, topicId, partition, committedAt, tags }: LagPosition, from: number, end: number): Promise<void> {
+    const { count: records, isEstimate, firstOffset } = await this.#counter.count({ topicId, partition, from, end, tags })
+    if (isEstimate) this.estimated.add(group)
+    if (firstOffset !== null && this.unread.length < UNREAD_MAX)
+      this.unread.push({ group, topicId, partition, nextOffset: firstOffset, committedAt })
     let byTopic = this.byGroup.get(group)
     if (byTopic === undefined) this.byGroup.set(group, (byTopic = new Map()))
     byTopic.set(topicId, (byTopic.get(topicId) ?? 0) + records)

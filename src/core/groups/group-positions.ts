@@ -1,11 +1,11 @@
-// Computes a group's position in every partition that it subscribes to, owns or has committed in. Also resolves the
-// target of an offset reset at the leader of each partition.
+// Computes a group's position in every partition of the topics that it subscribes to or has committed in. Also resolves
+// the target of an offset reset at the leader of each partition.
 
 import type { TopicId } from '../base/index.ts'
-import type { Assignment, MemberView } from './machine/view.ts'
+import type { Assignment, GroupSettings, MemberView } from './machine/view.ts'
 import type { CommittedOffset, GroupReply, PendingOffset } from './machine/commands.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
-import type { FetchSessionDependencies } from '../fetch/index.ts'
+import { type FetchSessionDependencies, RecordCounter } from '../fetch/index.ts'
 import type { Replica, TopicRouter } from '../replicas/index.ts'
 import type {
   GroupPartitionPosition,
@@ -51,6 +51,8 @@ export function listGroupPositions(
     committed.set(`${offset.topicId}/${offset.partition}`, offset)
     want(offset.topicId, [offset.partition])
   }
+  for (const topicId of new Set(offsets.map((offset) => offset.topicId)))
+    want(topicId, routes.image.topicById(topicId)?.partitions.map(({ partition }) => partition) ?? [])
   const pendingOffsets = new Map<string, PendingOffset>()
   for (const offset of pending) {
     pendingOffsets.set(`${offset.topicId}/${offset.partition}`, offset)
@@ -72,7 +74,7 @@ export function listGroupPositions(
         pending: pendingOffsets.get(key) ?? null,
       }
       const replica = route?.replica(partition) ?? null
-      positions.push(buildPosition(position, replica?.isEndUnknown === true ? null : replica, committed.get(key)))
+      positions.push(buildPosition(position, replica?.isEndUnknown === true ? null : replica, committed.get(key), group.settings))
     }
   }
   return positions.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
@@ -85,8 +87,10 @@ function buildPosition(
   position: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
   replica: Replica | null,
   at: CommittedOffset | undefined,
+  { from }: GroupSettings,
 ): GroupPartitionPosition {
-  const { startOffset: logStartOffset = null, highWatermark = null } = replica ?? {}
+  const { startOffset: logStartOffset = null, highWatermark = null, visibleEnd = null } = replica ?? {}
+  const lag = replica === null || (at === undefined && from === 'none') ? null : computeOffsetLag(replica, at ?? null)
   return {
     ...position,
     nextOffset: at?.nextOffset ?? null,
@@ -94,15 +98,34 @@ function buildPosition(
     committedAt: at?.committedAt ?? null,
     logStartOffset,
     highWatermark,
-    lag: at === undefined || replica === null ? null : computeConsumerLag(replica, at),
+    visibleEnd,
+    lag,
+    isEstimate: lag !== null && lag > 0,
   }
 }
 
-/** Returns the number of consumable records after the group's position. */
-export function computeConsumerLag(replica: Replica, at: CommittedOffset): number {
-  // The group resumes below its committed offset if the log was truncated, and above it if the log was trimmed.
-  const reads = Math.max(offsetAfterTruncation(replica, at), replica.startOffset)
+/** Returns the number of offsets from the group's position to the last consumable record. */
+export function computeOffsetLag(replica: Replica, at: CommittedOffset | null): number {
+  // The group resumes below its committed offset if the log was truncated, and above it if the log was trimmed. Without
+  // a committed offset, it starts at the first record.
+  const reads = Math.max(at === null ? 0 : offsetAfterTruncation(replica, at), replica.startOffset)
   return Math.max(0, replica.visibleEnd - reads)
+}
+
+/** Replaces each lag in offsets with the number of records that the group would receive, as far as a budget allows. */
+export async function countLagRecords(
+  host: FetchSessionDependencies,
+  positions: readonly GroupPartitionPosition[],
+  { tags }: GroupSettings,
+): Promise<GroupPartitionPosition[]> {
+  const counter = new RecordCounter(host)
+  const counted: GroupPartitionPosition[] = []
+  for (const position of positions) {
+    const { topicId, partition, lag, visibleEnd: end } = position
+    const unread = lag === null || end === null ? null : await counter.count({ topicId, partition, from: end - lag, end, tags })
+    counted.push(unread === null ? position : { ...position, lag: unread.count, isEstimate: unread.isEstimate })
+  }
+  return counted
 }
 
 /** Yields every partition that a member owns, including those being revoked. */
@@ -148,12 +171,13 @@ export async function resolveResetOffsets(
 export async function addRemoteEndOffsets(
   host: FetchSessionDependencies,
   positions: readonly GroupPartitionPosition[],
+  settings: GroupSettings,
 ): Promise<GroupPartitionPosition[]> {
   const known: GroupPartitionPosition[] = []
   for (let at = 0; at < positions.length; at += CONCURRENT_LOOKUPS_MAX) {
     known.push(
       ...(await Promise.all(
-        positions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map((position) => addRemoteEndOffset(host, position)),
+        positions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map((position) => addRemoteEndOffset(host, position, settings)),
       )),
     )
   }
@@ -164,14 +188,15 @@ export async function addRemoteEndOffsets(
 async function addRemoteEndOffset(
   host: FetchSessionDependencies,
   position: GroupPartitionPosition,
+  { from }: GroupSettings,
 ): Promise<GroupPartitionPosition> {
   if (position.highWatermark !== null) return position
   const end = await fetchOffsetBounds(host, position.topicId, position.partition)
   if ('kind' in end) return position
   const { logStartOffset, highWatermark, visibleEnd } = end
   const { nextOffset } = position
-  const lag = nextOffset === null ? null : Math.max(0, visibleEnd - Math.max(nextOffset, logStartOffset))
-  return { ...position, logStartOffset, highWatermark, lag }
+  const lag = nextOffset === null && from === 'none' ? null : Math.max(0, visibleEnd - Math.max(nextOffset ?? 0, logStartOffset))
+  return { ...position, logStartOffset, highWatermark, visibleEnd, lag, isEstimate: lag !== null && lag > 0 }
 }
 
 /**

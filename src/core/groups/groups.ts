@@ -30,7 +30,7 @@ import {
   type MinRequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchSessionDependencies, FetchSession, OldestUnreadTimestampCache } from '../fetch/index.ts'
+import { type FetchSessionDependencies, FetchSession, OldestUnreadTimestampCache, RecordCounter } from '../fetch/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
 import type {
   OffsetCommitRequest,
@@ -50,7 +50,7 @@ import { createGroupTopicLookup } from './group-topics.ts'
 import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll } from './member-poll.ts'
 import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
-import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets } from './group-positions.ts'
+import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
 import { type AssignedFetchPositions, openAssignedPositions } from './fetch-positions.ts'
 import { type TransactionResolver, PendingOffsetResolver } from './undecided.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
@@ -112,6 +112,7 @@ export class GroupService implements CoordinatedService {
     const { waiting } = fetchPath
     const times = new OldestUnreadTimestampCache(fetchPath)
     this.lag = new GroupLagTracker({
+      createCounter: () => new RecordCounter(fetchPath),
       agesOf: (unread) => times.lookUp(unread),
       routes,
       coordinators: () => this.coordinators.all(),
@@ -473,8 +474,16 @@ export class GroupService implements CoordinatedService {
     const places = listGroupPositions(this.#routes, this.#topics, reply)
     return {
       group: reply.group,
-      places: this.#routes.forwardsPerPartition ? await addRemoteEndOffsets(this.#fetchPath, places) : places,
+      places: this.#routes.forwardsPerPartition ? await addRemoteEndOffsets(this.#fetchPath, places, reply.group.settings) : places,
     }
+  }
+
+  /** Describes a group like `describe`, but counts the lag in records instead of offsets, which requires reads. */
+  async describeWithLag(name: string): Promise<DescribedGroup | GroupServiceRefusal> {
+    const described = await this.describe(name)
+    if ('kind' in described) return described
+    const { group, places } = described
+    return { group, places: await countLagRecords(this.#fetchPath, places, group.settings) }
   }
 
   /** Deletes an empty group and its offsets, using several decisions if necessary. */

@@ -55,9 +55,7 @@ export interface GroupPartitionPosition {
   readonly partition: number
   /** The member that owns the partition, even if it is being revoked. */
   readonly member: string | null
-  /**
-   * The committed offset, or null if the group has never committed in this partition. In that case no lag is reported.
-   */
+  /** The committed offset, or null if the group has never committed in this partition. */
   readonly nextOffset: number | null
   readonly metadata: string | null
   readonly committedAt: number | null
@@ -69,8 +67,15 @@ export interface GroupPartitionPosition {
    */
   readonly logStartOffset: number | null
   readonly highWatermark: number | null
-  /** Number of records between the committed offset and the high watermark, or null if either is unknown. */
+  /** The offset after the last record that consumers can read, or null if it is unknown. */
+  readonly visibleEnd: number | null
+  /**
+   * Number of records that the group has yet to read. Null if the end of the partition is unknown, or if a group with
+   * `from: none` has no committed offset.
+   */
   readonly lag: number | null
+  /** Whether `lag` is an upper bound. */
+  readonly isEstimate: boolean
 }
 
 /** A group together with its position in each partition. */

@@ -162,7 +162,7 @@ describe('consumer group with one member', () => {
       expect(rig.refusedPoll('g', 'm', [good, bad]).kind).toBe(kind)
       expect(rig.commit('g', 'm', [good, bad])).toBe(kind)
     }
-    expect(rig.places('g')).toEqual(['orders/0 - lag - of m', 'orders/1 - lag - of m'])
+    expect(rig.places('g')).toEqual(['orders/0 - lag 2 of m', 'orders/1 - lag 2 of m'])
   })
 })
 
@@ -244,7 +244,7 @@ describe('consumer group with several members', () => {
     rig.pass(10)
     rig.poll('g', 'a')
     expect(formatMemberAssignment(rig, rig.standing('g', 'a'))).toBe('orders 1')
-    expect(rig.places('g')).toEqual(['orders/1 - lag - of a'])
+    expect(rig.places('g')).toEqual(['orders/1 - lag 0 of a'])
   })
 })
 
@@ -258,7 +258,7 @@ describe('consumer group administration', () => {
       { group: 'a', state: 'stable', members: 1 },
       { group: 'b', state: 'stable', members: 1 },
     ])
-    expect(rig.places('a')).toEqual(['orders/0 - lag - of m', 'orders/1 1 lag 1 of m'])
+    expect(rig.places('a')).toEqual(['orders/0 - lag 2 of m', 'orders/1 1 lag 1 of m'])
     expect(rig.described('a').places[1]).toMatchObject({ metadata: 'half way', highWatermark: 2, logStartOffset: 0 })
     rig.produce('orders', ['1c'], { partition: 1 })
     expect(rig.places('a')[1]).toBe('orders/1 1 lag 2 of m')

@@ -104,10 +104,10 @@ async function listLocalGroups(
   }
   const nowMs = broker.nowMs()
   return listed.map((one) => {
-    const { topics, records } = groups.lag.of(one.group) ?? { topics: 0, records: 0 }
+    const { topics, records, isEstimate } = groups.lag.of(one.group) ?? { topics: 0, records: 0, isEstimate: false }
     const since = oldest.get(one.group)
     const lagMs = records === 0 ? 0 : since === undefined ? null : Math.max(0, nowMs - since)
-    return { ...one, stats: { topics, lagRecords: records, lagMs, coordinator: nodeId } }
+    return { ...one, stats: { topics, lagRecords: records, isEstimate, lagMs, coordinator: nodeId } }
   })
 }
 

@@ -121,7 +121,7 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
 ]
 
 async function getOffsets(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
-  const described = await path.broker.groups.describe(address.group)
+  const described = await path.broker.groups.describeWithLag(address.group)
   if (!('places' in described)) return groupErrorResponse(path, described)
   return jsonResponse(groupOffsetsView(described, (topic) => caller.mayOnTopic('describe', topic)))
 }

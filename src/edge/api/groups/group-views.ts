@@ -147,6 +147,7 @@ function groupPartitionView(position: GroupPartitionPosition): GroupPartitionVie
     member,
     nextOffset,
     lag,
+    isEstimate: position.isEstimate,
     highWatermark,
     logStartOffset,
     committedAt: toIsoTime(committedAt),

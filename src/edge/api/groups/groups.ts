@@ -205,7 +205,7 @@ export function groupErrorResponse({ broker }: ControlPathDeps, refusal: GroupSe
 }
 
 async function getGroup(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
-  const described = await path.broker.groups.describe(address.group)
+  const described = await path.broker.groups.describeWithLag(address.group)
   if (!('places' in described)) return groupErrorResponse(path, described)
   return jsonResponse(groupView(described, path.broker.image, (topic) => caller.mayOnTopic('describe', topic)))
 }

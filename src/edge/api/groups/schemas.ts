@@ -15,6 +15,10 @@ import {
   TopicNameSchema,
 } from '../../wire/index.ts'
 
+const ESTIMATED_LAG_DESCRIPTION =
+  'True if the lag is an upper bound, because it is too large to count. It then includes offsets without a readable ' +
+  'record, such as transaction markers, expired or compacted records and records with other tags.'
+
 const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
 export const MemberGenerationSchema = z
@@ -437,7 +441,8 @@ const GroupStatsSchema = z
     topics: z.int().describe('Number of topics for which the group has committed offsets.'),
     lagRecords: z
       .int()
-      .describe('Total number of records between the committed offsets and the ends of the partitions.'),
+      .describe('Total number of records that the group has yet to read, including partitions without a commit.'),
+    isEstimate: z.boolean().describe(ESTIMATED_LAG_DESCRIPTION),
     lagMs: z
       .int()
       .nullable()
@@ -503,8 +508,10 @@ const GroupPartitionSchema = z
         'one.',
     ),
     lag: Offset.nullable().describe(
-      'Number of records between the committed offset and the high watermark. Null if it is unknown.',
+      'Number of records that the group has yet to read. Without a committed offset, it counts from the first ' +
+        'record. Null if it is unknown.',
     ),
+    isEstimate: z.boolean().describe(ESTIMATED_LAG_DESCRIPTION),
     highWatermark: Offset.nullable().describe(
       'Offset after the last committed record of the partition. Null if it is currently unknown.',
     ),

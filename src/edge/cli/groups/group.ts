@@ -5,6 +5,7 @@ import type { Command } from 'commander'
 import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData } from '../output.ts'
+import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
 import { remoteSubcommands } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
@@ -45,7 +46,7 @@ export function addGroupCommand(program: Command): void {
           group,
           state,
           members,
-          stats?.lagRecords,
+          formatCount(stats?.lagRecords, stats?.isEstimate),
           formatAge(stats?.lagMs),
         ]),
       )
@@ -145,8 +146,8 @@ export function buildGroupLagTable(view: GroupDetailsView): TableData {
   const isPending = view.partitions.some(({ pending }) => pending !== null)
   return [
     ['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER', ...(isPending ? ['PENDING'] : [])],
-    view.partitions.map(({ topic, partition, nextOffset, highWatermark, lag, member, pending }) => {
-      const cells = [topic, partition, nextOffset, highWatermark, lag, member]
+    view.partitions.map(({ topic, partition, nextOffset, highWatermark, lag, isEstimate, member, pending }) => {
+      const cells = [topic, partition, nextOffset, highWatermark, formatCount(lag, isEstimate), member]
       return isPending ? [...cells, pending?.nextOffset ?? null] : cells
     }),
   ]

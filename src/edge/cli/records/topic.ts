@@ -11,6 +11,7 @@ import {
 } from '../../wire/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
+import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
 import { remoteSubcommands } from '../remote-command.ts'
 import { verifyTopic } from './topic-verify.ts'
@@ -60,7 +61,7 @@ export function addTopicCommand(program: Command): void {
             topic,
             partitions,
             replicationFactor,
-            stats?.records,
+            formatCount(stats?.records, stats?.isEstimate),
             formatOptionalBytes(stats?.bytes),
             formatOptionalBytes(stats?.inBytesPerS),
             formatOptionalBytes(stats?.outBytesPerS),
@@ -161,7 +162,7 @@ async function describeTopicContents(remote: ApiClient, name: string): Promise<s
   await remote.call('GET', path(name))
   const query = new URLSearchParams({ prefix: name, stats: 'true', limit: '1' })
   const stats = (await remote.call<TopicListView>('GET', `/v1/topics?${query}`)).topics[0]?.stats
-  return stats === undefined ? 'all its records' : `its ${stats.records} records (${formatBytes(stats.bytes)})`
+  return stats === undefined ? 'all its records' : `its ${formatCount(stats.records, stats.isEstimate)} records (${formatBytes(stats.bytes)})`
 }
 
 /** Fetches every page of the topic list. */

@@ -13,12 +13,12 @@ export const TOPIC_SORTS = ['name', 'records', 'bytes', 'in', 'out'] as const
 
 const TopicStatsSchema = z
   .object({
-    records: z
-      .int()
+    records: z.int().describe('Number of records that a consumer can read.'),
+    isEstimate: z
+      .boolean()
       .describe(
-        'Number of offsets between the start and the end of each partition, summed over the partitions. A compacted ' +
-          'topic can have fewer records ' +
-          'than this.',
+        'True if `records` is an upper bound, because the listed topics are too large to count. It then includes ' +
+          'offsets without a readable record: transaction markers, and aborted, expired or compacted records.',
       ),
     bytes: z.int().describe('Size on disk in bytes, counting only the leader replicas.'),
     inRecordsPerS: z.number().describe('Records produced per second, averaged over the last ten seconds.'),
@@ -69,6 +69,7 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
   if (isDamaged) found.add('damaged')
   return {
     records,
+    isEstimate: records > 0,
     bytes,
     inRecordsPerS: rounded(rates.producedRecords),
     inBytesPerS: rounded(rates.producedBytes),
@@ -83,6 +84,8 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
 export function mergeTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStatsView {
   return {
     records: a.records + b.records,
+    // A broker of an earlier version counts offsets and omits the field.
+    isEstimate: [a, b].some(({ records, isEstimate = records > 0 }: Partial<TopicStatsView> & { records: number }) => isEstimate),
     bytes: a.bytes + b.bytes,
     inRecordsPerS: rounded(a.inRecordsPerS + b.inRecordsPerS),
     inBytesPerS: rounded(a.inBytesPerS + b.inBytesPerS),

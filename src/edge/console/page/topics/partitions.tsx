@@ -13,7 +13,7 @@ import { TOPIC_HEALTH_LABELS } from './topic-columns.tsx'
 
 const COLUMNS: readonly TableColumn<Partition>[] = [
   { title: 'Partition', kind: 'name', cell: ({ partition }) => partition },
-  { title: 'Records', kind: 'number', cell: (one) => formatOptionalCount(countRecords(one)) },
+  { title: 'Offsets', kind: 'number', cell: (one) => formatOptionalCount(countOffsets(one)) },
   { title: 'Start offset', kind: 'number', cell: ({ logStartOffset }) => logStartOffset ?? '?' },
   { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
   { title: 'Leader', kind: 'number', cell: ({ leader }) => leader ?? 'none' },
@@ -72,7 +72,7 @@ function Traffic({ topic }: { topic: string }) {
   )
 }
 
-function countRecords({ logStartOffset, highWatermark }: Partition): number | null {
+function countOffsets({ logStartOffset, highWatermark }: Partition): number | null {
   return logStartOffset === null || highWatermark === null ? null : highWatermark - logStartOffset
 }
 

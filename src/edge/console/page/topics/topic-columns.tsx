@@ -21,7 +21,7 @@ const COLUMNS = {
     title: 'Records',
     by: 'records',
     kind: 'number',
-    cell: ({ stats }) => stats && formatCount(stats.records),
+    cell: ({ stats }) => stats && `${stats.isEstimate ? '~' : ''}${formatCount(stats.records)}`,
   },
   bytes: { title: 'Size', by: 'bytes', kind: 'number', cell: ({ stats }) => stats && formatBytes(stats.bytes) },
   in: {

@@ -92,6 +92,7 @@ export function topicDescriptionExamples(): Examples {
             replicationFactor: 3,
             stats: {
               records: 3,
+              isEstimate: false,
               bytes: 427,
               inRecordsPerS: 0,
               inBytesPerS: 0,
