@@ -43,9 +43,13 @@ export type TopicList = {
  */
 export type TopicStats = {
     /**
-     * Number of offsets between the start and the end of each partition, summed over the partitions. A compacted topic can have fewer records than this.
+     * Number of records that a consumer can read.
      */
     records: number;
+    /**
+     * True if `records` is an upper bound, because the listed topics are too large to count. It then includes offsets without a readable record: transaction markers, and aborted, expired or compacted records.
+     */
+    isEstimate: boolean;
     /**
      * Size on disk in bytes, counting only the leader replicas.
      */
@@ -722,9 +726,13 @@ export type GroupStats = {
      */
     topics: number;
     /**
-     * Total number of records between the committed offsets and the ends of the partitions.
+     * Total number of records that the group has yet to read, including partitions without a commit.
      */
     lagRecords: number;
+    /**
+     * True if the lag is an upper bound, because it is too large to count. It then includes offsets without a readable record, such as transaction markers, expired or compacted records and records with other tags.
+     */
+    isEstimate: boolean;
     /**
      * Age of the oldest unconsumed record, in milliseconds. 0 if the group has no lag, null if the age is unknown.
      */
@@ -865,9 +873,13 @@ export type GroupPartition = {
      */
     nextOffset: number | null;
     /**
-     * Number of records between the committed offset and the high watermark. Null if it is unknown.
+     * Number of records that the group has yet to read. Without a committed offset, it counts from the first record. Null if it is unknown.
      */
     lag: number | null;
+    /**
+     * True if the lag is an upper bound, because it is too large to count. It then includes offsets without a readable record, such as transaction markers, expired or compacted records and records with other tags.
+     */
+    isEstimate: boolean;
     /**
      * Offset after the last committed record of the partition. Null if it is currently unknown.
      */
@@ -2179,7 +2191,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -2243,7 +2255,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */

@@ -70,6 +70,15 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
       await runRounds()
       expect(await levelAt(id)).toBe(RELEASED_LEVEL)
     }
+    for (const [method, path, body] of [
+      ['POST', '/pause'],
+      ['PUT', '', { ratePerS: 1 }],
+    ] as const) {
+      const call = (): Promise<unknown> => cluster.broker(1).call(method, `/v1/topics/jobs/queues/work${path}`, body)
+      await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
+        String(await call().catch(String)).includes('requires feature level 6'),
+      )
+    }
 
     await pollUntilTrue(
       Date.now() + WITHIN_MS,

@@ -125,7 +125,10 @@ export class Broker {
 
   /** Counts the readable records of topics in the partitions that this broker leads, as far as one budget allows. */
   countRecords(topics: readonly TopicImage[]): ReturnType<typeof countLocalRecords> {
-    return countLocalRecords(this.#parts.fetchPath, topics.map(({ id }) => id))
+    return countLocalRecords(
+      this.#parts.fetchPath,
+      topics.map(({ id }) => id),
+    )
   }
 
   /** Updates the per-topic throughput rates. Called every few seconds. */

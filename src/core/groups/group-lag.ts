@@ -191,7 +191,11 @@ export class GroupLagTracker {
   *#positionsOf(coordinator: CommittedOffsetSource): Iterable<LagPosition> {
     const { image } = this.#context.routes
     const offsetsByGroup = new Map(Array.from(coordinator.committed(), ({ group, offsets }) => [group, offsets]))
-    for (const { name: group, settings: { from, tags }, members } of coordinator.groups.values()) {
+    for (const {
+      name: group,
+      settings: { from, tags },
+      members,
+    } of coordinator.groups.values()) {
       const committedIn = new Map<TopicId, Set<number>>()
       // A partition without a committed offset has been waiting since the group last committed or gained a member.
       let activeAt = 0
@@ -287,7 +291,11 @@ class LagSums {
 
   /** Counts the records that a group would receive from the offsets `from` up to `end`, and adds them to its lag. */
   async add({ group, topicId, partition, committedAt, tags }: LagPosition, from: number, end: number): Promise<void> {
-    const { count: records, isEstimate, firstOffset } = await this.#counter.count({ topicId, partition, from, end, tags })
+    const {
+      count: records,
+      isEstimate,
+      firstOffset,
+    } = await this.#counter.count({ topicId, partition, from, end, tags })
     if (isEstimate) this.estimated.add(group)
     if (firstOffset !== null && this.unread.length < UNREAD_MAX)
       this.unread.push({ group, topicId, partition, nextOffset: firstOffset, committedAt })

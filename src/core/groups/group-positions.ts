@@ -74,7 +74,9 @@ export function listGroupPositions(
         pending: pendingOffsets.get(key) ?? null,
       }
       const replica = route?.replica(partition) ?? null
-      positions.push(buildPosition(position, replica?.isEndUnknown === true ? null : replica, committed.get(key), group.settings))
+      positions.push(
+        buildPosition(position, replica?.isEndUnknown === true ? null : replica, committed.get(key), group.settings),
+      )
     }
   }
   return positions.sort((a, b) => (a.topic < b.topic ? -1 : a.topic > b.topic ? 1 : a.partition - b.partition))
@@ -122,7 +124,8 @@ export async function countLagRecords(
   const counted: GroupPartitionPosition[] = []
   for (const position of positions) {
     const { topicId, partition, lag, visibleEnd: end } = position
-    const unread = lag === null || end === null ? null : await counter.count({ topicId, partition, from: end - lag, end, tags })
+    const unread =
+      lag === null || end === null ? null : await counter.count({ topicId, partition, from: end - lag, end, tags })
     counted.push(unread === null ? position : { ...position, lag: unread.count, isEstimate: unread.isEstimate })
   }
   return counted
@@ -177,7 +180,9 @@ export async function addRemoteEndOffsets(
   for (let at = 0; at < positions.length; at += CONCURRENT_LOOKUPS_MAX) {
     known.push(
       ...(await Promise.all(
-        positions.slice(at, at + CONCURRENT_LOOKUPS_MAX).map((position) => addRemoteEndOffset(host, position, settings)),
+        positions
+          .slice(at, at + CONCURRENT_LOOKUPS_MAX)
+          .map((position) => addRemoteEndOffset(host, position, settings)),
       )),
     )
   }
@@ -195,7 +200,8 @@ async function addRemoteEndOffset(
   if ('kind' in end) return position
   const { logStartOffset, highWatermark, visibleEnd } = end
   const { nextOffset } = position
-  const lag = nextOffset === null && from === 'none' ? null : Math.max(0, visibleEnd - Math.max(nextOffset ?? 0, logStartOffset))
+  const lag =
+    nextOffset === null && from === 'none' ? null : Math.max(0, visibleEnd - Math.max(nextOffset ?? 0, logStartOffset))
   return { ...position, logStartOffset, highWatermark, visibleEnd, lag, isEstimate: lag !== null && lag > 0 }
 }
 

@@ -30,7 +30,12 @@ import {
   type MinRequiredOffsetsRequest,
   StateBatchEncoder,
 } from '../coordinator/index.ts'
-import { type FetchSessionDependencies, FetchSession, OldestUnreadTimestampCache, RecordCounter } from '../fetch/index.ts'
+import {
+  type FetchSessionDependencies,
+  FetchSession,
+  OldestUnreadTimestampCache,
+  RecordCounter,
+} from '../fetch/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
 import type {
   OffsetCommitRequest,
@@ -474,7 +479,9 @@ export class GroupService implements CoordinatedService {
     const places = listGroupPositions(this.#routes, this.#topics, reply)
     return {
       group: reply.group,
-      places: this.#routes.forwardsPerPartition ? await addRemoteEndOffsets(this.#fetchPath, places, reply.group.settings) : places,
+      places: this.#routes.forwardsPerPartition
+        ? await addRemoteEndOffsets(this.#fetchPath, places, reply.group.settings)
+        : places,
     }
   }
 

@@ -55,6 +55,21 @@ async function expectReceiveThroughEveryBroker(cluster: ClusterProcesses): Promi
   expect(told).toEqual(cluster.up.map((id) => (cluster.urlOf(id) === coordinator ? 'ok' : coordinator)))
 }
 
+/** Asserts that any broker creates a queue together with its topic, and lists the queues of all coordinators. */
+async function expectTopicCreationThroughEveryBroker(cluster: ClusterProcesses): Promise<void> {
+  const topics = [1, 2, 3, 4, 5, 6].map((n) => `fresh-${n}`)
+  for (const [i, topic] of topics.entries()) {
+    const broker = cluster.broker(cluster.up[i % cluster.up.length])
+    expect(await broker.call<object>('PUT', `/v1/topics/${topic}/queues/q`, { inFlightMax: 2 })).toMatchObject({
+      inFlightMax: 2,
+    })
+  }
+  for (const id of cluster.up) {
+    const page = await cluster.broker(id).call<object>('GET', '/v1/queues?q=fresh-&limit=5')
+    expect(page).toMatchObject({ queues: topics.slice(0, 5).map((topic) => ({ topic })), after: 'fresh-5/q' })
+  }
+}
+
 interface SocketResponse {
   readonly op: string
   readonly id?: string
@@ -93,6 +108,7 @@ test('queues are usable through any broker, and all jobs complete if the queue c
       const { queues } = await cluster.broker(id).call<{ queues: QueueCounts[] }>('GET', '/v1/topics/jobs/queues')
       expect(queues.map(({ queue, backlog }) => [queue, backlog])).toEqual(QUEUES.map((queue) => [queue, JOB_COUNT]))
     }
+    await expectTopicCreationThroughEveryBroker(cluster)
     await expectRetryThroughEveryBroker(cluster)
     await expectReceiveThroughEveryBroker(cluster)
     const done = new Set<unknown>()

@@ -82,7 +82,9 @@ test.each([
   'the cluster simulation detects the injected bug %s as a violation of invariant %s',
   (bug, invariant) => {
     const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + QUEUE_CONTROLS_SEED)
-    expect(seeds.some((seed) => runClusterSim(seed, { bug, queueControls: true }).failure?.includes(invariant))).toBe(true)
+    expect(seeds.some((seed) => runClusterSim(seed, { bug, queueControls: true }).failure?.includes(invariant))).toBe(
+      true,
+    )
   },
   TIMEOUT_MS,
 )

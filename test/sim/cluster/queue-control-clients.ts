@@ -60,7 +60,10 @@ export class QueueControlClients {
     }
     const session = await broker.openProduce(buildProduceRequest(TOPIC, { partition: null }))
     if (!(session instanceof ProduceSession)) return
-    addRecordsToSession(session, Array.from({ length: 8 }, () => ({ value: `limited.${this.#count++}` })))
+    addRecordsToSession(
+      session,
+      Array.from({ length: 8 }, () => ({ value: `limited.${this.#count++}` })),
+    )
     await session.finish()
   }
 
@@ -88,10 +91,18 @@ export class QueueControlClients {
     if (site.isDead || delivery.kind !== 'delivery' || delivery.parts.length === 0) return
     const receipts = decodeDelivery(delivery)
     site.note(`received ${receipts.length} limited records`)
-    assertGuarantee(askedAt <= this.#pausedAt, `L1: a request at ${askedAt} got records after a pause at ${this.#pausedAt}`)
-    const isUnreplicated = broker.image.topicNamed(QUEUES_TOPIC)!.partitions.some(({ replicas }) => replicas.length === 1)
+    assertGuarantee(
+      askedAt <= this.#pausedAt,
+      `L1: a request at ${askedAt} got records after a pause at ${this.#pausedAt}`,
+    )
+    const isUnreplicated = broker.image
+      .topicNamed(QUEUES_TOPIC)!
+      .partitions.some(({ replicas }) => replicas.length === 1)
     const expiresAt = askedAt + SETTINGS.leaseMs * (1 - CLOCK_DRIFT_MAX)
-    const leases = receipts.map(() => ({ expiresAt, mayBeLost: () => isUnreplicated && (site.isDead || site.hasBeenFull) }))
+    const leases = receipts.map(() => ({
+      expiresAt,
+      mayBeLost: () => isUnreplicated && (site.isDead || site.hasBeenFull),
+    }))
     for (const lease of leases) this.#leases.add(lease)
     this.#checkInFlight()
     this.#requestTimes.push(...receipts.map(() => askedAt))
@@ -106,7 +117,8 @@ export class QueueControlClients {
   }
 
   #checkInFlight(): void {
-    for (const lease of this.#leases) if (lease.expiresAt <= this.#nowMs() || lease.mayBeLost()) this.#leases.delete(lease)
+    for (const lease of this.#leases)
+      if (lease.expiresAt <= this.#nowMs() || lease.mayBeLost()) this.#leases.delete(lease)
     assertGuarantee(this.#leases.size <= SETTINGS.inFlightMax, `L2: ${this.#leases.size} records are leased`)
   }
 

@@ -142,11 +142,14 @@ async function collectLocalStats(
   await broker.inSlices(topics, (topic) => stats.set(topic.name, topicStatsView(topic, broker.statsOf(topic))))
   // Count the smallest topics first, so that the budget covers as many as possible.
   const statsOf = ({ name }: TopicImage): TopicStatsView => stats.get(name)!
-  const filled = topics.filter((topic) => statsOf(topic).records > 0).sort((a, b) => statsOf(a).bytes - statsOf(b).bytes)
+  const filled = topics
+    .filter((topic) => statsOf(topic).records > 0)
+    .sort((a, b) => statsOf(a).bytes - statsOf(b).bytes)
   const counts = await broker.countRecords(filled.slice(0, PAGE_MAX))
   for (const topic of filled) {
     const counted = counts.get(topic.id)
-    if (counted !== undefined) stats.set(topic.name, { ...statsOf(topic), records: counted.count, isEstimate: counted.isEstimate })
+    if (counted !== undefined)
+      stats.set(topic.name, { ...statsOf(topic), records: counted.count, isEstimate: counted.isEstimate })
   }
   return stats
 }

@@ -162,7 +162,9 @@ async function describeTopicContents(remote: ApiClient, name: string): Promise<s
   await remote.call('GET', path(name))
   const query = new URLSearchParams({ prefix: name, stats: 'true', limit: '1' })
   const stats = (await remote.call<TopicListView>('GET', `/v1/topics?${query}`)).topics[0]?.stats
-  return stats === undefined ? 'all its records' : `its ${formatCount(stats.records, stats.isEstimate)} records (${formatBytes(stats.bytes)})`
+  return stats === undefined
+    ? 'all its records'
+    : `its ${formatCount(stats.records, stats.isEstimate)} records (${formatBytes(stats.bytes)})`
 }
 
 /** Fetches every page of the topic list. */

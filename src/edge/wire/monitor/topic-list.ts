@@ -85,7 +85,9 @@ export function mergeTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStat
   return {
     records: a.records + b.records,
     // A broker of an earlier version counts offsets and omits the field.
-    isEstimate: [a, b].some(({ records, isEstimate = records > 0 }: Partial<TopicStatsView> & { records: number }) => isEstimate),
+    isEstimate: [a, b].some(
+      ({ records, isEstimate = records > 0 }: Partial<TopicStatsView> & { records: number }) => isEstimate,
+    ),
     bytes: a.bytes + b.bytes,
     inRecordsPerS: rounded(a.inRecordsPerS + b.inRecordsPerS),
     inBytesPerS: rounded(a.inBytesPerS + b.inBytesPerS),

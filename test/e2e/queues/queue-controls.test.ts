@@ -1,0 +1,228 @@
+// Tests queue controls, failure handling and record counts on the executable.
+
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import type {
+  GroupList,
+  HeldRecords,
+  Queue,
+  QueuePage,
+  Received,
+  TopicList,
+} from '../../../openapi/client/types.gen.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+
+const WAIT_TIMEOUT_MS = 30_000
+
+const { folder, remove } = createScratchFolder('queue-controls')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: join(folder, 'open') })
+})
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+async function naru(args: readonly string[], server = broker.url): Promise<{ out: string; err: string; code: number }> {
+  const child = Bun.spawn([binaryPath(), ...args, '--server', server], { stdout: 'pipe', stderr: 'pipe' })
+  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  return { out, err, code }
+}
+
+const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, probe)
+const pathOf = (topic: string): string => `/v1/topics/${topic}/queues/q`
+const getQueue = (topic: string): Promise<Queue> => broker.call('GET', pathOf(topic))
+const numbered = (count: number): { value: number }[] => Array.from({ length: count }, (_, value) => ({ value }))
+const produce = (topic: string, records: readonly object[], query = ''): Promise<unknown> =>
+  broker.call('POST', `/v1/topics/${topic}/records${query}`, { records })
+const receive = (topic: string, query = 'limit=100'): Promise<Received> =>
+  broker.call('POST', `${pathOf(topic)}/receive?${query}`)
+const settle = (topic: string, action: string, records: Received['records'], fields: object = {}): Promise<unknown> =>
+  broker.call('POST', `${pathOf(topic)}/${action}`, { receipts: records.map(({ receipt }) => receipt), ...fields })
+
+async function createQueue(topic: string, settings: object, records: readonly object[]): Promise<void> {
+  await broker.call('PUT', pathOf(topic), settings)
+  await produce(topic, records)
+}
+
+/** Receives over a WebSocket with a credit of 10, and passes each delivery to `onRecords`. */
+function receiveOverSocket(
+  topic: string,
+  onRecords: (records: Received['records'], socket: WebSocket) => void,
+): WebSocket {
+  const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`)
+  socket.addEventListener('open', () =>
+    socket.send(JSON.stringify({ op: 'receive', id: 'r', topic, queue: 'q', credit: 10 })),
+  )
+  socket.addEventListener('message', ({ data }) => {
+    const message = JSON.parse(String(data)) as { op: string; records: Received['records'] }
+    if (message.op === 'delivery' && message.records.length > 0) onRecords(message.records, socket)
+  })
+  return socket
+}
+
+test('a paused queue delivers nothing over HTTP or a WebSocket, and its in-flight limit spans both', async () => {
+  await createQueue('paused', { inFlightMax: 3 }, numbered(10))
+  const { records } = await receive('paused', 'limit=1')
+  expect((await naru(['queue', 'pause', 'paused', 'q'])).out).toBe('paused q\n')
+  let pushed = 0
+  const socket = receiveOverSocket('paused', ({ length }) => (pushed += length))
+  expect((await receive('paused', 'limit=10&wait=200ms')).records).toEqual([])
+  expect(await getQueue('paused')).toMatchObject({ paused: true, leased: 1, backlog: 9 })
+  await broker.call('POST', `${pathOf('paused')}/resume`)
+  await waitUntil(async () => pushed === 2)
+  expect((await receive('paused')).records).toEqual([])
+  await settle('paused', 'ack', records)
+  await waitUntil(async () => pushed === 3)
+  expect(await getQueue('paused')).toMatchObject({ paused: false, leased: 3, completed: 1 })
+  socket.close()
+})
+
+test('a rate limit holds back records until it is removed', async () => {
+  await naru(['queue', 'create', 'slow', 'q', '--rate-per-s', '0.001'])
+  await produce('slow', numbered(5))
+  expect((await receive('slow')).records).toHaveLength(1)
+  expect((await receive('slow')).records).toEqual([])
+  await naru(['queue', 'create', 'slow', 'q', '--no-rate-per-s'])
+  expect((await receive('slow')).records).toHaveLength(4)
+})
+
+test('chosen dead records can be inspected, redriven and discarded', async () => {
+  await createQueue('chosen', {}, numbered(4))
+  await settle('chosen', 'nack', (await receive('chosen')).records, { dead: true, reason: 'bounced' })
+  const one = await broker.call<HeldRecords>('GET', `${pathOf('chosen')}/records?partition=0&offset=2&limit=1`)
+  expect(one.records).toMatchObject([{ offset: 2, value: 2, reason: 'bounced' }])
+  expect((await naru(['queue', 'redrive', 'chosen', 'q', '--record', '0:2', '--record', '7:2'])).out).toContain(
+    '1 record ',
+  )
+  const records = [1, 2].map((offset) => ({ partition: 0, offset }))
+  expect(await broker.call<object>('POST', `${pathOf('chosen')}/discard`, { records })).toEqual({ count: 1 })
+  expect((await receive('chosen')).records).toMatchObject([{ offset: 2, attempt: 1 }])
+  expect(await getQueue('chosen')).toMatchObject({ dead: 2, failed: 4 })
+})
+
+test('the queues of all topics are listed in pages', async () => {
+  for (const topic of ['page-c', 'page-a', 'page-b']) await createQueue(topic, {}, numbered(2))
+  const first = await broker.call<QueuePage>('GET', '/v1/queues?q=PAGE-&limit=2')
+  expect(first.queues).toMatchObject([{ topic: 'page-a', backlog: 2 }, { topic: 'page-b' }])
+  const second = await broker.call<QueuePage>('GET', `/v1/queues?q=PAGE-&limit=2&after=${first.after}`)
+  expect(second).toMatchObject({ queues: [{ topic: 'page-c' }], after: null })
+})
+
+test('a record that crashes a WebSocket receiver with a credit of 10 is the only one that is dead-lettered', async () => {
+  await createQueue('poison', { attemptsMax: 2, backoffMs: [0] }, numbered(10))
+  let isFinished = false
+  const startWorker = (): WebSocket =>
+    receiveOverSocket('poison', (records, socket) => {
+      if (records.some(({ value }) => value === 3)) {
+        socket.close()
+        if (!isFinished) worker = startWorker()
+        return
+      }
+      // The delay leaves the records in flight long enough for a crash to affect them.
+      const ack = JSON.stringify({ op: 'ack', id: 'a', sub: 'r', receipts: records.map(({ receipt }) => receipt) })
+      setTimeout(() => socket.readyState === WebSocket.OPEN && socket.send(ack), 20)
+    })
+  let worker = startWorker()
+  await waitUntil(async () => {
+    const { completed, dead } = await getQueue('poison')
+    return completed + dead === 10
+  })
+  isFinished = true
+  worker.close()
+  expect((await broker.call<HeldRecords>('GET', `${pathOf('poison')}/records`)).records).toMatchObject([{ value: 3 }])
+})
+
+test('after a lease expires, a late acknowledgement is accepted and other records are redelivered alone', async () => {
+  await createQueue('late', { backoffMs: [0] }, numbered(3))
+  const { records } = await receive('late', 'limit=3&lease=1s')
+  await waitUntil(async () => (await getQueue('late')).ready === 3)
+  expect(await settle('late', 'ack', records.slice(0, 1))).toEqual({ count: 1 })
+  expect(await receive('late')).toMatchObject({ records: [{ value: 1, attempt: 2 }], alone: true })
+})
+
+test('a long nack reason is truncated between characters', async () => {
+  await createQueue('reason', {}, numbered(1))
+  await settle('reason', 'nack', (await receive('reason')).records, { dead: true, reason: '😀'.repeat(2_000) })
+  const { records } = await broker.call<HeldRecords>('GET', `${pathOf('reason')}/records`)
+  expect(records[0].reason).toBe(`${'😀'.repeat(99)}…`)
+})
+
+test('expired records, records with other tags and transaction markers do not count as backlog', async () => {
+  await createQueue('skips', { tags: ['mine'] }, [{ value: 'other', tags: ['theirs'] }])
+  await produce('skips', [{ value: 'expired', tags: ['mine'] }], '?ttl=1ms')
+  await broker.call('POST', '/v1/records', { records: [{ topic: 'skips', value: 'other' }] })
+  await waitUntil(async () => (await getQueue('skips')).backlog === 0)
+  expect(await getQueue('skips')).toMatchObject({ oldestAt: null, isEstimate: false, partitions: [{ nextOffset: 0 }] })
+  expect(await receive('skips')).toMatchObject({ records: [], ready: 0 })
+  expect(await getQueue('skips')).toMatchObject({ backlog: 0, oldestAt: null, partitions: [{ nextOffset: 4 }] })
+})
+
+test("a group's lag includes the partitions in which it has not committed", async () => {
+  await broker.call('PUT', '/v1/topics/wide', { partitions: 4 })
+  for (const partition of [0, 1, 2, 3]) await produce(`wide/partitions/${partition}`, numbered(25))
+  expect((await naru(['consume', 'wide', '--group', 'g', '--limit', '10'])).code).toBe(0)
+  const { partitions } = JSON.parse((await naru(['group', 'describe', 'g', '--json'])).out) as {
+    partitions: { lag: number }[]
+  }
+  expect([partitions.length, partitions.reduce((sum, { lag }) => sum + lag, 0)]).toEqual([4, 90])
+  await waitUntil(
+    async () => (await broker.call<GroupList>('GET', '/v1/groups?stats=true')).groups[0].stats?.lagRecords === 90,
+  )
+})
+
+test('the topic list does not count transaction markers as records', async () => {
+  const records = numbered(7).map((record) => ({ topic: 'copied', ...record }))
+  for (let i = 0; i < 3; i++) await broker.call('POST', '/v1/records', { records })
+  const { topics } = await broker.call<TopicList>('GET', '/v1/topics?prefix=copied&stats=true')
+  expect(topics[0].stats).toMatchObject({ records: 21, isEstimate: false })
+})
+
+test('records that are deleted before they are processed cause a log event, a metric and a health finding', async () => {
+  await createQueue('trimmed', {}, numbered(5))
+  expect((await naru(['topic', 'trim', 'trimmed', '--partition', '0', '--before', '3', '--yes'])).err).toBe('')
+  expect((await receive('trimmed')).records).toHaveLength(2)
+  const read = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
+  expect(await read('/metrics')).toContain('naru_queue_lost_total{topic="trimmed",queue="q"} 3')
+  await waitUntil(async () => broker.output.includes('queue-records-lost'))
+  await waitUntil(async () => (await read('/v1/health')).includes('queue-records-lost'))
+})
+
+test('a key with more than 10,000 records does not block another key', async () => {
+  await broker.call('PUT', pathOf('keys'), { order: 'key' })
+  for (let i = 0; i < 3; i++)
+    await produce(
+      'keys',
+      numbered(4_000).map((record) => ({ key: 'A', ...record })),
+    )
+  await produce('keys', [{ key: 'B', value: 0 }])
+  expect((await receive('keys', 'limit=1')).records).toMatchObject([{ key: 'A' }])
+  expect((await receive('keys', 'limit=1')).records).toMatchObject([{ key: 'B' }])
+  expect(await getQueue('keys')).toMatchObject({ leased: 2, ready: 99, backlog: 11_900 })
+})
+
+test('a key without grants on other topics cannot create or list them, and is warned of the missing dead-letter topic', async () => {
+  const [adminKey, workerKey] = ['admin.key', 'worker.key'].map((name) => join(folder, name))
+  writeFileSync(adminKey, await Bun.$`${binaryPath()} key new`.text(), { mode: 0o600 })
+  const locked = await BrokerProcess.start({ data: join(folder, 'locked'), flags: ['--admin-key-file', adminKey] })
+  const run = (key: string, line: string): ReturnType<typeof naru> =>
+    naru([...line.split(' '), '--key-file', key], locked.url)
+  try {
+    const key = await run(adminKey, 'key create worker --actions read,consume --topics mail --groups send')
+    writeFileSync(workerKey, key.out, { mode: 0o600 })
+    expect((await run(workerKey, 'queue create mail send')).err).toContain('`create` permission')
+    for (const topic of ['mail', 'secret']) expect((await run(adminKey, `queue create ${topic} audit`)).code).toBe(0)
+    const created = await run(workerKey, 'queue create mail send')
+    expect([created.code, created.err]).toEqual([
+      0,
+      expect.stringContaining('`write` permission for topic "mail.send.dead"'),
+    ])
+    const listed = JSON.parse((await run(workerKey, 'queue list --json')).out) as Queue[]
+    expect(listed.map(({ topic, queue }) => `${topic}/${queue}`)).toEqual(['mail/audit', 'mail/send'])
+  } finally {
+    await locked.kill()
+  }
+})
