@@ -287,6 +287,21 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'core/backup': {
+      summary: 'Consistent cuts for online backups, and the restore of a backup',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/timers',
+        'core/record',
+        'core/machine',
+        'core/cluster',
+        'core/contracts',
+        'core/replicas',
+        'core/coordinator',
+        'core/groups',
+      ],
+    },
     'core/redelivery': {
       summary: 'Copies records for consumer group retries and dead-letter topics',
       imports: [
@@ -355,6 +370,7 @@ const LAYERS: readonly Layer[] = [
         'core/redelivery',
         'core/queues',
         'core/archive',
+        'core/backup',
       ],
     },
   },
@@ -478,6 +494,11 @@ const LAYERS: readonly Layer[] = [
     'edge/api/archive': {
       summary: 'Routes for archive status and restore',
       imports: ['core/ports', 'core/archive', 'edge/wire', 'edge/http'],
+      packages: ['@hono/zod-openapi'],
+    },
+    'edge/api/backup': {
+      summary: 'Routes for backup and restore',
+      imports: ['core/base', 'core/backup', 'edge/wire', 'edge/http'],
       packages: ['@hono/zod-openapi'],
     },
     'edge/api/admin': {
@@ -611,6 +632,7 @@ const LAYERS: readonly Layer[] = [
         'edge/api/transactions',
         'edge/api/queues',
         'edge/api/archive',
+        'edge/api/backup',
         'edge/api/admin',
         'edge/api/replication',
         'edge/push',
@@ -651,6 +673,9 @@ const LAYERS: readonly Layer[] = [
       imports: [
         'core/base',
         'core/record',
+        'core/ports',
+        'core/cluster',
+        'core/backup',
         'edge/config',
         'edge/host',
         'edge/wire',
@@ -661,6 +686,7 @@ const LAYERS: readonly Layer[] = [
         'edge/api/transactions',
         'edge/api/queues',
         'edge/api/archive',
+        'edge/api/backup',
         'edge/api/replication',
         'edge/node',
       ],

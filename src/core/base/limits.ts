@@ -293,3 +293,12 @@ export const PLACE_PIPES_MAX = 20_000
 export const PLACE_KEY_RANGES_MAX = 4_000
 /** In-flight requests from other brokers to this broker's coordinators. Further requests are rejected. */
 export const COMMANDS_SERVED_BYTES_MAX = 16 * MIB
+
+// --- Backups ---
+
+/** Backups that may run at the same time. */
+export const BACKUPS_RUNNING_MAX = 8
+/** A backup that does not renew its lease for this long no longer delays retention and compaction. */
+export const BACKUP_LEASE_MS = 60_000
+/** Size of the batches in one request of a restore. */
+export const RESTORE_REQUEST_BYTES_MAX = 2 * MIB

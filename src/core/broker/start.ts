@@ -32,6 +32,7 @@ import {
 import { replicaIdOf } from '../raft/index.ts'
 import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import { type ArchiveStorageOptions, ArchiveService, ARCHIVE_PROTOCOL } from '../archive/index.ts'
+import { BACKUP_PROTOCOL, BackupService } from '../backup/index.ts'
 import { FetchService } from '../fetch/index.ts'
 import { ARCHIVE_READER_PACING, ReaderScheduler, FetchWaitManager } from '../contracts/index.ts'
 import { GroupService, GROUP_PROTOCOL } from '../groups/index.ts'
@@ -151,6 +152,7 @@ export interface BrokerComponents {
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
   readonly archives: ArchiveService
+  readonly backups: BackupService
   /** All services that keep their state in an internal topic. */
   readonly services: readonly CoordinatedService[]
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
@@ -415,6 +417,26 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     ...internal,
   })
 
+  const backups: BackupService = new BackupService({
+    nodeId,
+    clusterId: identity.clusterId,
+    clock,
+    codec,
+    random,
+    timers,
+    routes,
+    traffic,
+    isUpToDate,
+    topicDefaults: topicDefaults.config,
+    hasArchive: settings.archive !== undefined,
+    isDiskLow: () => space.isLow,
+    callRemoteBroker: commands.register(BACKUP_PROTOCOL, (command) => backups.handlePeerCommand(command)),
+    pauseCommits: (partition, released, waitMs) => transactions.pauseCommits(partition, released, waitMs),
+    pauseDeliveries: (partition, released) => schedules.pauseDeliveries(partition, released),
+    submit: (command) => topicCommands.submit(command),
+    trim: (topic, partition, beforeOffset) => fetchPath.trim(topic, partition, beforeOffset),
+  })
+
   /**
    * Creates a topic that receives copies of failed records, such as a dead-letter topic. It is never compacted,
    * regardless of the defaults, because every copy must be retained and copies can have duplicate keys or no key.
@@ -422,6 +444,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const createTopicOfCopies = (name: string): Promise<unknown> =>
     topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } })
   const queues: QueueService = new QueueService({
+    hasRunningBackup: () => backups.hasRunningBackup,
     pushSender: options.pushSender ?? NO_PUSH_SENDER,
     meter,
     schedules,
@@ -539,6 +562,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     schedules,
     transactions,
     archives,
+    backups,
     services,
     cleanStop,
     starts,

@@ -67,6 +67,8 @@ export interface QueueServiceOptions
   readonly createTopic: (name: string) => Promise<unknown>
   readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
   readonly groups: MinRequiredOffsetProviders
+  /** Whether a backup is running. Its queue state may still need records that `deleteDone` would delete. */
+  readonly hasRunningBackup: () => boolean
   readonly callRemoteCoordinator: QueueCommandSender
   readonly clock: Clock
   readonly codec: Codec
@@ -102,6 +104,7 @@ export class QueueService implements CoordinatedService {
       callRemoteCoordinator: options.callRemoteCoordinator,
       timers: options.timers,
       trim: async (topicId, partition, beforeOffset) => {
+        if (options.hasRunningBackup()) return false
         const topic = routes.image.topicById(topicId)
         return topic === null || 'logStartOffset' in (await fetchPath.trim(topic.name, partition, beforeOffset))
       },

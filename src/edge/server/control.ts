@@ -33,9 +33,15 @@ async function runOperation(
   if (query instanceof Problem) return bodies.refuse(request, declared, query)
   const share = bodyMemory.reserve()
   try {
-    const content = await bodies.readContent(request, headers, limits.CONTROL_REQUEST_BYTES_MAX, share)
+    const binary = operation.body?.binary
+    const content = await bodies.readContent(
+      request,
+      headers,
+      binary?.bytesMax ?? limits.CONTROL_REQUEST_BYTES_MAX,
+      share,
+    )
     if (content instanceof Problem) return await bodies.refuse(request, declared, content)
-    const body = decodeByteOrderMark(content)
+    const body = binary === undefined ? decodeByteOrderMark(content) : content
     const error = validateBody(operation, headers, body)
     if (error !== null) return problemResponse(error)
     const response = await operation.run(control, { address, caller, query, headers, body, request, connection })
@@ -54,6 +60,11 @@ function validateBody(operation: ControlOperation, headers: RequestHeaderMap, bo
   }
   const contentType = headers['content-type']
   if (contentType === undefined) return null
+  const { binary } = operation.body
+  if (binary !== undefined) {
+    if (mediaTypeOf(contentType) === binary.mediaType) return null
+    return new Problem('unsupported-media-type', `This operation requires Content-Type: ${binary.mediaType}.`)
+  }
   if (mediaTypeOf(contentType) === 'application/json') return validateJsonCharset(contentType)
   return new Problem(
     'unsupported-media-type',

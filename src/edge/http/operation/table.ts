@@ -56,7 +56,8 @@ export interface ControlOperation {
   readonly summary: string
   /** The query parameters. `withQuery` sets this field and `run` from one definition. */
   readonly query?: readonly QueryParameter[]
-  readonly body?: { shape: z.ZodType; isOptional: boolean }
+  /** The request body. It is JSON unless `binary` is set. */
+  readonly body?: { shape: z.ZodType; isOptional: boolean; binary?: { mediaType: string; bytesMax: number } }
   /** The possible responses, by status code. */
   readonly responses: Readonly<Record<number, { about: string; shape?: z.ZodType; mediaType?: string }>>
   readonly problems: readonly ProblemCode[]

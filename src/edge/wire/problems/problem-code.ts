@@ -190,6 +190,24 @@ export const problemCodes = {
     explanation: 'At least one broker runs a version that does not support the requested feature level.',
     remedy: 'Upgrade the brokers listed in the `detail` field of the error, then retry.',
   },
+  'backup-conflict': {
+    status: 409,
+    title: 'Backup or restore not possible',
+    retryable: false,
+    explanation:
+      'A precondition of the backup or restore is not met. For example, a restore requires an empty cluster, and ' +
+      'both require feature level 6.',
+    remedy: 'Resolve the cause given in the `detail` field of the error.',
+  },
+  'backup-expired': {
+    status: 409,
+    title: "The backup's cut has expired",
+    retryable: false,
+    explanation:
+      'The partition has a new leader or was deleted since the cut was taken, or the lease of the backup was not ' +
+      'renewed for a minute.',
+    remedy: 'Take a new cut. `naru backup create` does this automatically and keeps the records that it has copied.',
+  },
   'archive-conflict': {
     status: 409,
     title: 'Archive operation not possible',

@@ -1,0 +1,57 @@
+// Converts stored batches to the form in which a backup contains them. That form has no transactions: the batches of
+// committed transactions become ordinary batches, and empty batches replace markers and all other transactional
+// batches. Offsets, timestamps and leader epochs do not change.
+
+import { concatBytes } from '../base/index.ts'
+import type { Codec } from '../ports/index.ts'
+import {
+  appendedAtOf,
+  baseOffsetOf,
+  batchBytesOf,
+  clearTransactionalFlag,
+  createEmptyBatch,
+  isControlBatch,
+  isTransactional,
+  lastOffsetOf,
+  leaderEpochOf,
+  recomputeBatchChecksums,
+  recordCountOf,
+} from '../record/index.ts'
+
+/**
+ * Returns a converted copy of the batches that start below `to`. Empty batches are clipped to the range [from, to),
+ * because reads and compaction merge adjacent ones, so their boundaries differ from one read to the next.
+ */
+export function toBackupBatches(
+  bytes: Uint8Array,
+  from: number,
+  to: number,
+  isUncommitted: (bytes: Uint8Array, at: number) => boolean,
+  codec: Codec,
+): Uint8Array {
+  const parts: Uint8Array[] = []
+  /** The start of the unchanged batches that are not in `parts` yet. */
+  let unchangedAt = 0
+  let at = 0
+  const replaceWith = (batch: Uint8Array): void => {
+    parts.push(bytes.subarray(unchangedAt, at), batch)
+    unchangedAt = at + batchBytesOf(bytes, at)
+  }
+  for (; at < bytes.length && baseOffsetOf(bytes, at) < to; at += batchBytesOf(bytes, at)) {
+    const isInTransaction = isTransactional(bytes, at)
+    const exceedsRange = baseOffsetOf(bytes, at) < from || lastOffsetOf(bytes, at) >= to
+    const isHidden = isControlBatch(bytes, at) || (isInTransaction && isUncommitted(bytes, at))
+    if (isHidden || (exceedsRange && recordCountOf(bytes, at) === 0)) {
+      const base = Math.max(from, baseOffsetOf(bytes, at))
+      const last = Math.min(to - 1, lastOffsetOf(bytes, at))
+      replaceWith(createEmptyBatch(base, last - base, appendedAtOf(bytes, at), leaderEpochOf(bytes, at), codec))
+    } else if (isInTransaction) {
+      const batch = new Uint8Array(bytes.subarray(at, at + batchBytesOf(bytes, at)))
+      clearTransactionalFlag(batch)
+      recomputeBatchChecksums(batch, codec)
+      replaceWith(batch)
+    }
+  }
+  const rest = bytes.subarray(unchangedAt, at)
+  return parts.length === 0 ? new Uint8Array(rest) : concatBytes([...parts, rest])
+}

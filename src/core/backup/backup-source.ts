@@ -1,0 +1,233 @@
+// This broker's part in the running backups: it pauses its coordinators during a cut, captures the offset ranges of the
+// partitions that it leads, and serves the batches in those ranges.
+//
+// Each backup has a lease that the backup tool renews. While it lasts, the captured partitions are not compacted and
+// retention does not delete records that the backup has yet to read. This state is in memory and belongs to one period
+// of leadership. After a restart or leader change, reads fail with `cut-expired` and the tool takes a new cut.
+
+import { limits, type TopicId } from '../base/index.ts'
+import type { TopicPartitionId } from '../cluster/index.ts'
+import type { Codec } from '../ports/index.ts'
+import { producerEpochOf, producerIdOf } from '../record/index.ts'
+import type { Replica, TopicRouter } from '../replicas/index.ts'
+import type { TimerHandle, Timers } from '../timers/index.ts'
+import { toBackupBatches } from './backup-batches.ts'
+import type { BackupCommand, BackupReply, CapturedPartition } from './peer-commands.ts'
+import { type BackupRefusal, conflict, describePartition, unavailable } from './refusal.ts'
+
+/** Coordinators resume after this time even if the cut is unfinished, for example because its broker has crashed. */
+const PAUSE_TIMEOUT_MS = 5_000
+/** How long a cut waits for transactions and batches that are in the middle of committing. */
+const COMMIT_TIMEOUT_MS = 2_000
+const READ_BYTES = 1024 * 1024
+
+export interface BackupSourceContext {
+  readonly codec: Codec
+  readonly timers: Timers
+  readonly routes: TopicRouter
+  /** Each function pauses one local coordinator until `released` resolves, and resolves to true once it is idle. */
+  readonly pauseCommits: (partition: number, released: Promise<void>, waitMs: number) => Promise<boolean>
+  readonly pauseDeliveries: (partition: number, released: Promise<void>) => Promise<boolean>
+}
+
+export interface BackupReadRequest extends TopicPartitionId {
+  readonly backup: string
+  readonly from: number
+  /** The offset at which the read ends, at most the end offset of the cut. */
+  readonly to: number
+  /** If true, returns only the batch that contains `from`, and records below it stay protected from retention. */
+  readonly isProbe: boolean
+}
+
+export type BackupReadResult =
+  | { readonly kind: 'batches'; readonly bytes: Uint8Array }
+  /** The records at the requested offset were deleted after the cut, for example by a trim request. */
+  | { readonly kind: 'deleted'; readonly startOffset: number }
+
+interface CapturedReplica {
+  readonly replica: Replica
+  readonly endOffset: number
+  /** The transactions that were open at the cut, as returned by `transactionKey`. */
+  readonly openTransactions: ReadonlySet<string>
+  /** The lowest offset that the backup may still read. */
+  requiredOffset: number
+}
+
+interface RunningBackup {
+  leaseTimer: TimerHandle
+  pause: { readonly attempt: number; readonly end: () => void } | null
+  /** The captured replicas, by `partitionKey`. */
+  readonly replicas: Map<string, CapturedReplica>
+}
+
+const DONE: BackupReply = { kind: 'backup-done' }
+
+export class BackupSource {
+  readonly #context: BackupSourceContext
+  readonly #backups = new Map<string, RunningBackup>()
+
+  constructor(context: BackupSourceContext) {
+    this.#context = context
+  }
+
+  get hasRunningBackup(): boolean {
+    return this.#backups.size > 0
+  }
+
+  async handle(command: BackupCommand): Promise<BackupReply> {
+    if (command.kind === 'backup-pause') return this.#pause(command)
+    const running = this.#backups.get(command.backup)
+    if (running === undefined) return failed('a broker has restarted')
+    switch (command.kind) {
+      case 'backup-capture':
+        return this.#capture(running, command.partitions)
+      case 'backup-resume':
+        if (running.pause?.attempt !== command.attempt) return failed(`it took more than ${PAUSE_TIMEOUT_MS / 1_000} s`)
+        running.pause.end()
+        return DONE
+      case 'backup-lease':
+        if (command.isReleased) this.#release(command.backup)
+        else this.#renewLease(command.backup)
+        return DONE
+    }
+  }
+
+  async #pause(command: Extract<BackupCommand, { kind: 'backup-pause' }>): Promise<BackupReply> {
+    const { timers, pauseCommits, pauseDeliveries } = this.#context
+    if (!this.#backups.has(command.backup) && this.#backups.size >= limits.BACKUPS_RUNNING_MAX) {
+      return failed(`${limits.BACKUPS_RUNNING_MAX} other backups are running`)
+    }
+    const running = this.#renewLease(command.backup)
+    running.pause?.end()
+    const { promise: released, resolve } = Promise.withResolvers<void>()
+    const end = (): void => {
+      timers.cancel(timer)
+      running.pause = null
+      resolve()
+    }
+    const timer = timers.at(timers.nowMs() + PAUSE_TIMEOUT_MS, { expire: end })
+    running.pause = { attempt: command.attempt, end }
+    const paused = Promise.all([
+      ...command.transactions.map((partition) => pauseCommits(partition, released, COMMIT_TIMEOUT_MS)),
+      ...command.schedules.map((partition) => pauseDeliveries(partition, released)),
+    ])
+    const isIdle = (await timers.within(COMMIT_TIMEOUT_MS, paused))?.every(Boolean) === true
+    return isIdle ? DONE : failed('a transaction or schedule coordinator is loading or cannot commit')
+  }
+
+  /**
+   * Captures each log's end offset and waits until it is committed. The high watermark would not be enough: records
+   * that were acknowledged with `acks=1`, or by the previous leader, can lie above it.
+   */
+  async #capture(running: RunningBackup, partitions: readonly TopicPartitionId[]): Promise<BackupReply> {
+    const { routes, timers } = this.#context
+    const results = await Promise.all(
+      partitions.map(async ({ topicId, partition }): Promise<CapturedPartition | string> => {
+        const name = this.#describe(topicId, partition)
+        const replica = routes.route(topicId)?.replica(partition) ?? null
+        if (replica === null || (await replica.startOffsetLoad) === false) return `${name} is not ready on its leader`
+        if (replica.isLoading || replica.isCommitUnknown) return `${name} is not ready on its leader`
+        const { startOffset, endOffset, leaderEpoch } = replica
+        const open = [...replica.backupAccess.openTransactions]
+        const openTransactions = new Set(open.map((one) => transactionKey(one.producerId, one.producerEpoch)))
+        const firstOpenOffset = open.reduce((lowest, one) => Math.min(lowest, one.firstOffset), endOffset)
+        const key = partitionKey(topicId, partition)
+        running.replicas.set(key, { replica, endOffset, openTransactions, requiredOffset: startOffset })
+        this.#protect(replica)
+        if (endOffset > replica.highWatermark) {
+          const outcome = await timers.within(COMMIT_TIMEOUT_MS, Promise.resolve(replica.whenCommitted(endOffset - 1)))
+          if (outcome !== 'committed') return `${name} cannot commit its latest records`
+        }
+        const offsets = { startOffset, stableOffset: Math.max(startOffset, firstOpenOffset), endOffset }
+        const bytes = Math.max(0, Math.round(replica.bytesBetween(startOffset, endOffset)))
+        const compactedOffset = replica.backupAccess.compactedEnd
+        return { topicId, partition, leaderEpoch, ...offsets, compactedOffset, bytes }
+      }),
+    )
+    const error = results.find((result) => typeof result === 'string')
+    if (error !== undefined) return failed(error)
+    return { kind: 'backup-captured', partitions: results.filter((result) => typeof result !== 'string') }
+  }
+
+  /** Reads about 1 MiB of batches from a captured partition, starting with the batch that contains `from`. */
+  async read(request: BackupReadRequest): Promise<BackupReadResult | BackupRefusal> {
+    const { backup, topicId, partition, from, isProbe } = request
+    const name = this.#describe(topicId, partition)
+    const captured = this.#backups.get(backup)?.replicas.get(partitionKey(topicId, partition))
+    if (captured === undefined || captured.replica.hasEnded) {
+      return conflict('cut-expired', `${name} has a new leader or was deleted, or the backup's lease has expired`)
+    }
+    const { replica, openTransactions } = captured
+    const to = Math.min(request.to, captured.endOffset)
+    let bytes: Uint8Array = new Uint8Array(0)
+    if (from >= to) return { kind: 'batches', bytes }
+    if (!isProbe) {
+      captured.requiredOffset = from
+      this.#protect(replica)
+    }
+    const isUncommitted = (batches: Uint8Array, at: number): boolean =>
+      replica.backupAccess.isAborted(batches, at) ||
+      openTransactions.has(transactionKey(producerIdOf(batches, at), producerEpochOf(batches, at)))
+    const convert = (batches: Uint8Array): undefined => {
+      bytes = toBackupBatches(batches, from, to, isUncommitted, this.#context.codec)
+    }
+    const result = await replica.readBorrowed(from, isProbe ? 1 : READ_BYTES, convert, true)
+    // If the lease expired during the read, compaction may have removed records.
+    if (!this.#backups.has(backup)) return conflict('cut-expired', "the backup's lease has expired")
+    switch (result.kind) {
+      case 'lent':
+        return { kind: 'batches', bytes }
+      case 'below-start':
+        return { kind: 'deleted', startOffset: result.startOffset }
+      case 'damaged':
+        return conflict('corrupt', `${name} is corrupt at offset ${result.offset}. Run naru cluster health for advice`)
+      case 'archive-unavailable':
+        return unavailable(`the archive does not return offset ${from} of ${name}`)
+      default:
+        return unavailable(`offset ${from} of ${name} is not readable yet`)
+    }
+  }
+
+  /** Extends the lease of a backup, and registers the backup if it is new. */
+  #renewLease(backup: string): RunningBackup {
+    const { timers } = this.#context
+    const leaseTimer = timers.at(timers.nowMs() + limits.BACKUP_LEASE_MS, { expire: () => this.#release(backup) })
+    const running = this.#backups.get(backup) ?? { leaseTimer, pause: null, replicas: new Map() }
+    if (running.leaseTimer !== leaseTimer) timers.cancel(running.leaseTimer)
+    running.leaseTimer = leaseTimer
+    this.#backups.set(backup, running)
+    return running
+  }
+
+  #release(backup: string): void {
+    const running = this.#backups.get(backup)
+    if (running === undefined) return
+    this.#backups.delete(backup)
+    this.#context.timers.cancel(running.leaseTimer)
+    running.pause?.end()
+    for (const { replica } of running.replicas.values()) this.#protect(replica)
+  }
+
+  /** Updates the offset from which retention and compaction leave the partition unchanged. */
+  #protect(replica: Replica): void {
+    const key = partitionKey(replica.topicId, replica.partition)
+    const required = Array.from(this.#backups.values(), ({ replicas }) => replicas.get(key)?.requiredOffset ?? Infinity)
+    replica.backupAccess.backupOffset = Math.min(...required)
+  }
+
+  #describe(topicId: TopicId, partition: number): string {
+    return describePartition(this.#context.routes.image.topicById(topicId)?.name ?? topicId, partition)
+  }
+}
+
+function failed(detail: string): BackupReply {
+  return { kind: 'backup-failed', detail }
+}
+
+function partitionKey(topicId: TopicId, partition: number): string {
+  return `${topicId}/${partition}`
+}
+
+function transactionKey(producerId: number, producerEpoch: number): string {
+  return `${producerId}/${producerEpoch}`
+}

@@ -1,0 +1,59 @@
+// The description of a consistent cut: the metadata and the offset range of every partition. The broker returns it to
+// the backup tool, which stores it in the backup's manifest.
+
+import { type Infer, limits, schema } from '../base/index.ts'
+import { GROUPS_TOPIC, isStoredTopicConfig, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../cluster/index.ts'
+import type { TopicConfigPatch } from '../cluster/index.ts'
+
+const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdField, listOf, objectWith } = schema
+
+/**
+ * The internal topics that a backup contains. `__transactions` is not needed, because a backup has no undecided
+ * transaction. `__archive` is not needed, because a backup contains the archived records themselves.
+ */
+export const STATE_TOPICS: readonly string[] = [GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC]
+
+export const PARTITION_CUT_SCHEMA = {
+  partition: isPartitionNumber,
+  leaderEpoch: isCount,
+  startOffset: isCount,
+  /** The first offset of the oldest open transaction, or `endOffset`. A later backup has the same records below it. */
+  stableOffset: isCount,
+  endOffset: isCount,
+  /** Compaction has processed the records below this offset. */
+  compactedOffset: isCount,
+  /** Estimated size of the offset range. */
+  bytes: isCount,
+}
+
+export type PartitionCut = Infer<typeof PARTITION_CUT_SCHEMA>
+
+export const TOPIC_DEFINITION_SCHEMA = {
+  id: isTopicIdField,
+  name: isResourceName,
+  /** The number of partitions that the topic has ever had, including the `removed` ones. */
+  partitionCount: integerBetween(1, schema.PARTITION_NUMBER_MAX),
+  replicationFactor: integerBetween(1, 64),
+  config: isStoredTopicConfig,
+  createdAt: isCount,
+  removed: listOf(isPartitionNumber, schema.PARTITION_NUMBER_MAX),
+  retiring: listOf(
+    objectWith({ partition: isPartitionNumber, retiredAt: isCount, removeAt: isCount }),
+    limits.PARTITIONS_PER_TOPIC_MAX,
+  ),
+}
+
+export type TopicDefinition = Infer<typeof TOPIC_DEFINITION_SCHEMA>
+
+export interface ClusterCut {
+  readonly clusterId: string
+  readonly createdAt: number
+  readonly featureLevel: number
+  /** All leader epochs in the backup are below this value. */
+  readonly nextEpoch: number
+  /** The topic settings of `--topic-defaults`, which apply to topics that do not set them. */
+  readonly topicDefaults: TopicConfigPatch
+  /** Metadata other than topics, such as API keys, as encoded metadata records. */
+  readonly metadata: readonly string[]
+  readonly topics: readonly (TopicDefinition & { readonly partitions: readonly PartitionCut[] })[]
+}

@@ -1,0 +1,47 @@
+// The commands that the broker that takes a cut sends to every broker, including itself (feature level 6).
+
+import { type InferByKind, schema } from '../base/index.ts'
+import type { CoordinatorRefusal } from '../contracts/index.ts'
+import type { PeerProtocol, RemoteCoordinatorCall } from '../coordinator/index.ts'
+import { PARTITION_CUT_SCHEMA } from './cut.ts'
+
+const { isBoolean, isCount, isPartitionNumber, isTopicIdField, listOf, objectWith, stringUpTo } = schema
+
+/** Maximum number of partitions in one `backup-capture` command, so that its reply fits a peer message. */
+export const CAPTURE_PARTITIONS_MAX = 200
+
+const backup = stringUpTo(64)
+const partitionId = { topicId: isTopicIdField, partition: isPartitionNumber }
+
+const COMMANDS = {
+  /** Starts the backup's lease, and pauses the listed partitions of `__transactions` and `__schedules`. */
+  'backup-pause': {
+    backup,
+    attempt: isCount,
+    transactions: listOf(isPartitionNumber),
+    schedules: listOf(isPartitionNumber),
+  },
+  /** Captures the offset ranges of partitions that the broker leads, and protects them from deletion. */
+  'backup-capture': { backup, partitions: listOf(objectWith(partitionId), CAPTURE_PARTITIONS_MAX) },
+  /** Ends the pause. Fails if the pause has already timed out. */
+  'backup-resume': { backup, attempt: isCount },
+  /** Extends or ends the backup's lease. */
+  'backup-lease': { backup, isReleased: isBoolean },
+}
+
+const REPLIES = {
+  'backup-done': {},
+  'backup-captured': { partitions: listOf(objectWith({ ...partitionId, ...PARTITION_CUT_SCHEMA })) },
+  'backup-failed': { detail: stringUpTo(1_000) },
+}
+
+export type BackupCommand = InferByKind<typeof COMMANDS>
+export type BackupReply = InferByKind<typeof REPLIES>
+export type CapturedPartition = InferByKind<typeof REPLIES, 'backup-captured'>['partitions'][number]
+
+export type BackupCommandSender = RemoteCoordinatorCall<
+  BackupCommand,
+  Record<BackupCommand['kind'], BackupReply | CoordinatorRefusal>
+>
+
+export const BACKUP_PROTOCOL: PeerProtocol<BackupCommand> = { commands: COMMANDS, replies: REPLIES }

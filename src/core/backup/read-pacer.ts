@@ -1,0 +1,53 @@
+// Limits the rate of backup reads while the broker serves producers, so that a backup takes only a small share of the
+// CPU and the disk. On a broker with little traffic, backups read at full speed.
+
+import type { Timers } from '../timers/index.ts'
+
+const MIB = 1024 * 1024
+const BUSY_READ_BYTES_PER_S = 32 * MIB
+/** The broker counts as busy if producers exceed either of these rates. */
+const BUSY_BATCHES_PER_S = 200
+const BUSY_BYTES_PER_S = MIB
+const SAMPLE_INTERVAL_MS = 250
+/** Traffic that is older than this says nothing about the current load. */
+const SAMPLE_AGE_MS_MAX = 10_000
+
+interface ProduceCounters {
+  readonly producedBatches: number
+  readonly producedBytes: number
+}
+
+export class ReadPacer {
+  readonly #timers: Timers
+  readonly #traffic: ProduceCounters
+  #sample = { atMs: Number.NEGATIVE_INFINITY, producedBatches: 0, producedBytes: 0 }
+  #isBusy = true
+  /** The time at which the reads so far have used up their budget. */
+  #nextReadAtMs = 0
+
+  constructor(timers: Timers, traffic: ProduceCounters) {
+    this.#timers = timers
+    this.#traffic = traffic
+  }
+
+  /** Resolves when a read of `bytes` may be returned. */
+  async pace(bytes: number): Promise<void> {
+    const nowMs = this.#timers.nowMs()
+    this.#measure(nowMs)
+    if (!this.#isBusy) return
+    const dueMs = Math.max(nowMs, this.#nextReadAtMs)
+    this.#nextReadAtMs = dueMs + (1_000 * bytes) / BUSY_READ_BYTES_PER_S
+    if (dueMs >= nowMs + 1) await this.#timers.sleepUntil(dueMs)
+  }
+
+  #measure(nowMs: number): void {
+    const elapsedMs = nowMs - this.#sample.atMs
+    if (elapsedMs < SAMPLE_INTERVAL_MS) return
+    const { producedBatches, producedBytes } = this.#traffic
+    this.#isBusy =
+      elapsedMs > SAMPLE_AGE_MS_MAX ||
+      producedBatches - this.#sample.producedBatches > (BUSY_BATCHES_PER_S * elapsedMs) / 1_000 ||
+      producedBytes - this.#sample.producedBytes > (BUSY_BYTES_PER_S * elapsedMs) / 1_000
+    this.#sample = { atMs: nowMs, producedBatches, producedBytes }
+  }
+}

@@ -1,0 +1,32 @@
+// The errors of backup and restore requests.
+
+/**
+ * The reason why a backup or restore request cannot succeed:
+ * - `level-too-low`: the cluster must be upgraded first.
+ * - `cut-expired`: the broker can no longer serve the cut, so the backup needs a new one.
+ * - `corrupt`: the partition has a corrupt batch.
+ * - `restoring`: a restore into the cluster has not finished.
+ * - `not-empty`: the cluster has data that is not from this backup.
+ * - `not-restoring`: the topic is not being restored from this backup.
+ * - `invalid`: the request contains data that no backup contains.
+ */
+export type BackupConflictReason =
+  'level-too-low' | 'cut-expired' | 'corrupt' | 'restoring' | 'not-empty' | 'not-restoring' | 'invalid'
+
+export type BackupRefusal =
+  | { readonly kind: 'backup-conflict'; readonly why: BackupConflictReason; readonly detail: string }
+  /** The same request may succeed later. */
+  | { readonly kind: 'backup-unavailable'; readonly detail: string }
+  | { readonly kind: 'no-space' }
+
+export function conflict(why: BackupConflictReason, detail: string): BackupRefusal {
+  return { kind: 'backup-conflict', why, detail }
+}
+
+export function unavailable(detail: string): BackupRefusal {
+  return { kind: 'backup-unavailable', detail }
+}
+
+export function describePartition(topic: string, partition: number): string {
+  return `partition ${partition} of topic "${topic}"`
+}

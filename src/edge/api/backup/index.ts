@@ -1,0 +1,1 @@
+export type { RestoreAppendResultView, RestoreStepResultView } from './schemas.ts'
