@@ -7,6 +7,7 @@ succeeded.
 import json
 import os
 import re
+import socket
 import sys
 from collections import Counter, defaultdict
 
@@ -31,6 +32,10 @@ EVENT_STREAMS = {"stream", "streamTopics"}
 FORM_CODES = {"malformed", "invalid", "unknown-parameter", "not-acceptable", "unsupported-media-type", "unsupported"}
 
 
+#: Reserves the port of the push URL, so that it cannot belong to another program.
+RESERVED_SOCKET = socket.create_server(("127.0.0.1", 0))
+
+
 def seed() -> None:
     """Creates topics with records, a queue, and three groups: one active, one empty and one that awaits a plan."""
     for topic in ("orders", "spare"):
@@ -50,6 +55,14 @@ def seed() -> None:
     requests.put(f"{URL}/v1/groups/planned/members/worker-1", json={"topics": ["orders"], "assignor": "leader"})
     requests.put(f"{URL}/v1/topics/orders/queues/jobs", json={"ratePerS": None, "inFlightMax": None})
     requests.post(f"{URL}/v1/topics/orders/queues/jobs/resume")
+
+
+def pushing_queue() -> dict:
+    """Creates a queue that pushes. Its topic is empty, so the broker sends no request."""
+    requests.put(f"{URL}/v1/topics/silent", json={})
+    push = {"url": f"http://localhost:{RESERVED_SOCKET.getsockname()[1]}/"}
+    requests.put(f"{URL}/v1/topics/silent/queues/hooks", json={"push": push})
+    return {"topic": "silent", "queue": "hooks"}
 
 
 def receipt() -> str:
@@ -190,6 +203,7 @@ def after_load_schema(context, schema) -> None:
         **{name: lambda: {"path_parameters": jobs} for name in ("pauseQueue", "resumeQueue")},
         "listAllQueues": lambda: {},
         "discardRecords": lambda: {"path_parameters": jobs, "body": {"records": [{"partition": 0, "offset": 0}]}, **json_type},
+        "rotatePushSecret": lambda: {"path_parameters": pushing_queue(), "body": {}, **json_type},
         "discardDead": lambda: {"path_parameters": jobs},
         "ackRecord": lambda: {"path_parameters": {**jobs, "receipt": receipt()}},
         **{
@@ -245,6 +259,9 @@ def after_call(context, case, response) -> None:
 @schemathesis.hook
 def before_call(context, case, kwargs) -> None:
     """Shortens waits and removes conflicting parameters, so that more requests pass validation."""
+    # The broker allows only the host name localhost, so it neither resolves nor contacts any other generated host.
+    if isinstance(case.body, dict) and "localhost" in str(case.body.get("push")).lower():
+        case.body["push"] = {"url": None} if case.meta and not case.meta.generation.mode.is_positive else None
     query = case.query
     if query and re.fullmatch(r"[1-9]\d*(ms|s|m)", str(query.get("wait"))):
         query["wait"] = "1ms"
@@ -324,6 +341,10 @@ BEYOND_OPENAPI = [
     "at least the current partition count",
     "The controller supports feature levels up to",
     "must differ from the topic of the queue",
+    "is denied by the push address policy",
+    "is not a valid push URL",
+    "must not contain a user name or password",
+    "is a reserved or duplicate header name",
     "Producing in a transaction requires acks=all",
     "must also have",
     "internal topics cannot be granted",

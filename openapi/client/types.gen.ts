@@ -1371,6 +1371,7 @@ export type Queue = {
      * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
+    push?: QueuePush;
     /**
      * Time when the queue was created, in RFC 3339 format.
      */
@@ -1466,6 +1467,69 @@ export type Queue = {
     }>;
 };
 
+/**
+ * Push settings and endpoint state. Present only if the queue pushes to a URL.
+ */
+export type QueuePush = {
+    /**
+     * URL that receives the records. A caller without the `push` permission sees only its origin.
+     */
+    url: string;
+    /**
+     * Maximum number of concurrent requests.
+     */
+    concurrency: number;
+    /**
+     * Time in milliseconds within which the endpoint must respond.
+     */
+    timeoutMs: number;
+    /**
+     * The request body: `value` is the exact value of the record, `record` is the record as a JSON object, and `cloudevents` is a CloudEvent in structured mode.
+     */
+    format: 'value' | 'record' | 'cloudevents';
+    /**
+     * Names of the additional request headers, in lower case.
+     */
+    headerNames: Array<string>;
+    /**
+     * Secret with which the endpoint verifies the signatures. Present only in the response that enabled push.
+     */
+    secret?: string;
+    /**
+     * State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.
+     */
+    status: {
+        /**
+         * `down` if several records have failed in a row, so that the broker sends only probes.
+         */
+        state: 'up' | 'down';
+        /**
+         * Number of requests in flight.
+         */
+        inFlight: number;
+        /**
+         * Time of the last 2xx response, in RFC 3339 format. Null if there is none.
+         */
+        lastSuccessAt: string | null;
+        /**
+         * Time of the last failed request, in RFC 3339 format. Null if there is none.
+         */
+        lastFailureAt: string | null;
+        /**
+         * Reason for the last failed request, such as `HTTP 503`, or null.
+         */
+        lastFailure: string | null;
+        /**
+         * Start of the current outage, in RFC 3339 format. Null if there is none.
+         */
+        downSince: string | null;
+        /**
+         * End of the current pause between requests, in RFC 3339 format. Null if there is none.
+         */
+        nextProbeAt: string | null;
+    };
+};
+
 export type QueueList = {
     /**
      * The queues of the topic, ordered by name.
@@ -1521,6 +1585,51 @@ export type QueuePut = {
      * Maximum number of leased records across all receivers. Null (the default) means no limit.
      */
     inFlightMax?: number | null;
+    /**
+     * Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the `push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 attempts over about 24 hours.
+     */
+    push?: {
+        /**
+         * URL that receives one POST request per record. The broker's `--push-allow` setting must allow it.
+         */
+        url: string;
+        /**
+         * Maximum number of concurrent requests. Defaults to 8.
+         */
+        concurrency?: number;
+        /**
+         * Time in milliseconds within which the endpoint must respond. Defaults to 15000.
+         */
+        timeoutMs?: number;
+        /**
+         * The request body: `value` is the exact value of the record, `record` is the record as a JSON object, and `cloudevents` is a CloudEvent in structured mode. Defaults to `value`.
+         */
+        format?: 'value' | 'record' | 'cloudevents';
+        /**
+         * Additional request headers, such as `Authorization`. Their values are never returned. If this field is omitted, the stored headers are kept, unless the scheme, host or port of the URL changes.
+         */
+        headers?: {
+            [key: string]: string;
+        };
+    } | null;
+};
+
+export type PushSecret = {
+    /**
+     * The new signing secret. It is returned only in this response.
+     */
+    secret: string;
+    /**
+     * Time until which the old secret also signs requests, in RFC 3339 format. Null if `graceMs` was 0.
+     */
+    previousExpiresAt: string | null;
+};
+
+export type PushSecretRotation = {
+    /**
+     * Time in milliseconds for which requests also carry a signature made with the old secret. Defaults to 86400000 (24 hours).
+     */
+    graceMs?: number;
 };
 
 export type QueueDeleted = {
@@ -6302,6 +6411,88 @@ export type PutQueueResponses = {
 };
 
 export type PutQueueResponse = PutQueueResponses[keyof PutQueueResponses];
+
+export type RotatePushSecretData = {
+    body?: PushSecretRotation;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/queues/{queue}/rotate-secret';
+};
+
+export type RotatePushSecretErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type RotatePushSecretError = RotatePushSecretErrors[keyof RotatePushSecretErrors];
+
+export type RotatePushSecretResponses = {
+    /**
+     * The new signing secret.
+     */
+    200: PushSecret;
+};
+
+export type RotatePushSecretResponse = RotatePushSecretResponses[keyof RotatePushSecretResponses];
 
 export type PauseQueueData = {
     body?: never;

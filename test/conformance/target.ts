@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe } from 'bun:test'
 import { Broker } from '../../src/core/broker/index.ts'
+import { NO_PUSH_SENDER } from '../../src/core/ports/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
 import { hostClock, hostCodec, hostCronEvaluator, HostDisk, hostRandom } from '../../src/edge/host/index.ts'
 import { RequestAuthenticator, type ParsedApiKey } from '../../src/edge/auth/index.ts'
@@ -67,6 +68,8 @@ function startBroker(folder: string): Promise<Broker> {
     random: hostRandom,
     codec: hostCodec,
     cronTimes: hostCronEvaluator,
+    // Queues can be configured with any URL, but no request is sent.
+    pushSender: { ...NO_PUSH_SENDER, check: () => Promise.resolve(null) },
     meter: new MetricsRegistry(),
     events: quiet,
     settings: {

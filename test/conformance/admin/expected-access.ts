@@ -102,6 +102,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/topics/{topic}/queues/{queue}/nack': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/extend': 'read topic + consume group',
   'POST /v1/topics/{topic}/queues/{queue}/release': 'read topic + consume group',
+  'POST /v1/topics/{topic}/queues/{queue}/rotate-secret': 'read topic + consume group + push topic',
   'POST /v1/topics/{topic}/queues/{queue}/redrive': 'alter topic',
 
   'GET /v1/topics/{topic}/search': 'read topic',

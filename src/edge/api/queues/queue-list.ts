@@ -15,7 +15,8 @@ import {
   withQuery,
 } from '../../http/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
-import { QueuePageSchema, type QueueView, queueView } from './schemas.ts'
+import { buildQueueView } from './queue-view.ts'
+import { QueuePageSchema, type QueueView } from './schemas.ts'
 
 const PAGE_DEFAULT = 100
 const PAGE_MAX = 1_000
@@ -61,7 +62,7 @@ async function listAllQueues(
     ...others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
   ])
   if ('kind' in listed) return problemResponse(queueRefusalToProblem(listed, ''))
-  const found = listed.map((queue) => queueView(queue, queue.topic, (topic) => caller.mayOnTopic('describe', topic)))
+  const found = listed.map((queue) => buildQueueView(path.broker, caller, queue.topic, queue))
   let isMore = false
   for (const response of responses) {
     if (response.status !== 200) return response

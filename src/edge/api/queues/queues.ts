@@ -10,6 +10,9 @@ import {
   parseStartParameter,
   type ProblemCode,
 } from '../../wire/index.ts'
+import { parsePushUpdate, rotatePushSecret } from './push.ts'
+import { RotatedPushSecretSchema, RotatePushSecretRequestSchema } from './push-schemas.ts'
+import { buildQueueView } from './queue-view.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import { createTopicOfQueue } from './topic-creation.ts'
 import { queueListOperation } from './queue-list.ts'
@@ -26,7 +29,6 @@ import {
   RedriveOpenApiSchema,
   QueueSchema,
   type QueueView,
-  queueView,
   QueueSettlementResponseSchema,
 } from './schemas.ts'
 import { parseReceipts } from './receipt.ts'
@@ -113,6 +115,19 @@ export const queueOperations: readonly ControlOperation[] = [
       'no-leader',
     ],
     run: putQueue,
+  },
+  {
+    id: 'rotatePushSecret',
+    method: 'POST',
+    path: `${QUEUE_PATH}/rotate-secret`,
+    leader: 'queue',
+    needs: [...CONSUME_PERMISSIONS, ['push', 'topic']],
+    tag: 'queues',
+    summary: 'Rotate the signing secret of a queue that pushes',
+    body: { shape: RotatePushSecretRequestSchema, isOptional: true },
+    responses: { 200: { about: 'The new signing secret.', shape: RotatedPushSecretSchema } },
+    problems: ['malformed', 'invalid', 'queue-differs', ...QUEUE_WRITE_PROBLEMS],
+    run: rotatePushSecret,
   },
   {
     id: 'deleteQueue',
@@ -266,10 +281,6 @@ function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Respon
   return problemResponse(queueRefusalToProblem(refusal, topic))
 }
 
-function topicVisibilityFor(caller: AuthenticatedCaller): (topic: string) => boolean {
-  return (topic) => caller.mayOnTopic('describe', topic)
-}
-
 /** Lists the queues of a topic by merging the results of all queue coordinators. */
 async function listQueues(
   path: ControlPathDeps,
@@ -283,7 +294,7 @@ async function listQueues(
     ...others.addresses.map((url) => path.forwardToBroker(request, caller, url)),
   ])
   if ('kind' in listed) return queueErrorResponse(listed, topic)
-  const found = listed.map((queue) => queueView(queue, topic, topicVisibilityFor(caller)))
+  const found = listed.map((queue) => buildQueueView(path.broker, caller, topic, queue))
   for (const response of responses) {
     if (response.status !== 200) return response
     found.push(...((await response.json()) as { queues: QueueView[] }).queues)
@@ -295,7 +306,7 @@ async function getQueue({ broker }: ControlPathDeps, { address, caller }: Contro
   const { topic } = address
   const described = await broker.queues.describe(address)
   if (!('settings' in described)) return queueErrorResponse(described, topic)
-  return jsonResponse(queueView(described, topic, topicVisibilityFor(caller)))
+  return jsonResponse(buildQueueView(broker, caller, topic, described))
 }
 
 async function setPaused(
@@ -305,7 +316,7 @@ async function setPaused(
 ): Promise<Response> {
   const described = await broker.queues.setPaused(address, paused)
   if ('kind' in described) return queueErrorResponse(described, address.topic)
-  return jsonResponse(queueView(described, address.topic, topicVisibilityFor(caller)))
+  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
 }
 
 async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
@@ -313,7 +324,7 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const { address, caller, body } = call
   const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { from: text = 'earliest', ...settings } = given
+  const { from: text = 'earliest', push: givenPush, ...settings } = given
   const from = parseStartParameter(text, broker.nowMs(), false, 'from')
   if (from instanceof Problem) return problemResponse(from)
   const { topic, queue } = address
@@ -328,6 +339,8 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
     // on the topic.
     (settings.deleteDone === true ? caller.topicsRefusal('alter', [topic]) : null)
   if (denied !== null) return problemResponse(denied)
+  const push = await parsePushUpdate(path, caller, topic, givenPush)
+  if (push instanceof Problem) return problemResponse(push)
   const own = `${topic}.${queue}.dead`
   const unfit = await validateDeadLetterTopic(path, caller, own)
   if (settings.deadLetter === undefined && unfit?.code === 'invalid' && isValidResourceName(queue)) {
@@ -338,9 +351,9 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const handled = await createTopicOfQueue(path, call)
   if (handled !== null) return handled
   const deadLetterIfNew = unfit === null ? own : null
-  const put = await broker.queues.put({ topic, queue, settings: omitUndefined(settings), deadLetterIfNew, from })
+  const put = await broker.queues.put({ topic, queue, settings: omitUndefined(settings), push, deadLetterIfNew, from })
   if ('kind' in put) return queueErrorResponse(put, topic)
-  const view = queueView(put.queue, topic, topicVisibilityFor(caller))
+  const view = buildQueueView(broker, caller, topic, put.queue, put.isPushNew ? push?.secretIfNew : undefined)
   if (put.isNew && settings.deadLetter === undefined && unfit !== null)
     view.warnings = [missingDeadLetterWarning(caller, own)]
   return jsonResponse(view, put.isNew ? 201 : 200)

@@ -3,6 +3,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import type { DescribedQueue, UnacknowledgedState } from '../../../core/queues/index.ts'
+import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
 import {
   FetchedRecordSchema,
@@ -108,6 +109,7 @@ const settings = {
     .nullable()
     .optional()
     .describe('Maximum number of leased records across all receivers. Null (the default) means no limit.'),
+  push: PushRequestSchema,
 }
 
 export const QueuePutRequestSchema = z.strictObject({ from: z.string().optional(), ...settings })
@@ -278,6 +280,7 @@ export const QueueSchema = z
       .describe(
         'Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.',
       ),
+    push: QueuePushSchema.optional(),
     createdAt: z.string().describe('Time when the queue was created, in RFC 3339 format.'),
     oldestAt: z
       .string()

@@ -11,6 +11,7 @@ import { remoteSubcommands } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
+import { addPushCommands, formatPushSummary } from './push.ts'
 
 interface QueueCommandOptions {
   server: string
@@ -187,6 +188,8 @@ export function addQueueCommand(program: Command): void {
       return options.json === true ? printJson(done) : print(`discarded ${formatRecordCount(done.count)}\n`)
     })
 
+  addPushCommands(sub, queuePath)
+
   sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
     .option(...YES_OPTION)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
@@ -241,7 +244,7 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   const only = tags.length === 0 ? '' : `, tags ${tags.join(',')}`
   const ordered = order === 'key' ? ', ordered by key' : ''
   const about = `lease ${leaseMs} ms, ${attempts}, backoff ${backoffMs.join(',')} ms${only}${ordered}${formatControls(view)}`
-  await print(`${topic}/${queue}  (${about})\n\n`)
+  await print(`${topic}/${queue}  (${about})\n${formatPushSummary(view)}\n`)
   await printTable(
     ['PARTITION', 'NEXT', 'BACKLOG', 'READY', 'LEASED', 'WAITING', 'DEAD'],
     view.partitions.map((at) => [

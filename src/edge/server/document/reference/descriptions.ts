@@ -165,6 +165,10 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. ' +
       'Several queues on one topic each receive every record. A missing topic is created if automatic topic ' +
       'creation is enabled and the caller has the `create` permission. The request is idempotent.',
+    rotatePushSecret:
+      'Replaces the signing secret of a queue that pushes to a URL, and returns the new secret once. During the ' +
+      'grace period, each request carries a signature for both secrets, so that the endpoint can switch without ' +
+      'rejecting any. A further rotation ends the grace period of the oldest secret.',
     deleteQueue:
       'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
       '`copies-pending` while dead records are still being copied to the dead-letter topic.',

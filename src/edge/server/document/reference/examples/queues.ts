@@ -56,6 +56,15 @@ export function queueExamples(): Examples {
         waiting: 0,
       },
     },
+    rotatePushSecret: {
+      parameters: { topic: 'orders', queue: 'billing' },
+      body: { graceMs: 3600000 },
+      status: 200,
+      response: {
+        secret: 'whsec_YW4gZXhhbXBsZSBvZiBhIHNpZ25pbmcgc2VjcmV0Li4=',
+        previousExpiresAt: '2026-12-26T07:59:05.930Z',
+      },
+    },
     extendLeases: {
       parameters,
       body: { receipts: ['0.0.2xcav3wpwgov2n4e4axadg.iil4fxuq'], leaseMs: 120000 },

@@ -1,0 +1,122 @@
+// Request and response schemas of the settings with which a queue pushes its records to a URL.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import { PUSH_FORMATS } from '../../../core/queues/index.ts'
+
+const HEADER_NAME = /^[A-Za-z0-9_-]{1,64}$/
+/** Printable ASCII only, so that a value cannot end its header line. */
+const HEADER_VALUE = /^[ -~]*$/
+export const ROTATION_GRACE_MS_DEFAULT = 86_400_000
+
+const CONCURRENCY = 'Maximum number of concurrent requests.'
+const TIMEOUT = 'Time in milliseconds within which the endpoint must respond.'
+const FORMAT =
+  'The request body: `value` is the exact value of the record, `record` is the record as a JSON object, and ' +
+  '`cloudevents` is a CloudEvent in structured mode.'
+
+export const PushRequestSchema = z
+  .strictObject({
+    url: z
+      .string()
+      .max(limits.QUEUE_PUSH_URL_CHARS_MAX)
+      .regex(/^https?:\/\/[^ ]+$/, 'must be an http:// or https:// URL')
+      .describe("URL that receives one POST request per record. The broker's `--push-allow` setting must allow it.")
+      .openapi({ example: 'https://hooks.example.org/orders' }),
+    concurrency: z
+      .int()
+      .min(1)
+      .max(limits.QUEUE_PUSH_CONCURRENCY_MAX)
+      .optional()
+      .describe(`${CONCURRENCY} Defaults to 8.`),
+    timeoutMs: z
+      .int()
+      .min(limits.QUEUE_PUSH_TIMEOUT_MS_MIN)
+      .max(limits.QUEUE_PUSH_TIMEOUT_MS_MAX)
+      .optional()
+      .describe(`${TIMEOUT} Defaults to 15000.`),
+    format: z.enum(PUSH_FORMATS).optional().describe(`${FORMAT} Defaults to \`value\`.`),
+    headers: z
+      .record(
+        z.string(),
+        z
+          .string()
+          .max(limits.QUEUE_PUSH_HEADER_CHARS_MAX)
+          .regex(HEADER_VALUE, 'must contain only printable ASCII characters'),
+      )
+      .optional()
+      .describe(
+        'Additional request headers, such as `Authorization`. Their values are never returned. If this field is ' +
+          'omitted, the stored headers are kept, unless the scheme, host or port of the URL changes.',
+      )
+      .meta({ maxProperties: limits.QUEUE_PUSH_HEADERS_MAX, propertyNames: { pattern: HEADER_NAME.source } }),
+  })
+  .nullable()
+  .optional()
+  .describe(
+    'Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the ' +
+      '`push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 ' +
+      'attempts over about 24 hours.',
+  )
+
+export type PushRequestBody = NonNullable<z.output<typeof PushRequestSchema>>
+
+export function isValidPushHeaderName(name: string): boolean {
+  return HEADER_NAME.test(name)
+}
+
+const timeOrNull = (about: string): z.ZodNullable<z.ZodString> =>
+  z.string().nullable().describe(`${about}, in RFC 3339 format. Null if there is none.`)
+const SigningSecret = z.string().openapi({ example: 'whsec_YW4gZXhhbXBsZSBvZiBhIHNpZ25pbmcgc2VjcmV0Li4=' })
+
+export const QueuePushSchema = z
+  .object({
+    url: z
+      .string()
+      .describe('URL that receives the records. A caller without the `push` permission sees only its origin.'),
+    concurrency: z.int().describe(CONCURRENCY),
+    timeoutMs: z.int().describe(TIMEOUT),
+    format: z.enum(PUSH_FORMATS).describe(FORMAT),
+    headerNames: z.array(z.string()).describe('Names of the additional request headers, in lower case.'),
+    secret: SigningSecret.optional().describe(
+      'Secret with which the endpoint verifies the signatures. Present only in the response that enabled push.',
+    ),
+    status: z
+      .object({
+        state: z
+          .enum(['up', 'down'])
+          .describe('`down` if several records have failed in a row, so that the broker sends only probes.'),
+        inFlight: z.int().describe('Number of requests in flight.'),
+        lastSuccessAt: timeOrNull('Time of the last 2xx response'),
+        lastFailureAt: timeOrNull('Time of the last failed request'),
+        lastFailure: z.string().nullable().describe('Reason for the last failed request, such as `HTTP 503`, or null.'),
+        downSince: timeOrNull('Start of the current outage'),
+        nextProbeAt: timeOrNull('End of the current pause between requests'),
+      })
+      .describe('State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.'),
+  })
+  .openapi('QueuePush', { description: 'Push settings and endpoint state. Present only if the queue pushes to a URL.' })
+
+export const RotatePushSecretRequestSchema = z
+  .strictObject({
+    graceMs: z
+      .int()
+      .min(0)
+      .max(limits.QUEUE_PUSH_GRACE_MS_MAX)
+      .optional()
+      .describe(
+        'Time in milliseconds for which requests also carry a signature made with the old secret. Defaults to ' +
+          `${ROTATION_GRACE_MS_DEFAULT} (24 hours).`,
+      ),
+  })
+  .openapi('PushSecretRotation')
+
+export const RotatedPushSecretSchema = z
+  .object({
+    secret: SigningSecret.describe('The new signing secret. It is returned only in this response.'),
+    previousExpiresAt: z
+      .string()
+      .nullable()
+      .describe('Time until which the old secret also signs requests, in RFC 3339 format. Null if `graceMs` was 0.'),
+  })
+  .openapi('PushSecret')

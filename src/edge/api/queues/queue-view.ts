@@ -1,0 +1,42 @@
+// Builds the API view of a queue for one caller, including the push settings and the state of the endpoint.
+
+import { type DescribedQueue, pushOrigin } from '../../../core/queues/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
+import type { ControlPathDeps } from '../../http/index.ts'
+import { type QueueView, queueView } from './schemas.ts'
+
+/** `secret` is the signing secret. It is given only for the response that enabled push. */
+export function buildQueueView(
+  broker: ControlPathDeps['broker'],
+  caller: AuthenticatedCaller,
+  topic: string,
+  described: DescribedQueue,
+  secret?: string,
+): QueueView {
+  const view = queueView(described, topic, (name) => caller.mayOnTopic('describe', name))
+  const { push } = described.settings
+  if (push === null) return view
+  const status = broker.queues.push.status(described)
+  const downSince = formatOptionalTime(status?.downSince)
+  view.push = {
+    ...push,
+    // The path and query of a webhook URL often contain a token.
+    url: caller.mayOnTopic('push', topic) ? push.url : pushOrigin(push.url),
+    headerNames: [...push.headerNames],
+    ...(secret !== undefined && { secret }),
+    status: {
+      state: downSince === null ? 'up' : 'down',
+      inFlight: status?.inFlight ?? 0,
+      lastSuccessAt: formatOptionalTime(status?.lastSuccessAt),
+      lastFailureAt: formatOptionalTime(status?.lastFailureAt),
+      lastFailure: status?.lastFailure ?? null,
+      downSince,
+      nextProbeAt: formatOptionalTime(status?.nextProbeAt),
+    },
+  }
+  return view
+}
+
+export function formatOptionalTime(unixMs: number | null = null): string | null {
+  return unixMs === null ? null : new Date(unixMs).toISOString()
+}

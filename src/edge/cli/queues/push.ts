@@ -1,0 +1,122 @@
+// `naru queue push` and `naru queue rotate-secret`: make a queue send its records to a URL, and manage its signing
+// secret.
+
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { PushSecret } from '../../../../openapi/client/types.gen.ts'
+import type { QueueView } from '../../api/queues/index.ts'
+import { ApiClient } from '../api-client.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
+import { print, printJson, warn } from '../output.ts'
+
+interface CommandOptions {
+  server: string
+  json?: boolean
+}
+
+interface PushOptions extends CommandOptions {
+  concurrency?: number
+  timeoutMs?: number
+  format?: string
+  header?: readonly string[]
+  /** False if `--no-headers` is given. */
+  headers: boolean
+  from?: string
+  order?: string
+}
+
+export function addPushCommands(
+  sub: (nameAndArguments: string, description: string) => Command,
+  queuePath: (topic: string, queue: string) => string,
+): void {
+  sub('push <topic> <queue> <url>', 'make a queue send each record to a URL, and print its signing secret once')
+    .option(
+      '--concurrency <number>',
+      'maximum number of concurrent requests (default: 8)',
+      parseNonNegativeIntegerOption,
+    )
+    .option(
+      '--timeout-ms <number>',
+      'how long the endpoint has to respond (default: 15000)',
+      parseNonNegativeIntegerOption,
+    )
+    .addOption(
+      new Option('--format <format>', 'request body (default: value)').choices(['value', 'record', 'cloudevents']),
+    )
+    .option(
+      '--header <name: value>',
+      'additional request header; can be repeated, and replaces the stored headers',
+      collectHeader,
+    )
+    .addOption(new Option('--no-headers', 'remove the stored request headers').conflicts('header'))
+    .option('--from <position>', 'where a new queue starts: earliest, latest, -N or @time')
+    .addOption(new Option('--order <order>', 'delivery order of a new queue').choices(['none', 'key']))
+    .addHelpText(
+      'after',
+      '\nThe command creates the queue if it does not exist.\n\nExample:\n' +
+        '  naru queue push orders billing https://billing.example.org/hooks --order key',
+    )
+    .action(async (topic: string, queue: string, url: string, options: PushOptions) => {
+      const { concurrency, timeoutMs, format, from, order } = options
+      const headers = options.headers ? options.header && Object.fromEntries(options.header.map(splitHeader)) : {}
+      const body = { from, order, push: { url, concurrency, timeoutMs, format, headers } }
+      const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
+      if (options.json === true) return printJson(view)
+      const secret = view.push?.secret
+      warn(`queue ${queue} pushes to ${view.push?.url}; ${secret === undefined ? SECRET_UNCHANGED : SECRET_SHOWN_ONCE}`)
+      if (secret !== undefined) await print(`${secret}\n`)
+    })
+
+  sub(
+    'stop-push <topic> <queue>',
+    'stop sending the records of a queue to its URL, and delete its signing secret',
+  ).action(async (topic: string, queue: string, options: CommandOptions) => {
+    const client = new ApiClient(options)
+    // The PUT request would create the queue if its name is misspelled.
+    await client.call('GET', queuePath(topic, queue))
+    const view = await client.call<QueueView>('PUT', queuePath(topic, queue), { push: null })
+    return options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes\n`)
+  })
+
+  sub('rotate-secret <topic> <queue>', 'replace the signing secret of a queue that pushes, and print the new one')
+    .option(
+      '--grace-ms <number>',
+      'how long requests are also signed with the old secret (default: 86400000, which is 24 hours)',
+      parseNonNegativeIntegerOption,
+    )
+    .action(async (topic: string, queue: string, options: CommandOptions & { graceMs?: number }) => {
+      const path = `${queuePath(topic, queue)}/rotate-secret`
+      const rotated = await new ApiClient(options).call<PushSecret>('POST', path, { graceMs: options.graceMs })
+      if (options.json === true) return printJson(rotated)
+      const { secret, previousExpiresAt } = rotated
+      const previous =
+        previousExpiresAt === null ? 'is no longer used' : `also signs requests until ${previousExpiresAt}`
+      warn(`the old secret ${previous}; ${SECRET_SHOWN_ONCE}`)
+      return print(`${secret}\n`)
+    })
+}
+
+const SECRET_SHOWN_ONCE = 'store the signing secret now, because it is not shown again'
+const SECRET_UNCHANGED = 'its signing secret is unchanged'
+
+/** Returns the lines of `naru queue describe` about the endpoint. They are empty if the queue does not push. */
+export function formatPushSummary({ push }: QueueView): string {
+  if (push === undefined) return ''
+  const { url, format, concurrency, timeoutMs, headerNames, status } = push
+  const headers = headerNames.length === 0 ? '' : `, headers ${headerNames.join(',')}`
+  const state = status.downSince === null ? 'up' : `down since ${status.downSince}`
+  const failure = status.lastFailure === null ? '' : `, last failure at ${status.lastFailureAt}: ${status.lastFailure}`
+  return (
+    `pushes to ${url}  (format ${format}, concurrency ${concurrency}, timeout ${timeoutMs} ms${headers})\n` +
+    `endpoint ${state}${failure}\n`
+  )
+}
+
+function collectHeader(text: string, earlier: readonly string[] = []): readonly string[] {
+  if (text.indexOf(':') < 1) throw new InvalidArgumentError('Expected a name and a value, such as "X-Tenant: shop".')
+  return [...earlier, text]
+}
+
+function splitHeader(text: string): [name: string, value: string] {
+  const colon = text.indexOf(':')
+  return [text.slice(0, colon).trim(), text.slice(colon + 1).trim()]
+}

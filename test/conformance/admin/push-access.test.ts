@@ -1,0 +1,49 @@
+// Tests the `push` permission, which controls where a queue sends its records.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import type { Grant } from '../../../src/core/access/index.ts'
+import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
+
+const QUEUE = '/v1/topics/orders/queues/q'
+const WORKER: Grant = { actions: ['read', 'consume'], topics: ['orders'], groups: ['q'] }
+const PUSH: Grant = { actions: ['push'], topics: ['orders'] }
+/** The in-process broker accepts every URL and sends no request. */
+const ORIGIN = 'https://hooks.example'
+const url = `${ORIGIN}/token`
+let keyed: AuthenticatedTarget
+
+beforeAll(async () => {
+  keyed = await AuthenticatedTarget.start()
+  await keyed.as(ADMIN_API_KEY, 'PUT', '/v1/topics/orders', {})
+  expect((await keyed.as(ADMIN_API_KEY, 'PUT', QUEUE, { push: { url } })).status).toBe(201)
+})
+afterAll(() => keyed.target.stop())
+
+test.each<[string, readonly Grant[], string | null]>([
+  ['read and consume', [WORKER], 'push'],
+  ['every other topic action', [WORKER, { actions: ['write', 'create', 'alter', 'delete'], topics: ['*'] }], 'push'],
+  ['push on another topic', [WORKER, { actions: ['push'], topics: ['other'] }], 'push'],
+  ['push and consume', [PUSH, { actions: ['consume'], groups: ['q'] }], 'read'],
+  ['read, consume and push', [WORKER, PUSH], null],
+])(
+  'a key with %s can set push, remove it or rotate its secret only if it has all three permissions',
+  async (_, grants, missing) => {
+    const key = await keyed.keyFor(grants)
+    const responses = [
+      await keyed.as(key, 'PUT', QUEUE, { push: null }),
+      await keyed.as(key, 'PUT', QUEUE, { push: { url } }),
+      await keyed.as(key, 'POST', `${QUEUE}/rotate-secret`, {}),
+    ]
+    for (const { status, json } of responses)
+      expect([status, json['action'] ?? null]).toEqual([missing === null ? 200 : 403, missing])
+  },
+)
+
+test('a key without the push permission can declare the queue, and sees only the origin of its URL', async () => {
+  const [worker, pusher] = [await keyed.keyFor([WORKER]), await keyed.keyFor([WORKER, PUSH])]
+  expect((await keyed.as(worker, 'PUT', QUEUE, {})).json['push']).toMatchObject({ url: ORIGIN })
+  for (const path of [QUEUE, '/v1/topics/orders/queues', '/v1/queues']) {
+    expect((await keyed.as(worker, 'GET', path)).text).toContain(`"url":"${ORIGIN}"`)
+    expect((await keyed.as(pusher, 'GET', path)).text).toContain(`"url":"${url}"`)
+  }
+})
