@@ -52,7 +52,8 @@ async function openStream(context: ConsumerTransportContext, signal: AbortSignal
             : '/v1/records/stream',
       path: { topic: topics[0], partition },
       query: isOne ? position : { ...position, topics: topics.join(',') },
-      headers: { accept: 'text/event-stream' },
+      // With a second type, an unavailable broker returns an HTTP error, on which the client tries another broker.
+      headers: { accept: 'text/event-stream, application/problem+json' },
       parseAs: 'stream',
       signal,
     }),

@@ -17,12 +17,6 @@ import { PushQuotaThrottle } from './quota-throttle.ts'
 import type { SlowConsumerConnection } from './slow-readers.ts'
 import type { PushContext } from './context.ts'
 
-/**
- * Minimum delay before a browser reconnects. A random jitter of up to the same length is added, so that browsers do not
- * all reconnect at once.
- */
-const RECONNECT_DELAY_MS_MIN = 1_000
-
 export class PushEventStream implements SubscriptionSink, SlowConsumerConnection {
   readonly transport = 'sse'
   readonly readable: ReadableStream<Uint8Array>
@@ -49,7 +43,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
       pull: () => this.#onDrained(),
       cancel: () => this.#end(),
     })
-    this.#write(encodeRetryEvent(RECONNECT_DELAY_MS_MIN + Math.floor(Math.random() * RECONNECT_DELAY_MS_MIN)))
+    this.#write(encodeRetryEvent())
   }
 
   /**

@@ -6,6 +6,11 @@ import type { ChunkOffsetReset } from './feed/chunk-reader.ts'
 import type { AssignedPartitionOffset, MemberPartition } from './member/assigned-partitions.ts'
 
 const encoder = new TextEncoder()
+/**
+ * Minimum delay before a browser reconnects. A random jitter of up to the same length is added, so that browsers do not
+ * all reconnect at once.
+ */
+const RECONNECT_DELAY_MS_MIN = 1_000
 
 /**
  * Encodes the first message of a connection. `expiresAt` is the expiry time of the client's credential, or null if it
@@ -83,9 +88,15 @@ export function encodeDrainMessage(afterMs: number): string {
   return `{"op":"drain","afterMs":${afterMs}}`
 }
 
-/** Encodes the SSE `retry` field, which sets the client's reconnection delay. */
-export function encodeRetryEvent(retryMs: number): Uint8Array {
-  return encoder.encode(`retry: ${retryMs}\n\n`)
+/** Encodes the SSE `retry` field, which sets the client's reconnection delay to at least `delayMsMin`. */
+export function encodeRetryEvent(delayMsMin = 0): Uint8Array {
+  const jitterMs = Math.floor(Math.random() * RECONNECT_DELAY_MS_MIN)
+  return encoder.encode(`retry: ${Math.max(delayMsMin, RECONNECT_DELAY_MS_MIN) + jitterMs}\n\n`)
+}
+
+/** Encodes a complete event stream that reports an error and makes the client reconnect after `retryAfterMs` or later. */
+export function encodeErrorStream(problem: Problem, retryAfterMs: number): Uint8Array<ArrayBuffer> {
+  return Buffer.concat([encodeRetryEvent(retryAfterMs), encodeProblemEvent(problem)])
 }
 
 export function encodePositionEvent(cursor: string): Uint8Array {

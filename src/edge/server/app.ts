@@ -31,7 +31,8 @@ import {
 import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admission-control.ts'
 import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './door/authorise.ts'
 import type { HostOriginGuard } from './door/host-origin-guard.ts'
-import { corsPreflightResponse, addCorsHeaders } from './door/cors.ts'
+import { corsPreflightResponse, addCorsHeaders, isCorsPreflight } from './door/cors.ts'
+import { keepEventSourceOpen } from './door/event-source.ts'
 import type { PeerRequestSender } from './pass-on/forwarded-request.ts'
 import { RequestForwarder } from './pass-on/request-forwarder.ts'
 import type { RouteContext, RouteMatch, Route } from './route.ts'
@@ -241,7 +242,7 @@ class HttpApp implements HttpApplication {
       tracer?.end(call.span, { method, found, status: response.status, code, startedMs })
     }
     this.#admission.auditResponse(found, call, response, code)
-    return response
+    return code === null ? response : keepEventSourceOpen(call.request.method, call.headers, response)
   }
 
   /**
@@ -276,8 +277,8 @@ class HttpApp implements HttpApplication {
     origin: string,
   ): Promise<Response> {
     const { request, headers } = call
-    const isPreflight = request.method === 'OPTIONS' && headers['access-control-request-method'] !== undefined
-    if (isPreflight) return corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null)
+    if (isCorsPreflight(request.method, headers))
+      return corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null)
     let response: Response
     try {
       response = await this.#routeIfAuthorized(found, call, unauthorized)

@@ -22,6 +22,8 @@ import {
 } from '../http/index.ts'
 import { type HttpApplication, createHttpApp, type RequestMetricsRecorder } from './app.ts'
 import type { AdmissionDeps } from './door/admission-control.ts'
+import { addCorsHeaders, corsPreflightResponse, isCorsPreflight } from './door/cors.ts'
+import { keepEventSourceOpen } from './door/event-source.ts'
 import { HostOriginGuard } from './door/host-origin-guard.ts'
 import { HostAllowlist } from './door/hosts.ts'
 import { RequestLog } from './request-log.ts'
@@ -188,14 +190,14 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
   }
 }
 
-/** Handles a request while the broker is starting. Only liveness probes succeed. */
+/** Handles a request while the broker is starting. Only liveness probes and CORS preflights succeed. */
 function respondWhileStarting(request: Request, guard: HostOriginGuard, listening: HttpListenOptions): Response {
-  const refusal = guard.checkRequest(request, headersOf(request))
-  if (refusal !== null) return problemResponse(refusal)
-  if (isLivenessProbe(request)) return jsonResponse({ status: 'ok' })
   const blocker = listening.startBlocker?.() ?? null
-  if (blocker !== null) return problemResponse(new Problem('loading', `${blocker} The request had no effect.`))
-  return problemResponse(new Problem('loading', 'The broker is starting. The request had no effect. Retry shortly.'))
+  const detail =
+    blocker === null
+      ? 'The broker is starting. The request had no effect. Retry shortly.'
+      : `${blocker} The request had no effect.`
+  return respondUnavailable(request, guard, new Problem('loading', detail))
 }
 
 /**
@@ -203,12 +205,31 @@ function respondWhileStarting(request: Request, guard: HostOriginGuard, listenin
  * orchestrator does not kill a broker that is merely busy.
  */
 function respondOverConnectionLimit(request: Request, guard: HostOriginGuard, refusal: Problem): Response {
-  const isProbe = isLivenessProbe(request) && guard.checkRequest(request, headersOf(request)) === null
-  return isProbe ? jsonResponse({ status: 'ok' }, 200, { connection: 'close' }) : problemResponse(refusal)
+  const response = respondUnavailable(request, guard, refusal)
+  response.headers.set('connection', 'close')
+  return response
+}
+
+/** Rejects a request that cannot reach the application, with the same Host, Origin and CORS handling. */
+function respondUnavailable(request: Request, guard: HostOriginGuard, unavailable: Problem): Response {
+  const { method } = request
+  const headers = headersOf(request)
+  const { origin, host } = headers
+  const refusal = guard.checkRequest(request, headers)
+  if (refusal !== null) {
+    const response = problemResponse(refusal)
+    return origin === undefined || refusal.code === 'forbidden-host' ? response : addCorsHeaders(response, origin)
+  }
+  if (origin !== undefined && isCorsPreflight(method, headers))
+    return corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null)
+  const response = isLivenessProbe(request)
+    ? jsonResponse({ status: 'ok' })
+    : keepEventSourceOpen(method, headers, problemResponse(unavailable))
+  return origin !== undefined && guard.isTrustedOrigin(origin, host) ? addCorsHeaders(response, origin) : response
 }
 
 function isLivenessProbe({ method, url }: Request): boolean {
-  return method === 'GET' && new URL(url).pathname === '/healthz'
+  return (method === 'GET' || method === 'HEAD') && hasPath('/healthz', url.split('?', 1)[0])
 }
 
 /** Returns true if `url` has exactly this path. Compares the suffix first, which rules out almost every request. */

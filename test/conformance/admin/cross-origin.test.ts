@@ -48,18 +48,42 @@ forEachTarget((target) => {
     }
   })
 
+  test('exposes every API header of a response to an allowed origin', async () => {
+    const topic = uniqueTopicName()
+    await sendPost(target(), records(topic), 'x', { 'naru-header-color': 'red' })
+    const value = await sendGet(target(), `/v1/topics/${topic}/partitions/0/records/0`, { origin: ALLOWED_ORIGIN })
+    const denied = await sendGet(target(), '/v1/topics', { origin: ALLOWED_ORIGIN, authorization: 'Bearer naru_wrong' })
+    expect(denied.headers.has('www-authenticate')).toBe(true)
+    for (const { headers } of [value, denied]) {
+      const exposed = headers.get('access-control-expose-headers')!.toLowerCase().split(', ')
+      const ofApi = [...headers.keys()].filter((name) => name.startsWith('naru-') || name === 'www-authenticate')
+      expect(exposed).toEqual(expect.arrayContaining(ofApi))
+    }
+  })
+
   test('a CORS preflight response lists the supported methods and headers', async () => {
     const preflight = await sendRequest(target(), 'OPTIONS', records(uniqueTopicName()), {
       headers: {
         origin: ALLOWED_ORIGIN,
         'access-control-request-method': 'POST',
-        'access-control-request-headers': 'idempotency-key, naru-header-trace',
+        'access-control-request-headers':
+          'idempotency-key, naru-header-trace, traceparent, tracestate, if-none-match, ce-id',
       },
     })
     expect(preflight.status).toBe(204)
     expect(preflight.headers.get('access-control-allow-methods')).toContain('PATCH')
     const allowed = preflight.headers.get('access-control-allow-headers')!.toLowerCase()
-    for (const name of ['authorization', 'last-event-id', 'idempotency-key', 'producer-id', 'naru-header-trace']) {
+    for (const name of [
+      'authorization',
+      'last-event-id',
+      'idempotency-key',
+      'producer-id',
+      'naru-header-trace',
+      'traceparent',
+      'tracestate',
+      'if-none-match',
+      'ce-id',
+    ]) {
       expect(allowed).toContain(name)
     }
   })

@@ -68,6 +68,28 @@ test('a broker that waits to join reloads its secret on SIGHUP and exits with co
   expect(await broker.stop()).toBe(0)
 })
 
+test('a starting broker keeps an EventSource reconnecting, sends CORS headers and responds to HEAD probes', async () => {
+  const origin = 'https://app.example'
+  const secret = writeScratchFile('secret', 'the-first-cluster-secret')
+  const port = findFreePort()
+  const joining = ['--cluster-secret-file', secret, '--join', `127.0.0.1:${findFreePort()}`]
+  await waitForLog(spawn({ flags: [...joining, '--port', String(port), '--allow-origins', origin] }), 'join-waiting')
+  const url = `http://127.0.0.1:${port}/v1/topics/t/records`
+  const stream = await fetch(url, { headers: { origin, accept: 'text/event-stream' } })
+  expect(stream.headers.get('content-type')).toBe('text/event-stream')
+  expect(await stream.text()).toMatch(/^retry: \d+\n\nevent: problem\ndata: .*"loading".*\n\n$/)
+  const preflight = await fetch(url, {
+    method: 'OPTIONS',
+    headers: { origin, 'access-control-request-method': 'POST' },
+  })
+  const responses = [stream, preflight, await fetch(url, { headers: { origin } })]
+  expect(responses.map(({ status }) => status)).toEqual([200, 204, 503])
+  for (const { headers } of responses) expect(headers.get('access-control-allow-origin')).toBe(origin)
+  const foreign = await fetch(url, { headers: { origin: 'https://other.example' } })
+  expect(foreign.headers.has('access-control-allow-origin')).toBe(false)
+  expect((await fetch(`http://127.0.0.1:${port}/healthz`, { method: 'HEAD' })).status).toBe(200)
+})
+
 testRequiring('strace')('a broker without statx reopens the files that it closed to save descriptors', async () => {
   const withoutStatx = 'strace -D -f -qq --seccomp-bpf -o /dev/null -e trace=statx -e inject=statx:error=ENOSYS'
   const binary = writeScratchFile(
