@@ -4,6 +4,7 @@
 
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
+import { VOLUME_SYSTEM_ENTRIES } from './volume.ts'
 
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
@@ -103,7 +104,7 @@ function tighten(path: string, counts: { tightened: number; refused: number }): 
   }
   if (!stat.isDirectory()) return
   try {
-    for (const name of fs.readdirSync(path)) tighten(join(path, name), counts)
+    for (const name of fs.readdirSync(path)) if (!VOLUME_SYSTEM_ENTRIES.has(name)) tighten(join(path, name), counts)
   } catch {
     counts.refused++
   }
