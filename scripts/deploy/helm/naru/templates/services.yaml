@@ -1,0 +1,33 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "naru.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "naru.labels" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "naru.selectorLabels" . | nindent 4 }}
+  ports:
+    - name: {{ include "naru.scheme" . }}
+      port: {{ .Values.port }}
+      targetPort: api
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "naru.name" . }}-peers
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "naru.labels" . | nindent 4 }}
+    app.kubernetes.io/component: peers
+spec:
+  clusterIP: None
+  # Brokers must reach each other before any of them can become ready.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "naru.selectorLabels" . | nindent 4 }}
+  ports:
+    - name: {{ include "naru.scheme" . }}
+      port: {{ .Values.port }}
+      targetPort: api

@@ -1,0 +1,50 @@
+image:
+  # Required. Push the image to your own registry first.
+  repository: ''
+  # Defaults to the chart's appVersion.
+  tag: ''
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+replicas: 3
+port: 7070
+
+# An existing Secret with the keys `cluster-secret` and `admin-key`. All its keys are mounted in /etc/naru/secrets.
+secretName: naru
+
+tls:
+  # An existing Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. If this is empty, the brokers serve plain HTTP.
+  secretName: ''
+
+storage:
+  size: 20Gi
+  # Defaults to the cluster's default storage class.
+  className: ''
+
+# There is no CPU limit, because throttling delays heartbeats.
+resources:
+  requests:
+    cpu: 500m
+    memory: 512Mi
+  limits:
+    memory: 2Gi
+
+# `required` never puts two brokers on one node. `preferred` allows it if there are too few nodes.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+# Host names for the console in addition to those of the services, such as the name of an ingress.
+hosts: []
+# More flags and environment variables for `naru serve`.
+extraArgs: []
+extraEnv: []
+
+serviceAccountName: ''
+
+serviceMonitor:
+  # Requires the Prometheus Operator, and an API key with the `monitor` permission as `monitor-key` in `secretName`.
+  enabled: false
+  interval: 15s
+  labels: {}
