@@ -12,15 +12,16 @@ import { buildClient } from './client-package.ts'
 
 const ROOT = join(import.meta.dir, '..')
 
-const PLATFORMS: readonly Bun.Build.CompileTarget[] = [
-  'bun-linux-x64',
-  'bun-linux-arm64',
-  'bun-linux-x64-musl',
-  'bun-linux-arm64-musl',
-  'bun-darwin-x64',
-  'bun-darwin-arm64',
-  'bun-windows-x64',
-]
+export const PLATFORMS = [
+  'linux-x64',
+  'linux-arm64',
+  'linux-x64-musl',
+  'linux-arm64-musl',
+  'darwin-x64',
+  'darwin-arm64',
+  'windows-x64',
+] as const
+export type Platform = (typeof PLATFORMS)[number]
 
 /**
  * Returns the commit that the executable reports in its version, or an empty string if `folder` is not a Git
@@ -31,8 +32,21 @@ async function describeCommit(folder: string): Promise<string> {
   return described.exitCode === 0 ? described.text().trim() : ''
 }
 
-async function build(outfile: string, commit: string, target?: Bun.Build.CompileTarget): Promise<void> {
+/**
+ * Replaces the code signature of a darwin-x64 executable with an ad hoc one. Bun signs its arm64 executables again after
+ * it embeds the code, but leaves the runtime's signature on x64, where it no longer matches the file.
+ */
+async function signAdHoc(executable: string): Promise<void> {
+  if (process.platform === 'darwin') await $`codesign --force --sign - ${executable}`.quiet()
+  else await $`sigtool --file ${executable} --identifier naru inject`
+}
+
+/** Builds the executable for `platform`, or for the current one, and returns its path. */
+export async function buildExecutable(platform?: Platform): Promise<string> {
   const started = performance.now()
+  const extension = platform === 'windows-x64' ? '.exe' : ''
+  const outfile = platform === undefined ? 'dist/naru' : `dist/naru-${platform}${extension}`
+  const commit = await describeCommit(ROOT)
   await Bun.build({
     entrypoints: [join(ROOT, 'src/main.ts')],
     target: 'bun',
@@ -45,20 +59,19 @@ async function build(outfile: string, commit: string, target?: Bun.Build.Compile
       outfile: join(ROOT, outfile),
       autoloadDotenv: false,
       autoloadBunfig: false,
-      ...(target === undefined ? {} : { target }),
+      ...(platform === undefined ? {} : { target: `bun-${platform}` as const }),
     },
   })
   // The source map is embedded in the executable, so the separate file is not needed.
   await rm(join(ROOT, `${outfile.replace(/\.exe$/, '')}.map`), { force: true })
+  if ((platform ?? `${process.platform}-${process.arch}`) === 'darwin-x64') await signAdHoc(join(ROOT, outfile))
   const bytes = Bun.file(join(ROOT, outfile)).size
   console.error(`${outfile}  ${(bytes / 1e6).toFixed(0)} MB  ${((performance.now() - started) / 1000).toFixed(1)} s`)
+  return join(ROOT, outfile)
 }
 
-const commit = await describeCommit(ROOT)
-if (process.argv.includes('--client')) await buildClient()
-else if (process.argv.includes('--all'))
-  for (const platform of PLATFORMS) {
-    const extension = platform.includes('windows') ? '.exe' : ''
-    await build(`dist/${platform.replace('bun-', 'naru-')}${extension}`, commit, platform)
-  }
-else await build('dist/naru', commit)
+if (import.meta.main) {
+  if (process.argv.includes('--client')) await buildClient()
+  else if (process.argv.includes('--all')) for (const platform of PLATFORMS) await buildExecutable(platform)
+  else await buildExecutable()
+}

@@ -29,6 +29,23 @@ install_programs() {
   return $result
 }
 
+# Takes `command package=version` pairs for programs that Debian does not package. Installs each missing command from
+# conda-forge into .tools and adds it to PATH. Without micromamba, or if the download fails, the command stays missing.
+install_conda_programs() {
+  local pair command package prefix
+  for pair in "$@"; do
+    read -r command package <<<"$pair"
+    ! command -v "$command" >/dev/null || continue
+    prefix=$PWD/.tools/${package/=/-}
+    [ -x "$prefix/bin/$command" ] || { command -v micromamba >/dev/null && quietly micromamba create -y -p "$prefix" -c conda-forge "$package"; } ||
+      echo "$command is missing and could not be installed with micromamba" >&2
+    export PATH=$PATH:$prefix/bin
+  done
+}
+
+helm_program='helm kubernetes-helm=4.2.0'
+sigtool_program='sigtool sigtool=0.1.3'
+
 bun_version=$(sed -n 's/.*"packageManager": "bun@\([^"]*\)".*/\1/p' package.json)
 
 # Prints the name of the npm package that contains the Bun executable for this platform. The `bun` package is not used,

@@ -13,6 +13,9 @@ const BROWSER_NAMES = ['chromium', 'chromium-browser', 'google-chrome-stable', '
 
 /** The checks for requirements that are more than a program on the PATH. */
 const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
+  // Some hosts forbid user namespaces, or a new /proc inside one.
+  bubblewrap: () =>
+    succeeds('bwrap', '--unshare-user', '--unshare-pid', '--ro-bind', '/', '/', '--proc', '/proc', 'true'),
   chromium: () => findChromium() !== null,
   faketime: () => CAN_SET_CLOCK,
   'git history': () =>
