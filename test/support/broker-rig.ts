@@ -26,6 +26,8 @@ export interface TestRecordInput {
   key?: string
   value: string
   isTombstone?: boolean
+  tags?: readonly string[]
+  ttlMs?: number
 }
 
 export interface DecodedTestRecord {
@@ -274,6 +276,8 @@ export function addRecordsToSession(session: ProduceSession, records: readonly (
     spans.valueStart = keyBytes
     spans.valueEnd = source.length
     if (record.isTombstone === true) spans.attributes = RecordAttribute.tombstone
+    if (record.tags !== undefined) spans.tags = record.tags
+    if (record.ttlMs !== undefined) spans.ttlMs = record.ttlMs
     session.add(spans, source, 0, source.length)
   }
 }

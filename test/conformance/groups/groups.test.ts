@@ -272,7 +272,7 @@ forEachTarget((target) => {
     expect(records.headers.get('naru-caught-up')).toBe('true')
   })
 
-  test('describing a group returns members, assignments and lag, with null lag for uncommitted partitions', async () => {
+  test('describing a group returns members, assignments and lag, including partitions without a commit', async () => {
     const { topic, group } = await grouped(2)
     await fillPartition(target(), topic, 0, 5)
     await group.join('me', { topics: [topic], sessionMs: 20_000 })
@@ -286,7 +286,7 @@ forEachTarget((target) => {
       members: [{ member: 'me', state: 'stable', topics: [topic], sessionMs: 20_000, static: null, revoke: [] }],
       partitions: [
         { topic, partition: 0, member: 'me', nextOffset: 2, lag: 3, highWatermark: 5, metadata: null },
-        { topic, partition: 1, member: 'me', nextOffset: null, lag: null, highWatermark: 0 },
+        { topic, partition: 1, member: 'me', nextOffset: null, lag: 0, highWatermark: 0 },
       ],
     })
     await group.leave('me')
