@@ -30,12 +30,19 @@ const produce = fc.record({
   partition,
   transaction: fc.constantFrom(null, 'commit', 'abort'),
   ttlMs: fc.constantFrom(0, 0, 5_000, 1_000 * MINUTE_MS),
-  records: fc.array(fc.record({ key: fc.constantFrom('j', 'k', 'l', 'm'), tag: fc.constantFrom('a', 'b', '-') }), { minLength: 1, maxLength: 6 }),
+  records: fc.array(fc.record({ key: fc.constantFrom('j', 'k', 'l', 'm'), tag: fc.constantFrom('a', 'b', '-') }), {
+    minLength: 1,
+    maxLength: 6,
+  }),
 })
 const step = fc.oneof(
   { arbitrary: produce, weight: 4 },
   fc.record({ kind: fc.constantFrom('trim' as const, 'commit' as const), partition, percent }),
-  fc.record({ kind: fc.constant('receive' as const), count: fc.integer({ min: 1, max: 5 }), settlement: fc.constantFrom(...SETTLEMENTS) }),
+  fc.record({
+    kind: fc.constant('receive' as const),
+    count: fc.integer({ min: 1, max: 5 }),
+    settlement: fc.constantFrom(...SETTLEMENTS),
+  }),
   fc.record({ kind: fc.constant('pass' as const), ms: fc.constantFrom(1_000, MINUTE_MS) }),
 )
 
@@ -65,7 +72,12 @@ class CountRig extends QueueRig {
 
   #produce({ partition, transaction, ttlMs, records }: Extract<Step, { kind: 'produce' }>): void {
     const { transactions } = this.broker
-    const inputs = records.map(({ key, tag }): TestRecordInput => ({ key, value: tag, tags: tag === '-' ? [] : [tag], ttlMs }))
+    const inputs = records.map(({ key, tag }): TestRecordInput => ({
+      key,
+      value: tag,
+      tags: tag === '-' ? [] : [tag],
+      ttlMs,
+    }))
     const ask = { name: null, timeoutMs: MINUTE_MS, waitMs: 1_000, partitions: [], request: null }
     const begun = transaction === null ? null : this.run(transactions.begin(ask))
     if (begun !== null && begun.kind !== 'begun') throw new Error(begun.kind)
@@ -129,33 +141,44 @@ function expectQueueCounts(rig: CountRig): void {
 }
 
 test('at rest, the counts of a topic, a group and a queue equal the records that a client can read', () => {
-  const setup = fc.record({ isCompacted: fc.boolean(), tags: fc.constantFrom<string[]>([], ['a'], ['a', 'b']), order: fc.constantFrom('none' as const, 'key' as const) })
+  const setup = fc.record({
+    isCompacted: fc.boolean(),
+    tags: fc.constantFrom<string[]>([], ['a'], ['a', 'b']),
+    order: fc.constantFrom('none' as const, 'key' as const),
+  })
   let compactedRuns = 0
   fc.assert(
-    fc.property(setup, fc.array(step, { minLength: 5, maxLength: 30, size: 'max' }), ({ isCompacted, tags, order }, steps) => {
-      const rig = new CountRig().start().create(TOPIC, PARTITIONS.length, isCompacted ? COMPACTED : {})
-      rig.put({ tags, order, deadLetter: null, backoffMs: [2_000] })
-      rig.tags = tags
-      rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: [TOPIC], tags }))
-      rig.run(rig.broker.groups.leave('g', 'm'))
-      rig.commit(0, 0)
-      // A compacted topic rejects records with a TTL.
-      for (const one of steps) rig.apply(isCompacted && one.kind === 'produce' ? { ...one, ttlMs: 0 } : one)
-      rig.pass(10_000)
-      const before = rig.values(TOPIC).length
-      rig.pass(REST_MS)
-      if (rig.values(TOPIC).length < before) compactedRuns++
-      expectTopicCount(rig)
-      expectGroupLag(rig)
-      expectQueueCounts(rig)
-    }),
+    fc.property(
+      setup,
+      fc.array(step, { minLength: 5, maxLength: 30, size: 'max' }),
+      ({ isCompacted, tags, order }, steps) => {
+        const rig = new CountRig().start().create(TOPIC, PARTITIONS.length, isCompacted ? COMPACTED : {})
+        rig.put({ tags, order, deadLetter: null, backoffMs: [2_000] })
+        rig.tags = tags
+        rig.run(rig.broker.groups.join({ group: 'g', member: 'm', topics: [TOPIC], tags }))
+        rig.run(rig.broker.groups.leave('g', 'm'))
+        rig.commit(0, 0)
+        // A compacted topic rejects records with a TTL.
+        for (const one of steps) rig.apply(isCompacted && one.kind === 'produce' ? { ...one, ttlMs: 0 } : one)
+        rig.pass(10_000)
+        const before = rig.values(TOPIC).length
+        rig.pass(REST_MS)
+        if (rig.values(TOPIC).length < before) compactedRuns++
+        expectTopicCount(rig)
+        expectGroupLag(rig)
+        expectQueueCounts(rig)
+      },
+    ),
     { numRuns: RUNS, seed: SEED },
   )
   expect(compactedRuns).toBeGreaterThan(0)
 })
 
 test('a backlog that is too long to count is reported as an upper bound', () => {
-  const rig = new CountRig().start().create(TOPIC).put({ tags: ['a'] })
+  const rig = new CountRig()
+    .start()
+    .create(TOPIC)
+    .put({ tags: ['a'] })
   const records = Array.from({ length: limits.COUNT_SCAN_OFFSETS_MAX }, () => 'x')
   rig.produce(TOPIC, records)
   expect(rig.queue().places).toMatchObject([{ backlog: 0, isEstimate: false }])
