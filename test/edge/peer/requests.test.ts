@@ -21,11 +21,12 @@ async function withRequestChannels(
     lanes[1].open(handler)
     one.transport.know(2, address)
     await waitForCondition(() => one.transport.upCount === 1 && two.transport.upCount === 1)
-    expect(lanes[0].fetch(new URL('/x', 'http://127.0.0.1:1'), {})).toBeNull()
+    // A loopback address uses HTTP. The node's HTTP server rejects everything except WebSocket upgrades.
+    expect((await lanes[0].fetch(new URL('/x', two.address), {})).status).toBe(400)
     const ask = (path: string, init: RequestInit = {}): Promise<Response> => {
       // Register the address again, because the peer advertises the address that it listens on.
       one.transport.know(2, address)
-      return lanes[0].fetch(new URL(path, address), init)!
+      return lanes[0].fetch(new URL(path, address), init)
     }
     await run(ask, two)
   })

@@ -2,6 +2,12 @@
 
 import { needsLookup, type PeerResolver } from '../resolver.ts'
 
+/**
+ * The write methods that Bun sends again on a new connection if a reused one breaks. It then reports only the error of
+ * the second attempt, so a refused connection does not prove that the request had no effect.
+ */
+const RESENT_WRITE_METHODS: ReadonlySet<string> = new Set(['PUT', 'DELETE'])
+
 export class PeerHttpClient {
   readonly #resolver: PeerResolver
   /** One connection pool per host name, so that the trusted CAs are not processed again for each request. */
@@ -13,7 +19,17 @@ export class PeerHttpClient {
     this.#resolver = resolver
   }
 
-  async fetch(url: URL, { tls, ...init }: BunFetchRequestInit): Promise<Response> {
+  /** Sends a request. If it fails, the error has a connection error code only if no earlier attempt was sent. */
+  async fetch(url: URL, init: BunFetchRequestInit): Promise<Response> {
+    try {
+      return await this.#send(url, init)
+    } catch (cause) {
+      if (!RESENT_WRITE_METHODS.has(init.method ?? 'GET')) throw cause
+      throw new Error('the connection failed, possibly after the request was sent', { cause })
+    }
+  }
+
+  async #send(url: URL, { tls, ...init }: BunFetchRequestInit): Promise<Response> {
     const session = this.#sessionFor(url, tls)
     if (!needsLookup(url)) return session.fetch(url, init)
     const headers = new Headers(init.headers)
