@@ -7,6 +7,7 @@ import type { PartitionStatus } from '../partition/index.ts'
 import type { Codec } from '../ports/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
 import type { ArchiveService } from '../archive/index.ts'
+import type { BackupService } from '../backup/index.ts'
 import type {
   FetchRequest,
   FetchWaitManager,
@@ -58,6 +59,7 @@ export class Broker {
   readonly schedules: ScheduleService
   readonly transactions: TransactionService
   readonly archives: ArchiveService
+  readonly backups: BackupService
   readonly repairs: ReplicaRepairManager
   readonly member: ClusterMember
   readonly identity: DataFolderIdentity
@@ -80,6 +82,7 @@ export class Broker {
     this.schedules = parts.schedules
     this.transactions = parts.transactions
     this.archives = parts.archives
+    this.backups = parts.backups
     this.repairs = parts.repairs
     this.member = parts.member
     this.identity = parts.identity

@@ -87,7 +87,12 @@ function controlRoute(operation: ControlOperation): RouteConfig {
       ...parameters(path, query, []),
       ...(body === undefined
         ? null
-        : { body: { required: !body.isOptional, content: { 'application/json': { schema: body.shape } } } }),
+        : {
+            body: {
+              required: !body.isOptional,
+              content: { [body.binary?.mediaType ?? 'application/json']: { schema: body.shape } },
+            },
+          }),
     },
     responses,
   }
