@@ -25,7 +25,7 @@ beforeAll(async () => {
   writeFileSync(join(installed, 'index.ts'), `export * from '${join(ROOT, 'src/client/index.ts')}'\n`)
   writeFileSync(join(project.folder, 'package.json'), '{"type":"module"}')
   fixture = await BrokerFixture.start()
-  const code = readDocExample('each-once')
+  const code = new Bun.Transpiler({ loader: 'ts' }).transformSync(readDocExample('each-once'))
   writeFileSync(join(project.folder, 'billing.js'), code.replace('http://localhost:7070', fixture.url))
 }, 60_000)
 

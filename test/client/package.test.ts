@@ -3,11 +3,10 @@
 
 import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
-import { readDocExample, readDocExampleOutput } from '../support/doc-examples.ts'
-import { runShellScript } from '../support/shell.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { DOCUMENTATION_PAGES, readDocExample, readDocExampleOutput } from '../support/doc-examples.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { ensureClientBuilt } from './built-client.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
@@ -21,6 +20,7 @@ beforeAll(async () => {
   await ensureClientBuilt()
   mkdirSync(join(project.folder, 'node_modules'))
   symlinkSync(join(ROOT, 'dist/client'), join(project.folder, 'node_modules/naru-client'))
+  symlinkSync(join(ROOT, 'node_modules/zod'), join(project.folder, 'node_modules/zod'))
   writeFileSync(join(project.folder, 'package.json'), '{"type":"module"}')
   broker = await BrokerProcess.start({ data: data.folder })
 }, 60_000)
@@ -31,13 +31,17 @@ afterAll(async () => {
   data.remove()
 })
 
+/** Returns an example from the documentation as JavaScript that connects to the test broker. */
+function readRunnableExample(name: string): string {
+  const code = readDocExample(name).replaceAll('http://localhost:7070', broker.url)
+  return new Bun.Transpiler({ loader: 'ts' }).transformSync(code)
+}
+
 for (const [index, runtime] of CLIENT_RUNTIMES.entries())
   testRequiring(runtime)(
     `the first example of the client guide prints the documented output (${runtime})`,
     async () => {
-      const code = readDocExample('client-example')
-        .replace('http://localhost:7070', broker.url)
-        .replaceAll("'orders'", `'orders-${index}'`)
+      const code = readRunnableExample('client-example').replaceAll('"orders"', `"orders-${index}"`)
       const file = `example-${index}.js`
       writeFileSync(join(project.folder, file), code)
       const { stdout, stderr, exitCode } = await $`${runtime} ${file}`.cwd(project.folder).quiet().nothrow()
@@ -51,7 +55,7 @@ for (const [index, runtime] of CLIENT_RUNTIMES.entries())
 test('the group consumer of the client guide receives a record', async () => {
   writeFileSync(
     join(project.folder, 'billing.js'),
-    readDocExample('group-client').replace('http://localhost:7070', broker.url),
+    readRunnableExample('group-client'),
   )
   await broker.call('POST', '/v1/topics/orders/records', { records: [{ key: 'ann', value: { item: 'tea' } }] })
   const billing = Bun.spawn(['node', 'billing.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
@@ -61,16 +65,52 @@ test('the group consumer of the client guide receives a record', async () => {
   expect(new TextDecoder().decode(value)).toBe('ann tea\n')
 }, 20_000)
 
-test('the worker of the client guide retries a failed job', async () => {
-  const code = readDocExample('queue-worker').replace('http://localhost:7070', broker.url)
-  writeFileSync(join(project.folder, 'sending.js'), new Bun.Transpiler({ loader: 'ts' }).transformSync(code))
-  await runShellScript(readDocExample('worker-setup').replaceAll('http://localhost:7070', broker.url), project.folder)
-  const sending = Bun.spawn(['node', 'sending.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
-  const { value } = await sending.stdout.getReader().read()
-  sending.kill()
-  await sending.exited
-  expect(Bun.stripANSI(new TextDecoder().decode(value))).toBe(readDocExampleOutput('queue-worker'))
-}, 20_000)
+test('the email example of the worker guide prints the documented output', async () => {
+  const start = (name: string): Bun.Subprocess<'ignore', 'pipe', 'inherit'> => {
+    writeFileSync(join(project.folder, `${name}.js`), readRunnableExample(name))
+    return Bun.spawn(['node', `${name}.js`], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit', timeout: 50_000 })
+  }
+  const sortLines = (text: string): string[] => text.split('\n').toSorted()
+  expect(await start('email-setup').exited).toBe(0)
+  const worker = start('email-worker')
+  await pollUntilTrue(Date.now() + 45_000, async () => {
+    const queue = await broker.call<{ completed: number; dead: number }>('GET', '/v1/topics/mail/queues/send')
+    return queue.completed === 2 && queue.dead === 1
+  })
+  worker.kill('SIGTERM')
+  expect(await worker.exited).toBe(0)
+  expect(sortLines(await worker.stdout.text())).toEqual(sortLines(readDocExampleOutput('email-worker')))
+  expect(await start('email-retry').stdout.text()).toBe(readDocExampleOutput('email-retry'))
+}, 60_000)
+
+test('every TypeScript example, and every JavaScript example that uses the client, compiles in strict mode', async () => {
+  const folder = join(project.folder, 'examples')
+  mkdirSync(folder)
+  const pages = [...DOCUMENTATION_PAGES, ['client/README.md', readFileSync(join(ROOT, 'src/client/README.md'), 'utf8')]]
+  let count = 0
+  for (const [page, text] of pages) {
+    for (const { 1: language, 2: code, index } of text.matchAll(/^ *```(ts|typescript|js|javascript)\n([^]*?)^ *```/gm)) {
+      if (language.startsWith('j') && !code.includes('naru-client')) continue
+      const line = text.slice(0, index).split('\n').length
+      writeFileSync(join(folder, `${page.replaceAll('/', '-')}-line-${line}.mts`), code)
+      count++
+    }
+  }
+  expect(count).toBeGreaterThan(10)
+  const compilerOptions = {
+    strict: true,
+    noEmit: true,
+    skipLibCheck: true,
+    module: 'nodenext',
+    target: 'es2022',
+    types: ['node'],
+    typeRoots: [join(ROOT, 'node_modules/@types')],
+  }
+  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions }))
+  const { stdout, exitCode } = await $`${join(ROOT, 'node_modules/.bin/tsc6')} -p .`.cwd(folder).quiet().nothrow()
+  expect(stdout.toString()).toBe('')
+  expect(exitCode).toBe(0)
+}, 120_000)
 
 /** Common module resolution modes: current Node, bundlers, and the legacy mode that predates `exports`. */
 const MODULE_RESOLUTIONS = {
@@ -94,7 +134,8 @@ test.each(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[]
     )
     writeFileSync(
       join(project.folder, 'wrong.ts'),
-      "import { Producer } from 'naru-client'\nnew Producer({ brokers: 1 })\n",
+      "import { Producer } from 'naru-client'\nnew Producer({ brokers: 1 })\n" +
+        "void new Producer<number>({ brokers: '' }).send('t', { value: 'text' })\n",
     )
     const compilerOptions = {
       strict: true,
@@ -112,7 +153,7 @@ test.each(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[]
       .toString()
       .split('\n')
       .filter((line) => line.includes('error'))
-    expect(faults).toEqual([expect.stringMatching(/^wrong\.ts\(2,\d+\): error TS2322/)])
+    expect(faults).toEqual([expect.stringMatching(/^wrong\.ts\(2,\d+\): error TS2322/), expect.stringMatching(/^wrong\.ts\(3,\d+\): error TS2322/)])
   },
   30_000,
 )
