@@ -53,10 +53,7 @@ for (const [index, runtime] of CLIENT_RUNTIMES.entries())
   )
 
 test('the group consumer of the client guide receives a record', async () => {
-  writeFileSync(
-    join(project.folder, 'billing.js'),
-    readRunnableExample('group-client'),
-  )
+  writeFileSync(join(project.folder, 'billing.js'), readRunnableExample('group-client'))
   await broker.call('POST', '/v1/topics/orders/records', { records: [{ key: 'ann', value: { item: 'tea' } }] })
   const billing = Bun.spawn(['node', 'billing.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
   const { value } = await billing.stdout.getReader().read()
@@ -68,7 +65,12 @@ test('the group consumer of the client guide receives a record', async () => {
 test('the email example of the worker guide prints the documented output', async () => {
   const start = (name: string): Bun.Subprocess<'ignore', 'pipe', 'inherit'> => {
     writeFileSync(join(project.folder, `${name}.js`), readRunnableExample(name))
-    return Bun.spawn(['node', `${name}.js`], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit', timeout: 50_000 })
+    return Bun.spawn(['node', `${name}.js`], {
+      cwd: project.folder,
+      stdout: 'pipe',
+      stderr: 'inherit',
+      timeout: 50_000,
+    })
   }
   const sortLines = (text: string): string[] => text.split('\n').toSorted()
   expect(await start('email-setup').exited).toBe(0)
@@ -89,7 +91,9 @@ test('every TypeScript example, and every JavaScript example that uses the clien
   const pages = [...DOCUMENTATION_PAGES, ['client/README.md', readFileSync(join(ROOT, 'src/client/README.md'), 'utf8')]]
   let count = 0
   for (const [page, text] of pages) {
-    for (const { 1: language, 2: code, index } of text.matchAll(/^ *```(ts|typescript|js|javascript)\n([^]*?)^ *```/gm)) {
+    for (const { 1: language, 2: code, index } of text.matchAll(
+      /^ *```(ts|typescript|js|javascript)\n([^]*?)^ *```/gm,
+    )) {
       if (language.startsWith('j') && !code.includes('naru-client')) continue
       const line = text.slice(0, index).split('\n').length
       writeFileSync(join(folder, `${page.replaceAll('/', '-')}-line-${line}.mts`), code)
@@ -153,7 +157,10 @@ test.each(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[]
       .toString()
       .split('\n')
       .filter((line) => line.includes('error'))
-    expect(faults).toEqual([expect.stringMatching(/^wrong\.ts\(2,\d+\): error TS2322/), expect.stringMatching(/^wrong\.ts\(3,\d+\): error TS2322/)])
+    expect(faults).toEqual([
+      expect.stringMatching(/^wrong\.ts\(2,\d+\): error TS2322/),
+      expect.stringMatching(/^wrong\.ts\(3,\d+\): error TS2322/),
+    ])
   },
   30_000,
 )
