@@ -25,7 +25,7 @@ interface LoadedIssuer extends JwtIssuer {
 
 export interface VerifiedToken extends TokenIdentity {
   /** Returns false once the token's issuer, audience or signing key is no longer trusted. */
-  isStillTrusted(): boolean
+  readonly isStillTrusted: () => boolean
 }
 
 export class JwtVerifier {
