@@ -5,7 +5,7 @@
 
 import { limits, type TopicId, unreachable, type BorrowedBytesCallback } from '../base/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf } from '../record/index.ts'
-import type { TopicImage } from '../cluster/index.ts'
+import { QUEUES_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
   type PartitionReadResult,
@@ -24,6 +24,7 @@ import {
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { type FetchPositionOptions, createStartPosition } from './positions.ts'
 import { hideExpiredBatches } from './expiry.ts'
+import { hidePushCredentials } from './push-credentials.ts'
 
 const NO_JUMPS: readonly OutOfRangeOffsetReset[] = []
 
@@ -217,7 +218,8 @@ export class FetchSession {
       if (position.untilMs !== Infinity) applyFetchEndTimestamp(position, bytes)
       const { codec } = this.#host
       const live = this.includesExpired ? bytes : hideExpiredBatches(bytes, position.reader, this.#host.nowMs(), codec)
-      use(live as typeof bytes, nextOffset)
+      const visible = position.topic.name === QUEUES_TOPIC ? hidePushCredentials(live, codec) : live
+      use(visible as typeof bytes, nextOffset)
     }
     const readResult = position.reader.readBorrowed(
       position.offset,

@@ -249,6 +249,23 @@ describe('push credentials', () => {
     expect(sendOne(push)).toEqual({ secrets: ['whsec_first'], headers })
   })
 
+  test('are omitted from fetches of __queues, which return all other records', () => {
+    const push = new PushRig()
+    const { rig } = push
+    rig.produce('jobs', ['old'])
+    const request = { ...JOBS_QUEUE, settings: {}, deadLetterIfNew: null, from: { kind: 'latest' } } as const
+    rig.run(rig.broker.queues.put({ ...request, push: { url: URL, headers, secretIfNew: 'whsec_first' } }))
+    rig.run(rig.broker.queues.rotatePushSecret(JOBS_QUEUE, 'whsec_second', 10_000))
+    push.put(null)
+    const fetched = rig.records('__queues').flat()
+    expect(fetched.map(({ offset, key }) => [offset, key?.split('/')[0]])).toEqual([
+      [1, 'place'],
+      [2, 'totals'],
+      [4, 'queue'],
+    ])
+    expect(JSON.stringify(fetched)).not.toMatch(/whsec|Bearer/)
+  })
+
   test('lose their headers if the origin of the URL changes', () => {
     const push = new PushRig()
     push.put({ headers })

@@ -85,7 +85,7 @@ export interface QueueSettingsRecord extends QueueId {
   readonly kind: 'queue'
   readonly settings: QueueSettings
   readonly createdAt: number
-  /** Present if and only if `settings.push` is not null. */
+  /** Present if and only if `settings.push` is not null. Fetches omit such a record (fetch/push-credentials.ts). */
   readonly pushCredentials?: PushCredentials
 }
 
