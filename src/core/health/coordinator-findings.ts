@@ -17,7 +17,7 @@ const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
-  return [...groupFindings(broker), ...(await queueFindings(broker)), ...transactionFindings(broker)]
+  return [...groupFindings(broker), ...(await queueFindings(broker)), ...pushFindings(broker), ...transactionFindings(broker)]
 }
 
 /**
@@ -97,6 +97,17 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
       : ''
     const what = `Queue ${queue} of topic ${topic} has ${dead} dead record${dead === 1 ? '' : 's'}${why}`
     findings.push({ code: 'queue-dead', subject: { topic, queue }, what })
+  }
+  return findings
+}
+
+function pushFindings({ queues }: Broker): HealthFinding[] {
+  const findings: HealthFinding[] = []
+  for (const { topic, queue, origin, downSince, lastFailure } of queues.push.localStatuses()) {
+    if (downSince === null) continue
+    const what = `Queue ${queue} of topic ${topic} cannot push to ${origin}: ${lastFailure}`
+    findings.push({ code: 'push-endpoint-down', subject: { topic, queue }, what, sinceMs: downSince })
+    if (findings.length === FINDINGS_PER_CODE_MAX) break
   }
   return findings
 }

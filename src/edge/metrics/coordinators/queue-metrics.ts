@@ -44,6 +44,14 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))
+  registry.gauges('naru_queue_push_down', () =>
+    Array.from(queues.push.localStatuses(), ({ topic, queue, downSince }): Sample => {
+      return [{ topic, queue }, downSince === null ? 0 : 1]
+    })
+      // Endpoints that are down come first, because an alert depends on their series.
+      .sort(([, a], [, b]) => b - a)
+      .slice(0, namesMax),
+  )
   registry.gauges('naru_queue_oldest_seconds', () => ages)
   registry.gauge('naru_metrics_untracked', () => queues.count - samples.length / (STATES.length + 1), {
     kind: 'queues',
