@@ -6,6 +6,7 @@
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
 //   … --transactions               adds transactional clients to every cluster, instead of only to some
 //   … --schedules                  does the same for delayed records
+//   … --push                       does the same for a queue that pushes to a URL
 //   … --queues                     does the same for queue receivers and queue limits
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
@@ -69,8 +70,8 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
 const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
   bugs: bugsDetectedBy('cluster'),
   run: (seed, options) => {
-    const { transactions, schedules, queues, keys } = values
-    return cluster.runClusterSim(seed, { ...options, transactions, schedules, queues, queueControls: queues, keys })
+    const { transactions, schedules, queues, push, keys } = values
+    return cluster.runClusterSim(seed, { ...options, transactions, schedules, queues, queueControls: queues, push, keys })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  ` +
@@ -90,6 +91,7 @@ const { values } = parseArgs({
     transactions: { type: 'boolean', default: false },
     schedules: { type: 'boolean', default: false },
     queues: { type: 'boolean', default: false },
+    push: { type: 'boolean', default: false },
     keys: { type: 'boolean', default: false },
     bug: { type: 'string' },
     search: { type: 'boolean', default: false },

@@ -16,6 +16,7 @@ import { createGroupClients } from './group-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
 import { QueueExpiryClients } from './expiry-clients.ts'
 import { QueueControlClients } from './queue-control-clients.ts'
+import { PushClients } from './push-clients.ts'
 import { QueueClients } from './queue-clients.ts'
 import { ConvergenceChecker } from './convergence.ts'
 import { ScheduleClients } from './schedule-clients.ts'
@@ -84,6 +85,7 @@ export class ClusterSimulation {
   readonly #queue: QueueClients | null
   readonly #queueControls: QueueControlClients | null
   readonly #expirers: QueueExpiryClients | null
+  readonly #push: PushClients | null
   readonly #transactions: TransactionClients | null
   readonly #schedules: ScheduleClients | null
   readonly #keys: ApiKeyClients | null
@@ -113,6 +115,14 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#queueControls?.clients ?? []))
     this.#expirers = swarm.hasExpired ? new QueueExpiryClients(new SimRandom(swarm.seed, 'expirers')) : null
     this.#clients.push(...(this.#expirers?.clients ?? []))
+    this.#push = swarm.hasPush
+      ? new PushClients(
+          new SimRandom(swarm.seed, 'push endpoint'),
+          () => this.world.now,
+          () => this.isCalm,
+        )
+      : null
+    this.#clients.push(...(this.#push?.clients ?? []))
     this.#transactions = swarm.hasTransactions ? new TransactionClients(new SimRandom(swarm.seed, 'transactors')) : null
     this.#clients.push(...(this.#transactions?.clients ?? []))
     this.#schedules = swarm.hasSchedules
@@ -137,6 +147,7 @@ export class ClusterSimulation {
       shape: this.swarm.shape,
       links: this.links,
       archive: this.#options.archive,
+      pushSender: this.#push === null ? undefined : (clock) => this.#push!.senderFor(clock),
       brokerOf: (other) => this.brokerOf(other),
       onIdentity: (_, clusterId) => {
         this.#clusterId ??= clusterId
@@ -191,11 +202,11 @@ export class ClusterSimulation {
         () => rest.why,
       )
       // Check convergence again, because a queue may start copying dead letters while the brokers are queried.
-    } while (rest.findsDamage() || this.#isScheduled() || !rest.isReached)
+    } while (rest.findsDamage() || this.#isScheduled() || this.#isPushing() || !rest.isReached)
     rest.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
     if (this.#schedules !== null) this.#checkSchedules(this.#schedules)
-    for (const queue of [this.#queue, this.#expirers, this.#queueControls]) if (queue !== null) this.#workOff(queue)
+    for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#push]) if (queue !== null) this.#workOff(queue)
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)
@@ -220,6 +231,16 @@ export class ClusterSimulation {
     if (!this.brokers.some(({ life }) => this.finish(schedules.areDueSoon(life!.broker!)))) return false
     if (this.world.now > this.swarm.troubleMs + FORMATION_TIMEOUT_MS + CONVERGENCE_TIMEOUT_MS)
       throw new ClusterInvariantError('S2: scheduled records that are due were not delivered')
+    this.pass(1_000)
+    return true
+  }
+
+  /** Returns true, after advancing time, if a queue is still pushing. Its writes would disturb the replica comparison. */
+  #isPushing(): boolean {
+    const push = this.#push
+    if (push === null || !this.brokers.some(({ life }) => this.finish(push.hasPending(life!.broker!)))) return false
+    if (this.world.now > this.swarm.troubleMs + FORMATION_TIMEOUT_MS + 2 * CONVERGENCE_TIMEOUT_MS)
+      throw new ClusterInvariantError('W1: the queue did not finish pushing after the endpoint had recovered')
     this.pass(1_000)
     return true
   }

@@ -46,6 +46,7 @@ export interface ClusterSwarmConfig {
   readonly hasQueues: boolean
   readonly isQueueOrdered: boolean
   readonly hasExpired: boolean
+  readonly hasPush: boolean
   readonly hasQueueControls: boolean
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
@@ -63,6 +64,7 @@ export interface RequiredWorkloads {
   readonly schedules?: boolean
   readonly queues?: boolean
   readonly queueControls?: boolean
+  readonly push?: boolean
   readonly keys?: boolean
 }
 
@@ -111,6 +113,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     isQueueOrdered: new SimRandom(seed, 'queue order').chance(0.5),
     hasExpired: new SimRandom(seed, 'expired').chance(needs.queues === true ? 0.5 : 0.1),
     hasQueueControls: needs.queueControls === true || new SimRandom(seed, 'queue controls').chance(0.15),
+    hasPush: needs.push === true || new SimRandom(seed, 'push').chance(0.2),
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
