@@ -26,6 +26,7 @@ import { benchBatchProduce, benchJsonProduce, benchManyPartitions, benchSingleRe
 import { benchIdleSubscribers } from './push-idle.ts'
 import { benchPush } from './push-paths.ts'
 import { benchIdleQueues, benchQueues } from './queue-paths.ts'
+import { benchQueuePush } from './queue-push.ts'
 import {
   benchPartitionMemory,
   benchLongPolls,
@@ -52,6 +53,7 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   client: benchClientProducer,
   groups: benchConsumerGroups,
   queues: benchQueues,
+  'queue-push': benchQueuePush,
   schedules: benchDelayedProduce,
   transactions: benchTransactions,
   access: benchAuthentication,

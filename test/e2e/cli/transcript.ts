@@ -53,6 +53,11 @@ const OTHER_COMMANDS = [
   'naru queue redrive jobs send',
   'naru queue discard jobs send --record 0:0',
   'naru queue pause jobs send',
+  // The queue is paused, so it sends no request.
+  'naru queue push jobs send "$NARU_SERVER" --header "X-Tenant: shop"',
+  'naru queue describe jobs send | sed -n 2,3p',
+  'naru queue rotate-secret jobs send',
+  'naru queue stop-push jobs send',
   'naru queue resume jobs send',
   'naru queue delete jobs send --yes',
   'naru schedule put report --cron "0 9 1 1 *" --time-zone Asia/Seoul --topic jobs --value 1',
@@ -196,6 +201,7 @@ function normalizeOutput(line: string, printed: string): string {
   const text = printed
     .replaceAll(ERASED_PROGRESS_PATTERN, '')
     .replaceAll(/http:\/\/127[\d.:]+/g, 'ADDRESS')
+    .replaceAll(/whsec_\S+/g, 'SECRET')
     .replaceAll(/request [\w-]+\)/g, 'request ID)')
     .replaceAll(/"receipt":"[^"]+"/g, '"receipt":"RECEIPT"')
     .replaceAll(/\b[a-z0-9]{20}\b/g, 'ID')
