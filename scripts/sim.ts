@@ -71,7 +71,15 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
   bugs: bugsDetectedBy('cluster'),
   run: (seed, options) => {
     const { transactions, schedules, queues, push, keys } = values
-    return cluster.runClusterSim(seed, { ...options, transactions, schedules, queues, queueControls: queues, push, keys })
+    return cluster.runClusterSim(seed, {
+      ...options,
+      transactions,
+      schedules,
+      queues,
+      queueControls: queues,
+      push,
+      keys,
+    })
   },
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  ` +

@@ -113,7 +113,10 @@ test(
       await waitUntil(async () => {
         const queue = await call<QueueView>('GET', QUEUE_PATH)
         if (queue.backlog !== 0 || queue.ready + queue.leased + queue.waiting > 0) return false
-        const { records } = await call<{ records: { value: number }[] }>('GET', '/v1/topics/orders.q.dead/records?limit=10000')
+        const { records } = await call<{ records: { value: number }[] }>(
+          'GET',
+          '/v1/topics/orders.q.dead/records?limit=10000',
+        )
         dead = new Set(records.map(({ value }) => value))
         return records.length === queue.dead && dead.size === queue.dead
       })

@@ -17,7 +17,12 @@ const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
-  return [...groupFindings(broker), ...(await queueFindings(broker)), ...pushFindings(broker), ...transactionFindings(broker)]
+  return [
+    ...groupFindings(broker),
+    ...(await queueFindings(broker)),
+    ...pushFindings(broker),
+    ...transactionFindings(broker),
+  ]
 }
 
 /**

@@ -87,7 +87,11 @@ test.each([
 ])('the %s format sends one signed %s object per record', async (format, contentType, expected) => {
   using endpoint = new PushEndpoint()
   const secret = await createQueue(format, { url: endpoint.url, format })
-  await produce(format, [{ value: 0 }, { key: 'k', value: { n: 1 }, tags: ['t'], headers: EVENT_HEADERS }, { value: 2 }])
+  await produce(format, [
+    { value: 0 },
+    { key: 'k', value: { n: 1 }, tags: ['t'], headers: EVENT_HEADERS },
+    { value: 2 },
+  ])
   await waitUntil(() => endpoint.requests.length === 3)
   expect(endpoint.requests.filter((request) => !hasValidSignature(request, secret))).toEqual([])
   const { body, headers } = endpoint.requests.find((request) => request.headers['naru-offset'] === '1')!
@@ -103,7 +107,10 @@ test('a redirect is not followed, and the record is dead-lettered with the statu
   await waitUntil(async () => (await readDead()).records.length > 0)
   expect((await readDead()).records).toMatchObject([{ headers: { 'naru-dead-reason': 'HTTP 307' } }])
   const id = endpoint.requests[0].headers['webhook-id']
-  expect(endpoint.requests.map(({ path, headers }) => `${path} ${headers['webhook-id']}`)).toEqual([`/ ${id}`, `/ ${id}`])
+  expect(endpoint.requests.map(({ path, headers }) => `${path} ${headers['webhook-id']}`)).toEqual([
+    `/ ${id}`,
+    `/ ${id}`,
+  ])
 })
 
 test('an endpoint that holds 512 requests open does not delay another queue', async () => {
@@ -223,7 +230,9 @@ test('rejects invalid push settings with the field at fault, and creates no queu
 })
 
 testRequiring('openssl')('pushes over TLS only if the certificate is trusted and valid for the host', async () => {
-  const [trusted, untrusted] = await Promise.all(['ca', 'other-ca'].map((name) => TestCertificateAuthority.make(folder, name)))
+  const [trusted, untrusted] = await Promise.all(
+    ['ca', 'other-ca'].map((name) => TestCertificateAuthority.make(folder, name)),
+  )
   await runShell(
     'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout wrong.key -out wrong.pem ' +
       '-CA ca.pem -CAkey ca.key -subj /CN=other.example -addext subjectAltName=DNS:other.example 2>&1',
@@ -234,7 +243,11 @@ testRequiring('openssl')('pushes over TLS only if the certificate is trusted and
   using unknownIssuer = serve(await untrusted.sign('unknown', 'localhost'))
   using wrongHost = serve({ cert: join(folder, 'wrong.pem'), key: join(folder, 'wrong.key') })
   const environment = { NODE_EXTRA_CA_CERTS: trusted.path }
-  const secure = await BrokerProcess.start({ data: join(folder, 'secure'), environment, flags: ['--push-allow', '127.0.0.1'] })
+  const secure = await BrokerProcess.start({
+    data: join(folder, 'secure'),
+    environment,
+    flags: ['--push-allow', '127.0.0.1'],
+  })
   try {
     const outcomes: (string | null)[] = []
     for (const [i, endpoint] of [valid, unknownIssuer, wrongHost].entries()) {

@@ -206,7 +206,8 @@ export class ClusterSimulation {
     rest.check()
     if (this.#transactions !== null) this.#checkTransactions(this.#transactions, rest)
     if (this.#schedules !== null) this.#checkSchedules(this.#schedules)
-    for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#push]) if (queue !== null) this.#workOff(queue)
+    for (const queue of [this.#queue, this.#expirers, this.#queueControls, this.#push])
+      if (queue !== null) this.#workOff(queue)
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)

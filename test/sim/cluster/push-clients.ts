@@ -67,18 +67,29 @@ export class PushClients {
     }
   }
 
-  #handle({ batch, offset, messageId, timeoutMs }: PushRequest, clock: SimClock, respond: (result: PushResult) => void): void {
+  #handle(
+    { batch, offset, messageId, timeoutMs }: PushRequest,
+    clock: SimClock,
+    respond: (result: PushResult) => void,
+  ): void {
     const random = this.#random
     const isFaulty = !this.#isCalm()
     if (isFaulty && random.chance(0.005)) this.#outageUntilMs = this.#nowMs() + random.int(0, OUTAGE_MS_MAX)
     const respondAfter = (ms: number, result: PushResult): void => clock.after(ms, () => respond(result))
-    if (isFaulty && this.#nowMs() < this.#outageUntilMs) return respondAfter(1, { kind: 'unreachable', reason: 'outage' })
+    if (isFaulty && this.#nowMs() < this.#outageUntilMs)
+      return respondAfter(1, { kind: 'unreachable', reason: 'outage' })
     const { value } = decodeBatchRecords(batch).find((record) => record.offset === offset)!
     const sentAt = ++this.#eventCount
-    const history = this.#histories.get(value) ?? { messageId, firstSentAt: sentAt, lastSentAt: 0, acceptedAt: Infinity }
+    const history = this.#histories.get(value) ?? {
+      messageId,
+      firstSentAt: sentAt,
+      lastSentAt: 0,
+      acceptedAt: Infinity,
+    }
     this.#histories.set(value, history)
     history.lastSentAt = sentAt
-    if (history.messageId !== messageId) this.#violation ??= `W3: ${value} had the ids ${history.messageId} and ${messageId}`
+    if (history.messageId !== messageId)
+      this.#violation ??= `W3: ${value} had the ids ${history.messageId} and ${messageId}`
     const delayMs = Math.min(random.exponential(isFaulty && random.chance(0.1) ? 300 : 10), timeoutMs)
     if (isFaulty && random.chance(0.1)) {
       const retryAfterMs = random.chance(0.3) ? random.int(0, 1_000) : null
