@@ -2,11 +2,11 @@
 // copied, because a parser's buffer is valid only until its next call and the producer may queue the record.
 
 import type { ProducerRecord } from '../../../client/index.ts'
-import { readVarint, varintEnd } from '../../../core/base/index.ts'
 import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
 import { hostCodec } from '../../host/index.ts'
 import {
   type BodyValidationError,
+  decodeRecordHeaders,
   type LineBodyParser,
   NdjsonRecordParser,
   NdjsonValueParser,
@@ -23,8 +23,6 @@ export interface LineFormatOptions {
   readonly keyPointer?: string
   readonly tagPointer?: string
 }
-
-const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /** Feeds chunks of any size to the parser for the input format and passes a copy of each record to a callback. */
 export class LineRecordParser {
@@ -76,7 +74,7 @@ function createLineParser(
   })
 }
 
-function parsePointerOption(text: string | undefined, option: string): JsonPointerPath | null {
+export function parsePointerOption(text: string | undefined, option: string): JsonPointerPath | null {
   if (text === undefined) return null
   const steps = parseJsonPointer(text)
   if (steps === null) throw new UsageError(`${option} must be a JSON Pointer, such as /user/id`)
@@ -94,18 +92,6 @@ function copyRecord(spans: RecordFieldSpans): ProducerRecord {
   if (timestamp !== NO_TIMESTAMP) record.timestamp = timestamp
   if (tags.length > 0) record.tags = [...tags]
   if (spans.ttlMs > 0) record.ttlMs = spans.ttlMs
-  if (spans.headerCount > 0) record.headers = decodeHeaders(spans)
+  if (spans.headerCount > 0) record.headers = Object.fromEntries(decodeRecordHeaders(spans))
   return record
-}
-
-/** Decodes headers from the stored format: alternating names and values, each prefixed by its varint length. */
-function decodeHeaders({ headers, headersStart, headersEnd, headerCount }: RecordFieldSpans): Record<string, string> {
-  const texts: string[] = []
-  let at = headersStart
-  while (texts.length < 2 * headerCount) {
-    const bytes = readVarint(headers, at, headersEnd)
-    at = varintEnd + bytes
-    texts.push(decoder.decode(headers.subarray(at - bytes, at)))
-  }
-  return Object.fromEntries(Array.from({ length: headerCount }, (_, i) => [texts[2 * i], texts[2 * i + 1]]))
 }

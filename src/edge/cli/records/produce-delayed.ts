@@ -1,10 +1,12 @@
-// `naru produce --delay` and `--at`: schedules the lines of standard input for delayed delivery. Each request is stored
+// `naru produce --delay` and `--at`: schedules the lines of the input for delayed delivery. Each request is stored
 // atomically. A request with an unknown outcome ends the command, because a retry could schedule duplicates.
 
 import type { Produced } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
-import { errorWithOutcome, printJson, printSummary, formatRecordCount } from '../output.ts'
+import { Utf8Transcoder } from '../../wire/index.ts'
+import { CommandError, errorWithOutcome, printJson, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
+import type { ProduceInput } from './produce-input.ts'
 import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
 
 /** Maximum size of a request body. A longer line is sent in its own request. */
@@ -18,7 +20,7 @@ export interface DelayedProduceOptions extends UploadOptions {
   scheduleId?: string
 }
 
-export async function produceDelayed(topic: string, options: DelayedProduceOptions): Promise<void> {
+export async function produceDelayed(topic: string, inputs: readonly ProduceInput[], options: DelayedProduceOptions): Promise<void> {
   const { delay, at, scheduleId } = options
   const path = produceLinesPath(topic, options, {
     ...(delay === undefined ? null : { delay }),
@@ -28,14 +30,15 @@ export async function produceDelayed(topic: string, options: DelayedProduceOptio
   const remote = new ApiClient(options)
   const headers = { 'content-type': linesContentType(options) }
   let count = 0
-  for await (const body of splitIntoRequests(Bun.stdin.stream())) {
-    try {
-      const init = { method: 'POST', body, headers }
-      const response = await remote.send(path, init)
-      count += ((await response.json()) as Produced).count
-    } catch (error) {
-      throw errorWithOutcome(error, `${formatRecordCount(count)} scheduled before the error`)
+  try {
+    for (const input of inputs) {
+      for await (const body of splitIntoRequests(input.stream())) {
+        const response = await remote.send(path, { method: 'POST', body, headers })
+        count += ((await response.json()) as Produced).count
+      }
     }
+  } catch (error) {
+    throw errorWithOutcome(error, `${formatRecordCount(count)} scheduled before the error`)
   }
   if (options.json === true) return printJson({ done: true, topic, count })
   printSummary(`${formatRecordCount(count)} scheduled for delivery to ${topic}`)
@@ -44,7 +47,15 @@ export async function produceDelayed(topic: string, options: DelayedProduceOptio
 /** Splits the input into request bodies of complete lines. */
 async function* splitIntoRequests(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array<ArrayBuffer>> {
   let buffered = new Uint8Array(0)
-  for await (const chunk of input) {
+  // Only the first request would contain the byte order mark, so UTF-16 is converted before it is split.
+  const transcoder = new Utf8Transcoder(null)
+  const toUtf8 = (chunk: Uint8Array, isLast: boolean): Uint8Array => {
+    const bytes = transcoder.convert(chunk, isLast)
+    if (bytes === null) throw new CommandError(`the input is not valid ${transcoder.encoding}`)
+    return bytes
+  }
+  for await (const encoded of input) {
+    const chunk = toUtf8(encoded, false)
     const longer = new Uint8Array(buffered.length + chunk.length)
     longer.set(buffered)
     longer.set(chunk, buffered.length)
@@ -54,7 +65,8 @@ async function* splitIntoRequests(input: AsyncIterable<Uint8Array>): AsyncIterab
       buffered = buffered.slice(end)
     }
   }
-  if (buffered.length > 0) yield buffered
+  const rest = new Uint8Array(Buffer.concat([buffered, toUtf8(new Uint8Array(0), true)]))
+  if (rest.length > 0) yield rest
 }
 
 /** Returns the end position of the next request body, or 0 if more input is needed to complete it. */

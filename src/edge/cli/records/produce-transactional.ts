@@ -1,5 +1,5 @@
-// `naru produce --transaction`: produces all of standard input atomically. The input is streamed as one request in a
-// transaction, which is committed when the input ends. An earlier failure or signal aborts the transaction.
+// `naru produce --transaction`: produces all inputs atomically. Each input is streamed as one request in a
+// transaction, which is committed when the last input ends. An earlier failure or signal aborts the transaction.
 
 import type { Produced, TransactionBegun } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
@@ -13,15 +13,14 @@ import {
   formatRecordCount,
 } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
+import type { ProduceInput } from './produce-input.ts'
 import {
-  streamStdinWithProgress,
-  formatInputProgress,
   produceLinesPath,
   linesContentType,
   type UploadOptions,
 } from './produce-upload.ts'
 
-export async function produceInTransaction(topic: string, options: UploadOptions): Promise<void> {
+export async function produceInTransaction(topic: string, inputs: readonly ProduceInput[], options: UploadOptions): Promise<void> {
   const remote = new ApiClient(options)
   // Use the maximum timeout, because the duration of the input is unknown.
   const request = { timeoutMs: limits.TRANSACTION_MS_MAX }
@@ -31,7 +30,7 @@ export async function produceInTransaction(topic: string, options: UploadOptions
   try {
     count = await Promise.race([
       rejectOnSignal(),
-      sendInput(remote, produceLinesPath(topic, options, { transaction }), options),
+      sendInputs(remote, produceLinesPath(topic, options, { transaction }), inputs, options),
     ])
   } catch (error) {
     const left = await remote.call('POST', `${path}/abort`).then(
@@ -47,22 +46,20 @@ export async function produceInTransaction(topic: string, options: UploadOptions
   printSummary(`${formatRecordCount(count)} committed to ${topic}`)
 }
 
-/** Streams standard input to the broker and returns the number of records once all are stored. */
-async function sendInput(remote: ApiClient, path: string, options: UploadOptions): Promise<number> {
+/** Streams each input to the broker in one request and returns the number of records once all are stored. */
+async function sendInputs(remote: ApiClient, path: string, inputs: readonly ProduceInput[], options: UploadOptions): Promise<number> {
   const progress = new ProgressDisplay()
-  const beganMs = performance.now()
-  let readBytes = 0
-  const body = streamStdinWithProgress((count) => {
-    readBytes += count
-    progress.show(() => formatInputProgress(readBytes, beganMs))
-  })
+  const headers = { 'content-type': linesContentType(options) }
+  let count = 0
   try {
-    const response = await remote.send(path, {
-      method: 'POST',
-      body,
-      headers: { 'content-type': linesContentType(options) },
-    })
-    return ((await response.json()) as Produced).count
+    for (const input of inputs) {
+      const body = input.stream(() => progress.show(() => input.formatProgress()))
+      const response = await remote.send(path, { method: 'POST', body, headers }).catch((error: unknown) => {
+        throw input.failure ?? error
+      })
+      count += ((await response.json()) as Produced).count
+    }
+    return count
   } finally {
     progress.end()
   }

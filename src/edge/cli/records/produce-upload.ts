@@ -1,20 +1,16 @@
-// `naru produce --idempotency-key`: streams standard input as a single request. The broker responds while it reads. If
+// `naru produce --idempotency-key`: streams the input as a single request. The broker responds while it reads. If
 // the request is repeated with the same key, the broker skips the records it already stored and appends the rest. The
 // command never retries. If it reports an unknown outcome, the user can run it again.
 
-import { fstatSync } from 'node:fs'
 import {
-  formatBytes,
   CommandError,
-  formatTransferRate,
   printJson,
   ProgressDisplay,
   printSummary,
   formatRecordCount,
 } from '../output.ts'
 import { ApiClient, type ApiClientOptions, exitCodeForStatus } from '../api-client.ts'
-
-const STANDARD_INPUT = 0
+import type { ProduceInput } from './produce-input.ts'
 
 /** The options of `naru produce` that control how the input is parsed and stored. */
 export interface UploadOptions extends ApiClientOptions {
@@ -55,44 +51,19 @@ export function linesContentType({ format }: UploadOptions): string {
   return format === 'text' ? 'application/octet-stream' : 'application/x-ndjson'
 }
 
-/** Returns standard input as a request body stream and calls `onBytes` with the size of each chunk. */
-export function streamStdinWithProgress(onBytes: (count: number) => void): ReadableStream<Uint8Array> {
-  return Bun.stdin.stream().pipeThrough(
-    new TransformStream<Uint8Array, Uint8Array>({
-      transform(chunk, controller) {
-        onBytes(chunk.length)
-        controller.enqueue(chunk)
-      },
-    }),
-  )
-}
-
 /**
- * Formats the bytes read from standard input and the read rate. If the input is a file, adds the estimated time left.
- */
-export function formatInputProgress(readBytes: number, sinceMs: number): string {
-  const input = fstatSync(STANDARD_INPUT)
-  const bytesPerS = readBytes / ((performance.now() - sinceMs) / 1_000)
-  return `${formatBytes(readBytes)}  ${formatTransferRate(bytesPerS, input.isFile() ? input.size - readBytes : null)}`
-}
-
-/**
- * Uploads standard input. Resolves when the broker reports completion. Throws if the broker reports a problem or the
+ * Uploads the input. Resolves when the broker reports completion. Throws if the broker reports a problem or the
  * response is interrupted.
  */
-export async function uploadWithIdempotencyKey(topic: string, key: string, options: UploadOptions): Promise<void> {
+export async function uploadWithIdempotencyKey(topic: string, input: ProduceInput, key: string, options: UploadOptions): Promise<void> {
   const progress = new ProgressDisplay()
   const started = performance.now()
-  let sentBytes = 0
   let stored = 0
   const line = (): string => {
     const seconds = (performance.now() - started) / 1000
-    return `${stored} records  ${Math.round(stored / seconds)} records/s  ${formatInputProgress(sentBytes, started)}`
+    return `${stored} records  ${Math.round(stored / seconds)} records/s  ${input.formatProgress()}`
   }
-  const body = streamStdinWithProgress((count) => {
-    sentBytes += count
-    progress.show(line)
-  })
+  const body = input.stream(() => progress.show(line))
   const response = await new ApiClient(options).send(produceLinesPath(topic, options, { acks: options.acks }), {
     method: 'POST',
     body,

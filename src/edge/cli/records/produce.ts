@@ -1,13 +1,14 @@
-// `naru produce TOPIC`: converts lines of standard input into records and sends them in batches as they arrive. It
+// `naru produce TOPIC [FILES]`: converts the input into records and sends them in batches as they arrive. It
 // retries while the broker is unavailable and stores each line once. The first line or batch that cannot be stored ends
 // the command.
 
-import { type Command, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
-import { bodyErrorToProblem } from '../../wire/index.ts'
+import { bodyErrorToProblem, CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX } from '../../wire/index.ts'
 import { parseDurationOption } from '../duration.ts'
 import {
   CommandError,
+  errorWithOutcome,
   exitCodeForSignal,
   UsageError,
   printJson,
@@ -20,15 +21,16 @@ import { ApiClient, exitCodeForStatus } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { LineRecordParser } from './line-records.ts'
 import { type DelayedProduceOptions, produceDelayed } from './produce-delayed.ts'
-import { formatInputProgress, uploadWithIdempotencyKey } from './produce-upload.ts'
+import { type InputOptions, openInputs, type ProduceInput } from './produce-input.ts'
+import { uploadWithIdempotencyKey } from './produce-upload.ts'
 import { produceInTransaction } from './produce-transactional.ts'
 
-interface ProduceOptions extends DelayedProduceOptions {
+interface ProduceOptions extends DelayedProduceOptions, Omit<InputOptions, keyof DelayedProduceOptions> {
   idempotencyKey?: string
   transaction?: boolean
 }
 
-const FORMATS = ['text', 'ndjson', 'record']
+const FORMATS = ['text', 'ndjson', 'record', 'json', 'csv']
 /**
  * Number of input bytes parsed between backpressure checks. It is small enough that all resulting records can wait in
  * the producer.
@@ -39,14 +41,19 @@ const PROGRESS_INTERVAL_MS = 250
 
 export function addProduceCommand(program: Command): void {
   const command = program
-    .command('produce <topic>')
-    .description('send each line of standard input to a topic as a record')
+    .command('produce <topic> [files...]')
+    .description('send records to a topic from standard input, or from files (.gz and .zst are decompressed)')
     .option(
       '--format <format>',
-      'format of each input line: text (a raw value), ndjson (a JSON value) or record (a JSON record with key, ' +
-        'value and headers)',
+      'input format: text (a raw value per line), ndjson (a JSON value per line), record (a JSON record with key, ' +
+        'value and headers per line), json (one JSON value) or csv (an object per row)',
       'text',
     )
+    .addOption(new Option('--split <how>', 'with --format json, store each array element as a record').choices(['array']))
+    .option('--split-pointer <pointer>', 'with --format json, split the array at this JSON Pointer, such as /items')
+    .addOption(new Option('--delimiter <name>', 'CSV field delimiter (default: detected)').choices(CSV_DELIMITER_NAMES))
+    .option('--header-line <number>', 'line number of the CSV header row (default: detected)', parseHeaderLineOption)
+    .option('--charset <name>', 'encoding of a CSV file without a byte order mark (default: utf-8)')
     .option(
       '--key-pointer <pointer>',
       'take the record key from this field of each value, given as a JSON Pointer such as /user/id',
@@ -80,12 +87,18 @@ export function addProduceCommand(program: Command): void {
     .option(...QUIET_OPTION)
     .addHelpText(
       'after',
-      '\nExamples:\n  tail -f app.log | naru produce log\n  naru produce orders --key-pointer /customer < orders.ndjson',
+      '\nExamples:\n  tail -f app.log | naru produce log\n  naru produce orders --key-pointer /customer < orders.ndjson' +
+        '\n  naru produce orders --format csv --key-pointer /customer orders.csv.gz',
     )
-    .action((topic: string, options: ProduceOptions) => produce(topic, options))
+    .action((topic: string, files: string[], options: ProduceOptions) => produce(topic, files, options))
 }
 
-async function produce(topic: string, given: ProduceOptions): Promise<void> {
+function parseHeaderLineOption(text: string): number {
+  if (/^[1-9][0-9]*$/.test(text) && Number(text) <= CSV_HEADER_LINE_MAX) return Number(text)
+  throw new InvalidArgumentError(`Expected an integer from 1 to ${CSV_HEADER_LINE_MAX}.`)
+}
+
+async function produce(topic: string, files: readonly string[], given: ProduceOptions): Promise<void> {
   const hasPointer = given.keyPointer !== undefined || given.tagPointer !== undefined
   const options = hasPointer && given.format === 'text' ? { ...given, format: 'ndjson' } : given
   if (!FORMATS.includes(options.format)) throw new UsageError(`--format must be one of ${FORMATS.join(', ')}`)
@@ -102,11 +115,19 @@ async function produce(topic: string, given: ProduceOptions): Promise<void> {
   if ((isTransactional || isDelayed) && options.acks !== 'all')
     throw new UsageError('--transaction, --delay and --at require --acks all')
   if (hasKey && options.acks === '0') throw new UsageError('--idempotency-key cannot be used with --acks 0')
-  if (isTransactional) return produceInTransaction(topic, options)
-  if (isDelayed) return produceDelayed(topic, options)
-  if (options.idempotencyKey !== undefined) return uploadWithIdempotencyKey(topic, options.idempotencyKey, options)
+  if (hasKey && files.length > 1) throw new UsageError('--idempotency-key cannot be used with more than one file')
+  const inputs = openInputs(files, options)
+  if (isTransactional) return produceInTransaction(topic, inputs, options)
+  if (isDelayed) return produceDelayed(topic, inputs, options)
+  if (options.idempotencyKey !== undefined) {
+    const [input] = inputs
+    return uploadWithIdempotencyKey(topic, input, options.idempotencyKey, options).catch((error: unknown) => {
+      if (input.failure === null) throw error
+      throw errorWithOutcome(input.failure, 'some of the earlier records may have been stored')
+    })
+  }
   const producing = new ProduceRun(topic, options, await recordBytesMax(topic, options))
-  await producing.run()
+  await producing.run(inputs)
 }
 
 /**
@@ -125,6 +146,7 @@ async function recordBytesMax(topic: string, options: ProduceOptions): Promise<n
 /** The subset of a stream reader that Bun's type and the standard type have in common. */
 interface ChunkSource {
   read(): Promise<{ done: boolean; value?: Uint8Array | undefined }>
+  cancel(): Promise<void>
 }
 
 /**
@@ -135,10 +157,11 @@ class ProduceRun {
   readonly #topic: string
   readonly #options: ProduceOptions
   readonly #producer: Producer
-  readonly #lines: LineRecordParser
+  readonly #recordBytesMax: number
   readonly #progress = new ProgressDisplay()
   readonly #startedAtMs = performance.now()
-  #readBytes = 0
+  /** The input that is being read. */
+  #input: ProduceInput | null = null
   #failure: string | null = null
   /** The HTTP status of the first failure, if that was an error response from the broker. */
   #failureStatus: number | undefined
@@ -158,33 +181,45 @@ class ProduceRun {
       createTopics: false,
       onError: (error) => this.#recordSendError(error),
     })
-    const { ttl: ttlMs } = options
-    this.#lines = new LineRecordParser(options, recordBytes, (record) => {
-      const bufferSpace = this.#producer.add(topic, ttlMs === undefined ? record : { ttlMs, ...record })
+    this.#recordBytesMax = recordBytes
+  }
+
+  #createParser(): LineRecordParser {
+    const { ttl: ttlMs } = this.#options
+    return new LineRecordParser(this.#options, this.#recordBytesMax, (record) => {
+      const bufferSpace = this.#producer.add(this.#topic, ttlMs === undefined ? record : { ttlMs, ...record })
       if (bufferSpace !== undefined)
         this.#bufferSpace = bufferSpace.catch((error: unknown) => this.#recordSendError(error))
     })
   }
 
-  async run(): Promise<void> {
-    const reader = Bun.stdin.stream().getReader()
+  async run(inputs: readonly ProduceInput[]): Promise<void> {
+    let reader = null as ChunkSource | null
     // After a signal, the input already read is still sent. A second signal ends the process immediately.
     let signal: NodeJS.Signals | null = null
     const stop = (received: NodeJS.Signals): void => {
       signal = received
-      reader.cancel().catch(() => {})
+      reader?.cancel().catch(() => {})
     }
     process.once('SIGINT', stop)
     process.once('SIGTERM', stop)
     const timer = setInterval(() => this.#showProgress(), PROGRESS_INTERVAL_MS)
     try {
-      await this.#read(reader)
+      for (const input of inputs) {
+        if (signal !== null || this.#failure !== null) break
+        this.#input = input
+        reader = input.stream().getReader()
+        await this.#read(reader, this.#createParser()).catch((error: unknown) => {
+          if (input.failure === null) throw error
+          this.#failure ??= input.failure.message
+        })
+      }
       await this.#producer.flush().catch((error: unknown) => this.#recordSendError(error))
       await this.#producer.close()
     } finally {
       clearInterval(timer)
       this.#progress.end()
-      reader.cancel().catch(() => {})
+      reader?.cancel().catch(() => {})
     }
     await this.#reportResult()
     if (signal !== null) process.exitCode = exitCodeForSignal(signal)
@@ -194,23 +229,22 @@ class ProduceRun {
    * Reads until the end of the input or the first failure. Chunks can be arbitrarily large, so they are processed in
    * slices.
    */
-  async #read(reader: ChunkSource): Promise<void> {
+  async #read(reader: ChunkSource, lines: LineRecordParser): Promise<void> {
     for (;;) {
       const { done, value } = await reader.read()
       for (let at = 0; value !== undefined && at < value.length; at += SLICE_BYTES) {
-        if (!(await this.#processSlice(value.subarray(at, at + SLICE_BYTES)))) return
+        if (!(await this.#processSlice(lines, value.subarray(at, at + SLICE_BYTES)))) return
       }
       if (done) {
-        this.#recordParseError(this.#lines.end())
+        this.#recordParseError(lines.end())
         return
       }
     }
   }
 
   /** Parses and enqueues one slice of input, waiting for buffer space if necessary. Returns false after a failure. */
-  async #processSlice(slice: Uint8Array): Promise<boolean> {
-    this.#readBytes += slice.length
-    this.#recordParseError(this.#lines.push(slice))
+  async #processSlice(lines: LineRecordParser, slice: Uint8Array): Promise<boolean> {
+    this.#recordParseError(lines.push(slice))
     this.#showProgress()
     if (this.#bufferSpace !== undefined) await this.#bufferSpace
     this.#bufferSpace = undefined
@@ -219,7 +253,7 @@ class ProduceRun {
 
   /** Records a parse error. Only the first failure is reported, because later ones usually result from it. */
   #recordParseError(error: ReturnType<LineRecordParser['push']>): void {
-    if (error !== null) this.#failure ??= bodyErrorToProblem(error).detail
+    if (error !== null) this.#failure ??= this.#input!.describe(bodyErrorToProblem(error).detail)
   }
 
   #recordSendError(error: unknown): void {
@@ -234,7 +268,7 @@ class ProduceRun {
       const { recordsAcknowledged, recordsFailed, retries } = this.#producer.metrics
       const rate = Math.round(recordsAcknowledged / ((performance.now() - this.#startedAtMs) / 1000))
       const errors = `${retries === 0 ? '' : `  ${retries} retries`}${recordsFailed === 0 ? '' : `  ${recordsFailed} failed`}`
-      return `${recordsAcknowledged} records  ${rate} records/s  ${formatInputProgress(this.#readBytes, this.#startedAtMs)}${errors}`
+      return `${recordsAcknowledged} records  ${rate} records/s  ${this.#input?.formatProgress() ?? ''}${errors}`
     })
   }
 

@@ -1,0 +1,158 @@
+// The inputs of `naru produce`: standard input or files. Compressed files are decompressed, and CSV and JSON are
+// converted to NDJSON, so the code that sends records handles only lines.
+
+import { accessSync, constants, fstatSync, statSync } from 'node:fs'
+import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import { hostCodec } from '../../host/index.ts'
+import {
+  bodyErrorToProblem,
+  ByteWriter,
+  type ChunkDecoder,
+  createCsvDecoder,
+  createDecompressor,
+  type CsvDelimiterName,
+  decodeChunks,
+  DecodingError,
+  findEncoding,
+  Problem,
+  readJsonValueBody,
+  RecordParameters,
+} from '../../wire/index.ts'
+import { CommandError, formatBytes, formatTransferRate, UsageError } from '../output.ts'
+import { type LineFormatOptions, parsePointerOption } from './line-records.ts'
+
+/** The options of `naru produce` that control how an input is converted to lines. */
+export interface InputOptions extends LineFormatOptions {
+  readonly split?: 'array'
+  readonly splitPointer?: string
+  readonly delimiter?: CsvDelimiterName
+  readonly headerLine?: number
+  readonly charset?: string
+}
+
+const STANDARD_INPUT = 0
+const LINE_FEED = 0x0a
+/** Maximum size of an input with `--format json`, which is parsed in memory. */
+const JSON_BYTES_MAX = 512 * 1024 * 1024
+const CSV_OPTION_NAMES = { encoding: '--charset', delimiter: '--delimiter', headerLine: '--header-line' }
+
+/** Checks the options and that every file is readable. The name `-`, or an empty list, selects standard input. */
+export function openInputs(files: readonly string[], options: InputOptions): ProduceInput[] {
+  const converter = createConverter(options)
+  return (files.length === 0 ? ['-'] : files).map((file) => new ProduceInput(file === '-' ? null : file, converter))
+}
+
+export class ProduceInput {
+  /** The error that ended the stream early, or null. It starts with the file name. */
+  failure: CommandError | null = null
+  readonly #path: string | null
+  readonly #decoders: readonly ChunkDecoder[]
+  /** The size of the input, or null if it is not a regular file. */
+  readonly #totalBytes: number | null
+  #readBytes = 0
+  #startedAtMs = performance.now()
+
+  /** `path` is null for standard input. */
+  constructor(path: string | null, converter: ChunkDecoder | null) {
+    this.#path = path
+    const coding = /\.gz$/i.test(path ?? '') ? 'gzip' : /\.zst$/i.test(path ?? '') ? 'zstd' : null
+    this.#decoders = [coding && createDecompressor(coding), converter].filter((decoder) => decoder !== null)
+    try {
+      if (path !== null) accessSync(path, constants.R_OK)
+      const stats = path === null ? fstatSync(STANDARD_INPUT) : statSync(path)
+      if (stats.isDirectory()) throw new Error('it is a directory')
+      this.#totalBytes = stats.isFile() ? stats.size : null
+    } catch (error) {
+      throw new CommandError(`cannot read ${path ?? 'standard input'}: ${(error as Error).message}`)
+    }
+  }
+
+  /** Prefixes a message with the file name, if the input is a file. */
+  describe(message: string): string {
+    return this.#path === null ? message : `${this.#path}: ${message}`
+  }
+
+  /** Formats the bytes read and the read rate. If the input is a file, adds the estimated time left. */
+  formatProgress(): string {
+    const bytesPerS = this.#readBytes / ((performance.now() - this.#startedAtMs) / 1_000)
+    const leftBytes = this.#totalBytes === null ? null : this.#totalBytes - this.#readBytes
+    return `${formatBytes(this.#readBytes)}  ${formatTransferRate(bytesPerS, leftBytes)}`
+  }
+
+  /** Opens the input as a stream of lines, and calls `onChunk` for each chunk. Call it once. */
+  stream(onChunk: () => void = () => {}): ReadableStream<Uint8Array> {
+    this.#startedAtMs = performance.now()
+    const source = (this.#path === null ? Bun.stdin : Bun.file(this.#path)).stream().getReader()
+    const chunks = decodeChunks(this.#readSource(source), this.#decoders, Infinity)[Symbol.asyncIterator]()
+    let isCancelled = false
+    const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+      try {
+        const result = await chunks.next()
+        if (isCancelled) return
+        if (result.done === true) controller.close()
+        else controller.enqueue(result.value)
+        onChunk()
+      } catch (error) {
+        if (isCancelled) return
+        this.failure = new CommandError(this.describe((error as Error).message))
+        throw this.failure
+      }
+    }
+    const cancel = (): Promise<void> => {
+      isCancelled = true
+      return source.cancel()
+    }
+    // Without read-ahead, an error cannot discard chunks that precede it.
+    return new ReadableStream<Uint8Array>({ pull, cancel }, { highWaterMark: 0 })
+  }
+
+  async *#readSource(source: { read(): Promise<{ value?: Uint8Array | undefined }> }): AsyncIterable<Uint8Array> {
+    for (let { value } = await source.read(); value !== undefined; { value } = await source.read()) {
+      this.#readBytes += value.length
+      yield value
+    }
+  }
+}
+
+function createConverter(options: InputOptions): ChunkDecoder | null {
+  const { format, delimiter = null, headerLine = null, charset } = options
+  if (format !== 'csv' && (delimiter !== null || headerLine !== null || charset !== undefined))
+    throw new UsageError('--delimiter, --header-line and --charset require --format csv')
+  if (format !== 'json' && (options.split ?? options.splitPointer) !== undefined)
+    throw new UsageError('--split and --split-pointer require --format json')
+  if (format === 'json') return createJsonConverter(options)
+  if (format !== 'csv') return null
+  const encoding = charset === undefined ? null : findEncoding(charset)
+  if (charset !== undefined && encoding === null) throw new UsageError(`--charset ${charset} is not a known encoding`)
+  return createCsvDecoder({ encoding, delimiter, headerLine, optionNames: CSV_OPTION_NAMES })
+}
+
+/** Creates a decoder that validates one JSON document and then writes each of its record values on a line. */
+function createJsonConverter({ split, splitPointer, keyPointer, tagPointer }: InputOptions): ChunkDecoder {
+  const options = {
+    parameters: RecordParameters.of({}) as RecordParameters,
+    pointers: { key: parsePointerOption(keyPointer, '--key-pointer'), tag: parsePointerOption(tagPointer, '--tag-pointer') },
+    splitPointer: parsePointerOption(splitPointer ?? (split === undefined ? undefined : ''), '--split-pointer'),
+  }
+  return async function* (chunks) {
+    const document = new ByteWriter()
+    for await (const chunk of chunks) {
+      document.append(chunk)
+      if (document.length <= JSON_BYTES_MAX) continue
+      const detail = `a JSON document is limited to ${formatBytes(JSON_BYTES_MAX)}. Convert it to NDJSON.`
+      throw new DecodingError(new Problem('body-too-large', detail))
+    }
+    const lines = new ByteWriter(document.length + 1)
+    const sink = {
+      add({ value, valueStart, valueEnd }: RecordFieldSpans): void {
+        lines.copy(value, valueStart, valueEnd)
+        lines.byte(LINE_FEED)
+      },
+    }
+    const error = readJsonValueBody(document.view(), options, sink, hostCodec)
+    if (error === null) return yield lines.view()
+    // The parser's advice names query parameters.
+    const message = error.message.replace('add split=lines', 'use --format ndjson').replace('splitPointer', '--split-pointer')
+    throw new DecodingError(bodyErrorToProblem({ ...error, message }))
+  }
+}

@@ -1,0 +1,79 @@
+// Tests `naru produce` with file arguments and the JSON and CSV formats.
+
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { type ShellResult, ShellRun } from '../../support/shell.ts'
+
+const { folder, remove } = createScratchFolder('produce-files')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: join(folder, 'data') })
+  const files = {
+    'a.csv.gz': gzipSync('\ufeffOrders\r\nid;note\r\n1;"a\r\nb"\r\n'),
+    'b.csv': Buffer.from('\ufeffid\tnote\n2\tä', 'utf16le'),
+    'bad.csv': 'id,note\n1,x\n2,y,z\n',
+    'cut.txt.gz': gzipSync('complete\nincomplete').subarray(0, -4),
+    'items.json': '\ufeff{"items": [\n{"id": 12345678901234567890},\n{"id": 2}]}',
+  }
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(folder, name), content)
+})
+
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+function run(script: string): Promise<ShellResult> {
+  return new ShellRun(`naru() { "${binaryPath()}" "$@" --server ${broker.url}; }; ${script}`, folder).result
+}
+
+async function readRecords(topic: string): Promise<object[]> {
+  const response = await fetch(`${broker.url}/v1/topics/${topic}/records?wait=30s`)
+  return ((await response.json()) as { records: object[] }).records
+}
+
+const ROWS = [
+  { key: '1', value: { id: '1', note: 'a\nb' } },
+  { key: '2', value: { id: '2', note: 'ä' } },
+]
+
+test.each([
+  ['batched', ''],
+  ['transactional', '--transaction'],
+])('a %s produce reads several CSV files, each with its own encoding and header', async (topic, flag) => {
+  expect(await run(`naru produce ${topic} --format csv --key-pointer /id ${flag} a.csv.gz b.csv`)).toMatchObject({ code: 0 })
+  expect(await readRecords(topic)).toMatchObject(ROWS)
+})
+
+test.each([
+  ['delayed', '--delay 1ms'],
+  ['idempotent', '--idempotency-key k'],
+])('a %s produce reads a compressed CSV file', async (topic, flag) => {
+  expect(await run(`naru produce ${topic} --format csv --key-pointer /id ${flag} a.csv.gz`)).toMatchObject({ code: 0 })
+  expect(await readRecords(topic)).toMatchObject([ROWS[0]])
+})
+
+test('--format json splits a nested array and keeps all digits', async () => {
+  await run('naru produce items --format json --split-pointer /items --key-pointer /id < items.json')
+  expect(await readRecords('items')).toMatchObject([{ key: '12345678901234567890' }, { value: { id: 2 } }])
+})
+
+test('the output of consume --format record can be produced to another topic', async () => {
+  const record = { key: 'k', value: { a: 1 }, headers: { h: 'v' }, tags: ['t'], timestamp: 1_700_000_000_000 }
+  await run(`echo '${JSON.stringify(record)}' | naru produce original --format record`)
+  expect(await run('naru consume original --format record | naru produce copy --format record')).toMatchObject({ code: 0 })
+  expect(await readRecords('copy')).toMatchObject([record])
+})
+
+test.each([
+  ['--format csv bad.csv', /bad\.csv: line 3: the field count is 3.*--delimiter.*\(1 record stored\)/],
+  ['--format csv --transaction bad.csv', /bad\.csv: line 3: .*no records were committed/],
+  ['cut.txt.gz', /cut\.txt\.gz: .*not valid gzip data/],
+  ['b.csv missing.txt', /cannot read missing\.txt/],
+])('produce %s fails with the file name and the cause', async (args, message) => {
+  expect(await run(`naru produce failures ${args}`)).toMatchObject({ code: 1, err: expect.stringMatching(message) })
+})
