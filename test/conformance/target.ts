@@ -23,6 +23,7 @@ import {
   MetricsRegistry,
   registerBrokerMetrics,
 } from '../../src/edge/metrics/index.ts'
+import type { ServerConnectionControls } from '../../src/edge/http/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
 import { PushServer } from '../../src/edge/push/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
@@ -43,6 +44,11 @@ export interface ConformanceTarget {
 
 interface RunningTarget extends ConformanceTarget {
   stop(): Promise<void>
+}
+
+interface InProcessTarget extends RunningTarget {
+  /** Handles a request as if it had arrived on `connection`. */
+  fetchFrom(connection: ServerConnectionControls, path: string, init: RequestInit): Promise<Response>
 }
 
 const quiet = { info: () => {}, warn: () => {}, error: () => {} }
@@ -106,7 +112,7 @@ const fail = (error: unknown): never => {
  * Starts a broker that is called in process, without a socket. `adminKey` plays the role of the key in the admin key
  * file.
  */
-export async function startInProcessTarget(adminKey: ParsedApiKey | null = null): Promise<RunningTarget> {
+export async function startInProcessTarget(adminKey: ParsedApiKey | null = null): Promise<InProcessTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
   const gate = new RequestAuthenticator(broker, hostClock, adminKey)
@@ -142,6 +148,7 @@ export async function startInProcessTarget(adminKey: ParsedApiKey | null = null)
     name: 'in process',
     port: 0,
     fetch: async (path, init) => app.fetch(new Request(`http://localhost${path}`, withContentLength(init))),
+    fetchFrom: async (connection, path, init) => app.fetch(new Request(`http://localhost${path}`, init), connection),
     async stop() {
       monitor.end()
       await broker.close()

@@ -8,6 +8,7 @@ export type {
 } from './address.ts'
 export { ResponseBufferPool } from './response-buffer-pool.ts'
 export { bodyResponse, jsonResponse, jsonTextResponse, problemResponse, problemOfResponse } from './responses.ts'
+export { compressResponse, isCompressible, markCompressible, variesByEncoding } from './response-compression.ts'
 export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
 export { BodyMemoryBudget, BodyMemoryReservation } from './body/body-memory-budget.ts'
 export { RequestBodyReader, parseContentLength, type UploadLimits } from './body/body.ts'

@@ -3,8 +3,9 @@
 
 import { parse } from 'content-type'
 import Negotiator from 'negotiator'
+import { CLOUD_EVENT_BATCH_MEDIA_TYPE } from '../wire/index.ts'
 
-export type ResponseFormat = 'json' | 'lines' | 'events'
+export type ResponseFormat = 'json' | 'lines' | 'events' | 'cloudevents'
 
 export const NDJSON_MEDIA_TYPES = [
   'application/x-ndjson',
@@ -18,6 +19,7 @@ const TYPES: Readonly<Record<ResponseFormat, readonly string[]>> = {
   json: ['application/json'],
   lines: NDJSON_MEDIA_TYPES,
   events: ['text/event-stream'],
+  cloudevents: [CLOUD_EVENT_BATCH_MEDIA_TYPE],
 }
 
 /**

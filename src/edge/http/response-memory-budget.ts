@@ -11,6 +11,7 @@ import { WeightedSemaphore, limits } from '../../core/base/index.ts'
 import type { PrincipalQuota, AuthenticatedCaller } from '../auth/index.ts'
 import { type ByteWriter, Problem } from '../wire/index.ts'
 import { bodyResponse, jsonTextResponse } from './responses.ts'
+import { markIfLarge } from './response-compression.ts'
 import type { ResponseBufferPool } from './response-buffer-pool.ts'
 
 /** The part of the budget that is reserved for buffered responses. */
@@ -217,16 +218,18 @@ export class ResponseMemoryReservation {
   json(): Response {
     const bytes = this.#buffer!.view()
     const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes)
-    return body === bytes ? jsonTextResponse(bytes) : bodyResponse(body, JSON_TYPE)
+    return body === bytes ? jsonTextResponse(bytes) : markIfLarge(bodyResponse(body, JSON_TYPE), bytes)
   }
 
   lines(headers: Readonly<Record<string, string>>): Response {
+    return this.text(LINES_TYPE, headers)
+  }
+
+  /** Creates a response with a textual media type from the buffer's contents. */
+  text(contentType: string, headers: Readonly<Record<string, string>>): Response {
     const bytes = this.#buffer!.view()
-    return bodyResponse(
-      this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes),
-      LINES_TYPE,
-      headers,
-    )
+    const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes)
+    return markIfLarge(bodyResponse(body, contentType, headers), bytes)
   }
 
   /** Creates a response from a copy of `bytes`. */

@@ -2,6 +2,7 @@
 // directly.
 
 import { COMMON_RESPONSE_HEADERS, type Problem } from '../wire/index.ts'
+import { markIfLarge } from './response-compression.ts'
 
 /**
  * Shared response options, which are never modified. Copying a prebuilt `Headers` costs a third as much as converting a
@@ -20,11 +21,11 @@ export function jsonTextResponse(
   more?: Readonly<Record<string, string>>,
 ): Response {
   const text = json as string | Uint8Array<ArrayBuffer>
-  if (status === 200 && more === undefined) return new Response(text, jsonInit)
-  return new Response(text, {
-    status,
-    headers: { ...COMMON_RESPONSE_HEADERS, 'content-type': 'application/json', ...more },
-  })
+  const init =
+    status === 200 && more === undefined
+      ? jsonInit
+      : { status, headers: { ...COMMON_RESPONSE_HEADERS, 'content-type': 'application/json', ...more } }
+  return markIfLarge(new Response(text, init), json)
 }
 
 export function jsonResponse(value: unknown, status = 200, more?: Readonly<Record<string, string>>): Response {

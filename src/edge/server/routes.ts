@@ -4,7 +4,7 @@
 import { pageResponse, pagePaths } from '../console/index.ts'
 import { Problem } from '../wire/index.ts'
 import {
-  bodyResponse,
+  bodyResponse, markCompressible,
   problemResponse,
   type HttpRequestContext,
   type ControlOperation,
@@ -146,9 +146,16 @@ export const routes: readonly Route[] = [
   openRoute('/asyncapi.json', documentHandler(generateAsyncApiDocument)),
   ...runbookPaths.map((page) => openRoute(page, () => runbookResponse(page))),
   ...pagePaths.map((page) =>
-    openRoute(page, (_edge, _address, { headers }) => pageResponse(page, headers['if-none-match'])),
+    openRoute(page, (_edge, _address, { headers }) => staticPageResponse(page, headers['if-none-match'])),
   ),
 ]
+
+/** Serves a console or manual file. A compressed response has a weak ETag, so the comparison ignores the `W/` prefix. */
+function staticPageResponse(path: string, ifNoneMatch: string | undefined): Response {
+  const response = pageResponse(path, ifNoneMatch?.replace(/^W\//, ''))
+  const isText = /^text\/|json|javascript|svg/.test(response.headers.get('content-type') ?? '')
+  return isText ? markCompressible(response) : response
+}
 
 function controlRoute(operation: ControlOperation): Route {
   const { method, path, leader, needs, label = 'control' } = operation
@@ -176,7 +183,7 @@ function handleAtomicProduce(
 /** Returns a function that serves a document. The document is generated on the first request and then cached. */
 function lazyDocumentResponse(text: () => string): () => Response {
   let cached: Uint8Array | null = null
-  return () => bodyResponse((cached ??= new TextEncoder().encode(text())), 'application/json')
+  return () => markCompressible(bodyResponse((cached ??= new TextEncoder().encode(text())), 'application/json'))
 }
 
 function documentHandler(text: () => string): Route['handle'] {

@@ -303,6 +303,37 @@ describe('CloudEvents', () => {
     ])
   })
 
+  test('a batch is fetched as the same events', async () => {
+    const events = [
+      { ...REQUIRED, time: '2026-01-02T03:04:05+01:00', data: { a: [1] } },
+      { ...REQUIRED, id: '2', datacontenttype: 'application/xml', data: '<a>\n</a>' },
+      { ...REQUIRED, id: '3', datacontenttype: 'image/png', data_base64: '/wA=' },
+      { ...REQUIRED, id: '4', tenant: 'acme' },
+    ]
+    const { topic } = await produce('', JSON.stringify(events), BATCH)
+    const accept = { accept: BATCH['content-type'] }
+    const { text, headers } = await sendGet(target, `${topic}/records`, accept)
+    expect([JSON.parse(text), headers.get('content-type')]).toEqual([events, BATCH['content-type']])
+    expect((await sendGet(target, `${topic}/records?cursor=${headers.get('naru-cursor')}`, accept)).text).toBe('[]')
+  })
+
+  test('an ordinary record is fetched as an event with derived attributes', async () => {
+    const { topic } = await produce('key=k&timestamp=1700000000000', 'hello', {})
+    const { text } = await sendGet(target, `${topic}/records`, { accept: BATCH['content-type'] })
+    expect(JSON.parse(text)).toEqual([
+      {
+        specversion: '1.0',
+        id: expect.stringMatching(/^0-0-\d+$/),
+        source: topic,
+        type: 'naru.record',
+        time: '2023-11-14T22:13:20.000Z',
+        datacontenttype: 'text/plain; charset=utf-8',
+        partitionkey: 'k',
+        data: 'hello',
+      },
+    ])
+  })
+
   test('rejects an event without a required attribute in every mode', async () => {
     for (const name of Object.keys(REQUIRED)) {
       const headers = Object.fromEntries(Object.entries(BINARY).filter(([header]) => header !== `ce-${name}`))

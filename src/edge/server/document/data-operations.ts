@@ -5,6 +5,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import {
+  CLOUD_EVENT_BATCH_MEDIA_TYPE,
   durationTextSchema,
   FetchResponseSchema,
   type ProblemCode,
@@ -75,6 +76,9 @@ const Lines = z.string().openapi({
 })
 const Line = z.unknown().openapi({
   description: 'One line of newline-delimited JSON: a record value, or a complete record with `format=record`.',
+})
+const CloudEvents = z.array(z.record(z.string(), z.unknown())).openapi({
+  description: 'The records as CloudEvents in the JSON batch format. The cursor is in the `Naru-Cursor` header.',
 })
 const produceBodies = {
   'application/json': ProduceBodySchema,
@@ -150,7 +154,7 @@ const streamProblems: readonly ProblemCode[] = [
 const fetchResponses = {
   200: {
     about: 'The fetched records (possibly an empty list) and the cursor for the next fetch.',
-    content: { 'application/json': FetchResponseSchema, 'application/x-ndjson': Line },
+    content: { 'application/json': FetchResponseSchema, 'application/x-ndjson': Line, [CLOUD_EVENT_BATCH_MEDIA_TYPE]: CloudEvents },
   },
 }
 

@@ -11,7 +11,9 @@ import {
   problemResponse,
   type BodyMemoryBudget,
   type RequestBodyReader,
+  markCompressible,
   parseContentLength,
+  variesByEncoding,
   Deadline,
   type DeadlineList,
   type HttpRequestContext,
@@ -241,7 +243,8 @@ export class ForwardedRequest extends Deadline {
         this.#end(onEnd)
       },
     })
-    return new Response(this.#relay.readable, { status: response.status, headers })
+    const relayed = new Response(this.#relay.readable, { status: response.status, headers })
+    return variesByEncoding(response) ? markCompressible(relayed) : relayed
   }
 
   /**

@@ -24,9 +24,9 @@ export interface ParsedFetchRequest {
   readonly isMultiTopic: boolean
   /**
    * Response format. `json` is a single object. `values` and `records` are NDJSON, with one value or one record per
-   * line.
+   * line. `cloudevents` is a JSON array of events.
    */
-  readonly form: 'json' | 'values' | 'records'
+  readonly form: 'json' | 'values' | 'records' | 'cloudevents'
   /** Values larger than this many bytes are returned as their length and a prefix. */
   readonly previewBytes: number
   /** Search filter for records, or null to return all records. */
@@ -46,6 +46,8 @@ const BATCH_FETCH_PARAMETERS = [
 ]
 const RECORD_FETCH_PARAMETERS = [...BATCH_FETCH_PARAMETERS, 'limit', 'tag', 'tags', 'follow', 'format', 'preview']
 const MULTI_TOPIC_FETCH_PARAMETERS = [...RECORD_FETCH_PARAMETERS, 'topics']
+const RECORD_FORMATS = ['json', 'lines'] as const
+const TOPIC_FETCH_FORMATS = [...RECORD_FORMATS, 'cloudevents'] as const
 const EARLIEST: FetchStart = { kind: 'earliest' }
 const PREVIEW_BYTES_MAX = 64 * 1024
 const ENCODER = new TextEncoder()
@@ -68,7 +70,7 @@ export function parseFetchRequest(
   if (request instanceof Problem) return request
   const follow = query.flag('follow')
   if (follow instanceof Problem) return follow
-  const form = what === 'batches' ? 'json' : negotiateFetchFormat(query, headers, follow)
+  const form = what === 'batches' ? 'json' : negotiateFetchFormat(query, headers, follow, TOPIC_FETCH_FORMATS)
   if (form instanceof Problem) return form
   const amounts = parseFetchLimits(query, follow)
   if (amounts instanceof Problem) return amounts
@@ -82,6 +84,8 @@ export function parseFetchRequest(
 /** Parses the `preview` parameter. Returns Infinity if values are to be returned in full. */
 export function parsePreviewParam(query: QueryParams, form: ParsedFetchRequest['form']): number | Problem {
   if (query.get('preview') === undefined) return Infinity
+  if (form === 'cloudevents')
+    return new Problem('malformed', 'preview and a CloudEvents response cannot be used together', { parameter: 'preview' })
   if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
   return new Problem('malformed', 'To use the "preview" parameter with an NDJSON response, also pass format=record', {
     parameter: 'preview',
@@ -211,10 +215,11 @@ export function negotiateFetchFormat(
   query: QueryParams,
   headers: RequestHeaderMap,
   follow: boolean,
+  offered: readonly (typeof TOPIC_FETCH_FORMATS)[number][] = RECORD_FORMATS,
 ): ParsedFetchRequest['form'] | Problem {
   const format = query.oneOf('format', ['value', 'record'], 'value')
   if (format instanceof Problem) return format
-  const accepted = negotiateFormat(headers['accept'], ['json', 'lines'])
+  const accepted = negotiateFormat(headers['accept'], offered)
   if (accepted === null) {
     return new Problem(
       'not-acceptable',
@@ -228,5 +233,5 @@ export function negotiateFetchFormat(
   if (format === 'record') {
     return new Problem('malformed', 'format=record requires Accept: application/x-ndjson', { parameter: 'format' })
   }
-  return 'json'
+  return accepted
 }

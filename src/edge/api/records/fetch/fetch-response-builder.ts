@@ -37,6 +37,7 @@ const WRITER_FORMATS: Readonly<Record<ParsedFetchRequest['form'], RecordsWriteOp
   json: 'records',
   records: 'ndjson-records',
   values: 'ndjson-values',
+  cloudevents: 'cloudevents',
 }
 
 export interface FetchResponseLimits {
@@ -196,7 +197,7 @@ export class FetchResponseBuilder {
     const leftBytes = bytesMax - filledBytes
     const options = {
       form: WRITER_FORMATS[this.#fetchCall.form],
-      topic: this.#fetchCall.isMultiTopic ? topic.name : null,
+      topic: this.#fetchCall.isMultiTopic || this.#fetchCall.form === 'cloudevents' ? topic.name : null,
       partition: reader.partition,
       fromOffset: position.offset,
       untilOffset: position.untilOffset,

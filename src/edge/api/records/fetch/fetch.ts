@@ -5,7 +5,7 @@
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
 import { baseOffsetOf, batchBytesOf } from '../../../../core/record/index.ts'
-import { Problem, refusalToProblem } from '../../../wire/index.ts'
+import { CLOUD_EVENT_BATCH_MEDIA_TYPE, Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
   problemResponse,
   type HttpRequestContext,
@@ -94,6 +94,7 @@ async function tryBuildFetchResponse(
   const out = share.buffer()
   if (fetchCall.tags === null) out.reserve(estimateFetchResponseBytes(session, fetchCall))
   if (fetchCall.form === 'json') out.append(RECORDS_JSON_PREFIX)
+  else if (fetchCall.form === 'cloudevents') out.text('[')
   const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share)
   await gathering.fill(fetchCall)
   if (session.isPending)
@@ -111,6 +112,10 @@ async function tryBuildFetchResponse(
   }
   if (!share.admits(out.length)) return problemResponse(share.refusal())
   gathering.recordMetrics(path.broker, 'poll')
+  if (fetchCall.form === 'cloudevents') {
+    out.text(']')
+    return share.text(CLOUD_EVENT_BATCH_MEDIA_TYPE, fetchPositionHeaders(session))
+  }
   if (fetchCall.form !== 'json') return share.lines(fetchPositionHeaders(session))
   out.text(formatFetchPositionJson(session, fetchCall.isMultiTopic))
   return share.json()

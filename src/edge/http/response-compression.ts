@@ -1,0 +1,83 @@
+// Compresses large responses for clients that accept a content coding. Clients on the loopback interface get the
+// uncompressed body, because compression would cost more time than the transfer.
+
+import Negotiator from 'negotiator'
+import { compressChunks } from '../wire/index.ts'
+import { FORWARDED_HEADER } from './forwarded-header.ts'
+
+/** A smaller body fits in the first round trip of a TCP connection even without compression. */
+const COMPRESSIBLE_BYTES_MIN = 8 * 1024
+
+interface ClientRequest {
+  readonly request: Request
+  readonly headers: Readonly<Record<string, string | undefined>>
+  readonly connection: { requestIP(request: Request): { readonly address: string } | null } | null
+}
+
+const COMPRESSIBLE = Symbol('compressible')
+/** The response codings, fastest first. */
+const CODINGS = ['zstd', 'gzip'] as const
+const LOOPBACK_ADDRESS = /^(?:(?:::ffff:)?127\.|::1$)/
+
+/** Marks a response whose body is finite and worth compressing. Returns the response. */
+export function markCompressible(response: Response & { [COMPRESSIBLE]?: true }): Response {
+  response[COMPRESSIBLE] = true
+  if (!variesByEncoding(response)) response.headers.append('vary', 'Accept-Encoding')
+  return response
+}
+
+/** Marks a response as compressible if `body`, its content, is large enough. Returns the response. */
+export function markIfLarge(response: Response, body: string | Uint8Array): Response {
+  return body.length < COMPRESSIBLE_BYTES_MIN ? response : markCompressible(response)
+}
+
+/** Returns true if the broker that created the response, which may be another one, marked it as compressible. */
+export function variesByEncoding({ headers }: Response): boolean {
+  return headers.get('vary')?.includes('Accept-Encoding') === true
+}
+
+export function isCompressible(response: Response & { [COMPRESSIBLE]?: true }): boolean {
+  return response[COMPRESSIBLE] === true
+}
+
+/** Returns a compressed form of a marked response, or the response itself if the client should not get one. */
+export function compressResponse(response: Response, { request, headers, connection }: ClientRequest): Response {
+  const accepted = headers['accept-encoding']
+  // The broker that forwarded a request compresses the response, because only it has the client's address.
+  if (accepted === undefined || headers[FORWARDED_HEADER] !== undefined || request.method === 'HEAD') return response
+  const address = connection?.requestIP(request)?.address
+  if (address === undefined || LOOPBACK_ADDRESS.test(address)) return response
+  const acceptable = new Negotiator({ headers: { 'accept-encoding': accepted } }).encodings([...CODINGS])
+  const coding = CODINGS.find((name) => acceptable.includes(name))
+  if (coding === undefined || response.body === null) return response
+  const compressed = new Response(compressStream(response.body, coding), response)
+  compressed.headers.set('content-encoding', coding)
+  compressed.headers.delete('content-length')
+  // A strong ETag would claim that the bytes equal those of the uncompressed body.
+  const etag = compressed.headers.get('etag')
+  if (etag?.startsWith('"') === true) compressed.headers.set('etag', `W/${etag}`)
+  return compressed
+}
+
+/** Compresses on demand. Cancelling the result cancels `body`, which releases its memory reservation. */
+function compressStream(body: ReadableStream<Uint8Array>, coding: 'zstd' | 'gzip'): ReadableStream<Uint8Array> {
+  const reader = body.getReader()
+  async function* readBody(): AsyncIterable<Uint8Array> {
+    for (let { value } = await reader.read(); value !== undefined; { value } = await reader.read()) yield value
+  }
+  const chunks = compressChunks(readBody(), coding)[Symbol.asyncIterator]()
+  return new ReadableStream<Uint8Array>(
+    {
+      async pull(controller) {
+        const result = await chunks.next()
+        if (result.done === true) controller.close()
+        else controller.enqueue(result.value)
+      },
+      async cancel() {
+        await reader.cancel()
+        await chunks.return?.()
+      },
+    },
+    { highWaterMark: 0 },
+  )
+}
