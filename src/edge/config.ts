@@ -55,8 +55,20 @@ const flag = z
   .transform((value) => value === true || value === 'true' || value === '')
 const list = z.union([
   z.array(z.string()),
-  z.string().transform((text) => text.split(',').filter((part) => part !== '')),
+  z.string().transform((text) =>
+    text
+      .split(',')
+      .map((part) => part.trim())
+      .filter((part) => part !== ''),
+  ),
 ])
+
+/** Converts an origin to the form in which browsers send it: lower case, without a default port or a trailing slash. */
+function normalizeOrigin(text: string): string {
+  const url = URL.parse(text.trim())
+  if (url === null || url.host === '') return text.trim()
+  return `${url.protocol}//${url.host.toLowerCase()}`
+}
 
 /** Matches a host name without a port. It may start or end with a wildcard. */
 const HOST_NAME = /^(?:\*\.)?[A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*(?:\.\*)?$/
@@ -177,7 +189,7 @@ export const SETTINGS = {
       'minute, or immediately on SIGHUP.',
   },
   allowOrigins: {
-    schema: list,
+    schema: list.transform((origins) => origins.map(normalizeOrigin)),
     argument: 'origins',
     default: [],
     about:
@@ -544,12 +556,15 @@ export function resolveConfig(
   flags: Readonly<Record<string, unknown>>,
   environment: Readonly<Record<string, string | undefined>>,
   file: Readonly<Record<string, unknown>>,
+  findNearestName: (given: string, known: readonly string[]) => string | null = () => null,
 ): ConfigResult {
   const problems: string[] = []
   const sources: Record<string, string> = {}
   const values: Record<string, unknown> = { sources }
   for (const name of Object.keys(file)) {
-    if (!Object.hasOwn(SETTINGS, name)) problems.push(`unknown setting "${name}" in the config file`)
+    if (Object.hasOwn(SETTINGS, name)) continue
+    const nearest = findNearestName(name, Object.keys(SETTINGS))
+    problems.push(`unknown setting "${name}" in the config file${nearest === null ? '' : `. Did you mean ${nearest}?`}`)
   }
   for (const [name, setting] of Object.entries(SETTINGS)) {
     const given = {

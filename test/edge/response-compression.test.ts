@@ -29,7 +29,10 @@ test.each([RECORDS, '/openapi.json', '/docs/manual/producing'])('compresses %s w
   ] as const) {
     const response = await get(path, { 'accept-encoding': accepted })
     const bytes = await response.bytes()
-    expect([response.headers.get('content-encoding'), response.headers.get('vary')]).toEqual([coding, 'Accept-Encoding'])
+    expect([response.headers.get('content-encoding'), response.headers.get('vary')]).toEqual([
+      coding,
+      'Accept-Encoding',
+    ])
     expect(decompress(bytes).toString()).toBe(plain)
     expect(bytes.length).toBeLessThan(plain.length)
   }

@@ -84,6 +84,11 @@ export const LOG_EVENT_CATALOGUE = {
     'A WebSocket or event stream failed because of an internal error. Include this log line in a bug report.',
     'error',
   ),
+  'origin-rejected': warn(
+    'A request from a web page was rejected because its origin is not allowed. To allow it, add the origin to ' +
+      '--allow-origins. Logged once per origin, for up to 100 origins.',
+    'origin flag',
+  ),
   'open-to-everyone': warn(
     'Authentication is off and the broker listens on a non-loopback address. Any client that can reach the ' +
       'port has full access. See /docs/manual/security.',

@@ -111,7 +111,10 @@ export class RequestAuthenticator {
   ignores(authorization: string): boolean {
     if (!this.isOpen || this.#callerCache.has(authorization)) return false
     if (/^bearer +naru_/i.test(authorization)) return false
-    return this.#tokens === null || !JWT_PATTERN.test(parseBearerToken(authorization) ?? '')
+    const credential = parseCredential(authorization) ?? ''
+    // The password for a proxy's own Basic authentication can also start with `naru_`, so the checksum must match.
+    if (parseApiKey(credential) !== null) return false
+    return this.#tokens === null || !JWT_PATTERN.test(credential)
   }
 
   /** Whether every request needs a credential, because access is required and anonymous callers have no grants. */
@@ -142,7 +145,7 @@ export class RequestAuthenticator {
    * rejecting a credential. Returns null if the JWT is valid or the credential is not a JWT.
    */
   async verifyJwt(authorization: string): Promise<Problem | null> {
-    const token = parseBearerToken(authorization)
+    const token = parseCredential(authorization)
     if (this.#tokens === null || token === null || !JWT_PATTERN.test(token)) return null
     if (this.#callerCache.get(authorization)?.permissions.ended === null) return null
     const identity = await this.#tokens.verify(token, this.#source.nowMs())
@@ -349,7 +352,7 @@ export class RequestAuthenticator {
   }
 
   #read(authorization: string): AuthenticatedCaller | Problem {
-    const token = parseBearerToken(authorization)
+    const token = parseCredential(authorization)
     if (token === null)
       return credentialProblem('token-invalid', 'The Authorization header must have the form: Bearer <key>')
     if (JWT_PATTERN.test(token)) {
@@ -409,9 +412,16 @@ export class RequestAuthenticator {
   }
 }
 
-/** Extracts the credential from a `Bearer` header. Returns null for any other header. */
-function parseBearerToken(authorization: string): string | null {
-  return /^bearer +([!-~]+)$/i.exec(authorization)?.[1] ?? null
+/**
+ * Extracts the credential from a `Bearer` or `Basic` header. With `Basic`, it is the password, or the user name if the
+ * password is empty. Returns null for any other header.
+ */
+function parseCredential(authorization: string): string | null {
+  const [, scheme, token] = /^(bearer|basic) +([!-~]+)$/i.exec(authorization) ?? []
+  if (scheme === undefined) return null
+  if (scheme.toLowerCase() === 'bearer') return token
+  const [, user, password] = /^([^:]*):(.*)$/.exec(Buffer.from(token, 'base64').toString('latin1')) ?? []
+  return user === undefined ? null : password || user
 }
 
 function validPermissions(

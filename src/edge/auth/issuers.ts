@@ -10,6 +10,7 @@
 import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { z } from 'zod'
+import { parseJsonFile } from '../wire/index.ts'
 import type { Grant } from '../../core/access/index.ts'
 import { isValidGrantList } from './identity.ts'
 import { KeySet } from './key-set.ts'
@@ -69,14 +70,14 @@ const IssuerFileSchema = z.strictObject({
 
 /** Reads and validates the issuer file. Throws an error with a message for the operator if it is invalid. */
 export function readJwtTrustConfig(path: string): JwtTrustConfig {
-  const text = readFileSync(path, 'utf8')
-  const read = IssuerFileSchema.safeParse(parseJsonFile(path, text))
+  const json = readJsonFile(path)
+  const read = IssuerFileSchema.safeParse(json)
   if (!read.success) {
     const [{ path: at, message }] = read.error.issues
     throw new Error(`${path}: /${at.join('/')}: ${message}`)
   }
   const { issuers, roles } = read.data
-  const contents: unknown[] = [text]
+  const contents: unknown[] = [json]
   const named = Object.entries(issuers).map(([name, { jwks, ...issuer }]) => {
     return [name, { ...issuer, jwks: resolveJwks(path, jwks, contents) }] as const
   })
@@ -88,7 +89,7 @@ function resolveJwks(path: string, jwks: string, contents: unknown[]): JwtIssuer
   if (KEYS_URL.test(jwks)) return new URL(jwks)
   if (jwks.includes('://')) throw new Error(`${path}: the key set URL ${jwks} must use https`)
   const file = resolve(dirname(path), jwks)
-  const json = parseJsonFile(file, readFileSync(file, 'utf8'))
+  const json = readJsonFile(file)
   contents.push(json)
   try {
     return new KeySet(json)
@@ -97,10 +98,11 @@ function resolveJwks(path: string, jwks: string, contents: unknown[]): JwtIssuer
   }
 }
 
-function parseJsonFile(path: string, text: string): unknown {
+function readJsonFile(path: string): unknown {
+  const content = readFileSync(path)
   try {
-    return JSON.parse(text)
-  } catch {
-    throw new Error(`${path} is not valid JSON`)
+    return parseJsonFile(content)
+  } catch (error) {
+    throw new Error(`${path} is not valid JSON: ${(error as Error).message}`, { cause: error })
   }
 }

@@ -3,12 +3,13 @@
 //
 // The selected profile applies if neither `--server` nor `NARU_SERVER` is set. Its key is sent only to its own broker.
 
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { isValidResourceName } from '../../core/base/index.ts'
 import { CommandError, EXIT_CODES, print, printTable } from './output.ts'
+import { readTextFile } from '../host/index.ts'
 
 export interface ConnectionProfile {
   readonly server: string
@@ -98,7 +99,7 @@ function readProfiles(): ProfilesFile {
   const path = profilesPath()
   let text: string
   try {
-    text = readFileSync(path, 'utf8')
+    text = readTextFile(path)
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return NO_PROFILES
     throw new CommandError(`cannot read the profiles file: ${String(error)}`)

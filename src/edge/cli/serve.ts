@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander'
 import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
+import { nearestName, parseJsonFile } from '../wire/index.ts'
 import { withBrokerCode } from './broker-code.ts'
 import { formatBytes, CommandError, EXIT_CODES } from './output.ts'
 
@@ -54,7 +55,7 @@ function formatDefaultAndRange(setting: (typeof SETTINGS)[keyof typeof SETTINGS]
 }
 
 export async function loadBrokerConfig(flags: Record<string, unknown>): Promise<Config> {
-  const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']))
+  const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']), nearestName)
   if (resolved.kind === 'config') return resolved.config
   throw new CommandError(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT_CODES.settings)
 }
@@ -66,7 +67,7 @@ export async function loadBrokerConfig(flags: Record<string, unknown>): Promise<
 async function readConfigFile(path: unknown): Promise<Record<string, unknown>> {
   if (typeof path !== 'string') return {}
   try {
-    const value: unknown = await Bun.file(path).json()
+    const value: unknown = parseJsonFile(await Bun.file(path).bytes())
     if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value }
   } catch (error) {
     throw new CommandError(

@@ -5,10 +5,10 @@
 // replaced for the entire process, which runs only one command.
 
 import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { type Command, Option } from 'commander'
 import { readKeyPair } from '../host/index.ts'
 import { CommandError, UsageError } from './output.ts'
+import { readTextFile } from '../host/index.ts'
 
 export interface TlsFlags {
   readonly ca?: string
@@ -54,7 +54,7 @@ export function applyTlsFlags({ ca, clientCert = '', clientKey = '' }: TlsFlags)
 
 function readPemCertificates(path: string): string {
   try {
-    const text = readFileSync(path, 'utf8')
+    const text = readTextFile(path)
     void new X509Certificate(text)
     return text
   } catch {

@@ -3,8 +3,8 @@
 // previous one stays in use.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { getCACertificates } from 'node:tls'
+import { readTextFile } from './text-file.ts'
 
 export interface CertificateFiles {
   readonly certPath: string
@@ -98,8 +98,8 @@ export class TlsCertificateStore {
 
 /** Reads a certificate chain and its private key. Throws an error for the user if they are invalid or do not match. */
 export function readKeyPair(certPath: string, keyPath: string): { cert: string; key: string } {
-  const cert = readFileSync(certPath, 'utf8')
-  const key = readFileSync(keyPath, 'utf8')
+  const cert = readTextFile(certPath)
+  const key = readTextFile(keyPath)
   const [leaf] = parseCertificates(certPath, cert)
   if (!leaf.checkPrivateKey(parseOrThrow(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
     throw new Error(`the private key in ${keyPath} does not match the certificate in ${certPath}`)
@@ -116,7 +116,7 @@ function load({ certPath, keyPath, caPath, clientCaPath }: CertificateFiles): Lo
 
 function readCaFile(path: string): string | null {
   if (path === '') return null
-  const text = readFileSync(path, 'utf8')
+  const text = readTextFile(path)
   parseCertificates(path, text)
   return text
 }

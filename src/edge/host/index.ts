@@ -21,3 +21,4 @@ export { isWorldAccessible, readSecretFile, type SecretFileResult } from './secr
 export { type OutputPipeStatus, inspectOutputPipe } from './output-pipe.ts'
 export { availableMemoryBytes } from './memory-limit.ts'
 export { measureVolume } from './volume.ts'
+export { readTextFile } from './text-file.ts'

@@ -11,6 +11,8 @@ import { type LimitsView, limitsView, Problem, RecordsJsonWriter } from '../wire
 import {
   problemResponse,
   problemOfResponse,
+  compressResponse,
+  isCompressible,
   BodyMemoryBudget,
   RequestBodyReader,
   parseContentLength,
@@ -31,7 +33,7 @@ import {
 import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admission-control.ts'
 import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './door/authorise.ts'
 import type { HostOriginGuard } from './door/host-origin-guard.ts'
-import { corsPreflightResponse, addCorsHeaders, isCorsPreflight } from './door/cors.ts'
+import { corsPreflightResponse, allowBeacon, addCorsHeaders, isCorsPreflight } from './door/cors.ts'
 import { keepEventSourceOpen } from './door/event-source.ts'
 import type { PeerRequestSender } from './pass-on/forwarded-request.ts'
 import { RequestForwarder } from './pass-on/request-forwarder.ts'
@@ -242,6 +244,7 @@ class HttpApp implements HttpApplication {
       tracer?.end(call.span, { method, found, status: response.status, code, startedMs })
     }
     this.#admission.auditResponse(found, call, response, code)
+    if (isCompressible(response)) return compressResponse(response, call)
     return code === null ? response : keepEventSourceOpen(call.request.method, call.headers, response)
   }
 
@@ -278,7 +281,7 @@ class HttpApp implements HttpApplication {
   ): Promise<Response> {
     const { request, headers } = call
     if (isCorsPreflight(request.method, headers))
-      return corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null)
+      return allowBeacon(corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null), call)
     let response: Response
     try {
       response = await this.#routeIfAuthorized(found, call, unauthorized)
@@ -286,7 +289,7 @@ class HttpApp implements HttpApplication {
       response = this.failed(error, call)
     }
     return this.#options.hostOriginGuard.isTrustedOrigin(origin, headers['host'])
-      ? addCorsHeaders(response, origin)
+      ? allowBeacon(addCorsHeaders(response, origin), call)
       : response
   }
 

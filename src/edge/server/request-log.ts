@@ -10,12 +10,15 @@ import type { RouteMatch } from './route.ts'
 
 export const REQUEST_ID_HEADER = 'naru-request-id'
 const CLIENT_REQUEST_ID_PATTERN = /^[A-Za-z0-9._-]{1,64}$/
+/** Each rejected origin is logged once, up to this many origins. */
+const LOGGED_ORIGINS_MAX = 100
 
 export class RequestLog {
   readonly #events: EventLogger
   readonly #mode: Config['accessLog']
   readonly #slowMs: number
   readonly #prefix: string
+  readonly #rejectedOrigins = new Set<string>()
   #count = 0
 
   constructor(
@@ -49,6 +52,7 @@ export class RequestLog {
     seconds: number,
   ): void {
     const { status } = response
+    if (code === 'forbidden-origin') this.#logRejectedOrigin(call.headers['origin'])
     const isLogged = this.#mode !== 'off' && this.#shouldLog(status, seconds * 1_000)
     if (status < 400 && !isLogged && call.headers[REQUEST_ID_HEADER] === undefined) return
     // A forwarded request may already have an id from the leader.
@@ -64,6 +68,14 @@ export class RequestLog {
       ms: Number.isNaN(seconds) ? null : Math.round(seconds * 1e6) / 1_000,
       principal: call.caller.principal,
     })
+  }
+
+  #logRejectedOrigin(header: string | undefined): void {
+    const origin = header?.slice(0, 256)
+    if (origin === undefined || this.#rejectedOrigins.has(origin) || this.#rejectedOrigins.size >= LOGGED_ORIGINS_MAX)
+      return
+    this.#rejectedOrigins.add(origin)
+    this.#events.warn('origin-rejected', { origin, flag: '--allow-origins' })
   }
 
   #shouldLog(status: number, ms: number): boolean {

@@ -4,7 +4,8 @@
 import { pageResponse, pagePaths } from '../console/index.ts'
 import { Problem } from '../wire/index.ts'
 import {
-  bodyResponse, markCompressible,
+  bodyResponse,
+  markCompressible,
   problemResponse,
   type HttpRequestContext,
   type ControlOperation,

@@ -45,7 +45,9 @@ test.each([
   ['batched', ''],
   ['transactional', '--transaction'],
 ])('a %s produce reads several CSV files, each with its own encoding and header', async (topic, flag) => {
-  expect(await run(`naru produce ${topic} --format csv --key-pointer /id ${flag} a.csv.gz b.csv`)).toMatchObject({ code: 0 })
+  expect(await run(`naru produce ${topic} --format csv --key-pointer /id ${flag} a.csv.gz b.csv`)).toMatchObject({
+    code: 0,
+  })
   expect(await readRecords(topic)).toMatchObject(ROWS)
 })
 
@@ -65,7 +67,9 @@ test('--format json splits a nested array and keeps all digits', async () => {
 test('the output of consume --format record can be produced to another topic', async () => {
   const record = { key: 'k', value: { a: 1 }, headers: { h: 'v' }, tags: ['t'], timestamp: 1_700_000_000_000 }
   await run(`echo '${JSON.stringify(record)}' | naru produce original --format record`)
-  expect(await run('naru consume original --format record | naru produce copy --format record')).toMatchObject({ code: 0 })
+  expect(await run('naru consume original --format record | naru produce copy --format record')).toMatchObject({
+    code: 0,
+  })
   expect(await readRecords('copy')).toMatchObject([record])
 })
 

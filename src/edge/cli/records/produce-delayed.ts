@@ -20,7 +20,11 @@ export interface DelayedProduceOptions extends UploadOptions {
   scheduleId?: string
 }
 
-export async function produceDelayed(topic: string, inputs: readonly ProduceInput[], options: DelayedProduceOptions): Promise<void> {
+export async function produceDelayed(
+  topic: string,
+  inputs: readonly ProduceInput[],
+  options: DelayedProduceOptions,
+): Promise<void> {
   const { delay, at, scheduleId } = options
   const path = produceLinesPath(topic, options, {
     ...(delay === undefined ? null : { delay }),

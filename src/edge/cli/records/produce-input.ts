@@ -131,7 +131,10 @@ function createConverter(options: InputOptions): ChunkDecoder | null {
 function createJsonConverter({ split, splitPointer, keyPointer, tagPointer }: InputOptions): ChunkDecoder {
   const options = {
     parameters: RecordParameters.of({}) as RecordParameters,
-    pointers: { key: parsePointerOption(keyPointer, '--key-pointer'), tag: parsePointerOption(tagPointer, '--tag-pointer') },
+    pointers: {
+      key: parsePointerOption(keyPointer, '--key-pointer'),
+      tag: parsePointerOption(tagPointer, '--tag-pointer'),
+    },
     splitPointer: parsePointerOption(splitPointer ?? (split === undefined ? undefined : ''), '--split-pointer'),
   }
   return async function* (chunks) {
@@ -152,7 +155,9 @@ function createJsonConverter({ split, splitPointer, keyPointer, tagPointer }: In
     const error = readJsonValueBody(document.view(), options, sink, hostCodec)
     if (error === null) return yield lines.view()
     // The parser's advice names query parameters.
-    const message = error.message.replace('add split=lines', 'use --format ndjson').replace('splitPointer', '--split-pointer')
+    const message = error.message
+      .replace('add split=lines', 'use --format ndjson')
+      .replace('splitPointer', '--split-pointer')
     throw new DecodingError(bodyErrorToProblem({ ...error, message }))
   }
 }

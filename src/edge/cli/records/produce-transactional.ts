@@ -14,13 +14,13 @@ import {
 } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import type { ProduceInput } from './produce-input.ts'
-import {
-  produceLinesPath,
-  linesContentType,
-  type UploadOptions,
-} from './produce-upload.ts'
+import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
 
-export async function produceInTransaction(topic: string, inputs: readonly ProduceInput[], options: UploadOptions): Promise<void> {
+export async function produceInTransaction(
+  topic: string,
+  inputs: readonly ProduceInput[],
+  options: UploadOptions,
+): Promise<void> {
   const remote = new ApiClient(options)
   // Use the maximum timeout, because the duration of the input is unknown.
   const request = { timeoutMs: limits.TRANSACTION_MS_MAX }
@@ -47,7 +47,12 @@ export async function produceInTransaction(topic: string, inputs: readonly Produ
 }
 
 /** Streams each input to the broker in one request and returns the number of records once all are stored. */
-async function sendInputs(remote: ApiClient, path: string, inputs: readonly ProduceInput[], options: UploadOptions): Promise<number> {
+async function sendInputs(
+  remote: ApiClient,
+  path: string,
+  inputs: readonly ProduceInput[],
+  options: UploadOptions,
+): Promise<number> {
   const progress = new ProgressDisplay()
   const headers = { 'content-type': linesContentType(options) }
   let count = 0

@@ -2,13 +2,7 @@
 // the request is repeated with the same key, the broker skips the records it already stored and appends the rest. The
 // command never retries. If it reports an unknown outcome, the user can run it again.
 
-import {
-  CommandError,
-  printJson,
-  ProgressDisplay,
-  printSummary,
-  formatRecordCount,
-} from '../output.ts'
+import { CommandError, printJson, ProgressDisplay, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient, type ApiClientOptions, exitCodeForStatus } from '../api-client.ts'
 import type { ProduceInput } from './produce-input.ts'
 
@@ -55,7 +49,12 @@ export function linesContentType({ format }: UploadOptions): string {
  * Uploads the input. Resolves when the broker reports completion. Throws if the broker reports a problem or the
  * response is interrupted.
  */
-export async function uploadWithIdempotencyKey(topic: string, input: ProduceInput, key: string, options: UploadOptions): Promise<void> {
+export async function uploadWithIdempotencyKey(
+  topic: string,
+  input: ProduceInput,
+  key: string,
+  options: UploadOptions,
+): Promise<void> {
   const progress = new ProgressDisplay()
   const started = performance.now()
   let stored = 0

@@ -49,7 +49,9 @@ export function addProduceCommand(program: Command): void {
         'value and headers per line), json (one JSON value) or csv (an object per row)',
       'text',
     )
-    .addOption(new Option('--split <how>', 'with --format json, store each array element as a record').choices(['array']))
+    .addOption(
+      new Option('--split <how>', 'with --format json, store each array element as a record').choices(['array']),
+    )
     .option('--split-pointer <pointer>', 'with --format json, split the array at this JSON Pointer, such as /items')
     .addOption(new Option('--delimiter <name>', 'CSV field delimiter (default: detected)').choices(CSV_DELIMITER_NAMES))
     .option('--header-line <number>', 'line number of the CSV header row (default: detected)', parseHeaderLineOption)

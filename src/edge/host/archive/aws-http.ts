@@ -1,8 +1,8 @@
 // The HTTP and XML handling that S3 and STS requests share.
 
-import { readFileSync } from 'node:fs'
 import { getCACertificates } from 'node:tls'
 import { z } from 'zod'
+import { readTextFile } from '../text-file.ts'
 
 export type AwsEnvironment = Readonly<Record<string, string | undefined>>
 
@@ -22,7 +22,7 @@ export function awsDomainOf(region: string): string {
 export function createAwsSession({ AWS_CA_BUNDLE: bundle }: AwsEnvironment): Bun.FetchSession {
   if (!bundle) return new Bun.FetchSession()
   return new Bun.FetchSession({
-    tls: { ca: [...getCACertificates('default'), readFileSync(bundle, 'utf8')].join('\n') },
+    tls: { ca: [...getCACertificates('default'), readTextFile(bundle)].join('\n') },
   })
 }
 

@@ -154,7 +154,11 @@ const streamProblems: readonly ProblemCode[] = [
 const fetchResponses = {
   200: {
     about: 'The fetched records (possibly an empty list) and the cursor for the next fetch.',
-    content: { 'application/json': FetchResponseSchema, 'application/x-ndjson': Line, [CLOUD_EVENT_BATCH_MEDIA_TYPE]: CloudEvents },
+    content: {
+      'application/json': FetchResponseSchema,
+      'application/x-ndjson': Line,
+      [CLOUD_EVENT_BATCH_MEDIA_TYPE]: CloudEvents,
+    },
   },
 }
 

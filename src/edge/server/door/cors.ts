@@ -5,7 +5,7 @@
 // The header lists are derived from each exchange, so a new API header needs no change here: a preflight allows every
 // header that it asks for, and a response exposes every header that it has.
 
-import type { RequestHeaderMap } from '../../http/index.ts'
+import type { HttpRequestContext, RequestHeaderMap } from '../../http/index.ts'
 import { COMMON_RESPONSE_HEADERS } from '../../wire/index.ts'
 
 const ALLOWED_METHODS = 'GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS'
@@ -28,6 +28,7 @@ const UNLISTED_RESPONSE_HEADERS: ReadonlySet<string> = new Set([
   'content-type',
   'vary',
 ])
+const PRODUCE_PATH = /^\/v1\/(?:topics\/[^/]+\/(?:partitions\/[^/]+\/)?)?records$/
 
 export function isCorsPreflight(method: string, headers: RequestHeaderMap): boolean {
   return method === 'OPTIONS' && headers['access-control-request-method'] !== undefined
@@ -61,4 +62,14 @@ export function corsPreflightResponse(origin: string, requestedHeaders: string |
     },
   })
   return addCorsHeaders(response, origin)
+}
+
+/**
+ * Allows credentials on produce requests, because `navigator.sendBeacon` always includes them. Other routes do not allow
+ * them, so that a page cannot read or administer with the browser's client certificate or a proxy's cookie.
+ */
+export function allowBeacon(response: Response, { request, headers, path }: HttpRequestContext): Response {
+  const method = request.method === 'OPTIONS' ? headers['access-control-request-method'] : request.method
+  if (method === 'POST' && PRODUCE_PATH.test(path)) response.headers.set('access-control-allow-credentials', 'true')
+  return response
 }

@@ -9,7 +9,8 @@ import { decodeByteOrderMark } from './text-encoding.ts'
 export function parseJsonFile(content: Uint8Array): unknown {
   const bytes = decodeByteOrderMark(content)
   const text = decodeUtf8Span(bytes, 0, bytes.length)
-  if (!isUtf8(bytes)) throw errorAfter(text.split('\ufffd', 1)[0], 'the text is not valid UTF-8. Save the file as UTF-8.')
+  if (!isUtf8(bytes))
+    throw errorAfter(text.split('\ufffd', 1)[0], 'the text is not valid UTF-8. Save the file as UTF-8.')
   const after = skipJsonValue(bytes, 0, bytes.length)
   const at = after < 0 ? -1 - after : skipJsonSpace(bytes, after, bytes.length)
   if (after >= 0 && at === bytes.length) return JSON.parse(text)

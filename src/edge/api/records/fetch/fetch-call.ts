@@ -85,7 +85,9 @@ export function parseFetchRequest(
 export function parsePreviewParam(query: QueryParams, form: ParsedFetchRequest['form']): number | Problem {
   if (query.get('preview') === undefined) return Infinity
   if (form === 'cloudevents')
-    return new Problem('malformed', 'preview and a CloudEvents response cannot be used together', { parameter: 'preview' })
+    return new Problem('malformed', 'preview and a CloudEvents response cannot be used together', {
+      parameter: 'preview',
+    })
   if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
   return new Problem('malformed', 'To use the "preview" parameter with an NDJSON response, also pass format=record', {
     parameter: 'preview',
