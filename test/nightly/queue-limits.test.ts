@@ -8,7 +8,7 @@ import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
 const QUEUE = '/v1/topics/jobs/queues/q'
-const LIMITS = { ratePerS: 50, inFlightMax: 6 }
+const LIMITS = { ratePerS: 20, inFlightMax: 6 }
 const PERIOD_MS = 10_000
 const WAIT_TIMEOUT_MS = 60_000
 
@@ -24,7 +24,7 @@ test('ten workers stay within 10% of the rate and below the in-flight limit, and
   await ClusterProcesses.run(3, async (cluster) => {
     const call = <Answer>(method: string, path: string, body?: unknown): Promise<Answer> =>
       cluster.broker(cluster.up[0]).call<Answer>(method, path, body)
-    await call('PUT', QUEUE, { ...LIMITS, leaseMs: 5_000 })
+    await call('PUT', QUEUE, { ratePerS: LIMITS.ratePerS, leaseMs: 5_000 })
     await call('POST', '/v1/topics/jobs/records', {
       records: Array.from({ length: 10_000 }, (_, value) => ({ value })),
     })
@@ -63,8 +63,16 @@ test('ten workers stay within 10% of the rate and below the in-flight limit, and
     console.log(`highest rate in any 10 s: ${highest} deliveries per second`)
     expect(highest).toBeLessThan(LIMITS.ratePerS * 1.1)
 
-    jobMs = 500
+    // The in-flight limit is set only now, because it would also limit the rate if requests are slow.
     await cluster.startBroker(killed)
+    await cluster.settled(3)
+    await call('PUT', QUEUE, { inFlightMax: LIMITS.inFlightMax })
+    jobMs = 500
+    await waitForJobs()
+    runningMax = 0
+    const killedWhileBusy = await killCoordinator(cluster)
+    await waitForJobs()
+    await cluster.startBroker(killedWhileBusy)
     await cluster.settled(3)
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => runningMax >= LIMITS.inFlightMax)
     await call('POST', `${QUEUE}/pause`)

@@ -293,7 +293,10 @@ forEachTarget((target) => {
     expect(await group.describe()).toMatchObject({
       state: 'empty',
       members: [],
-      partitions: [{ member: null, lag: 3 }],
+      partitions: [
+        { member: null, lag: 3 },
+        { member: null, lag: 0 },
+      ],
     })
   })
 

@@ -2,7 +2,7 @@
 // expires. Its optional body acknowledges earlier records first. GET …/records lists the records that were delivered but
 // not acknowledged.
 
-import { limits, schema } from '../../../core/base/index.ts'
+import { limits } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
@@ -189,7 +189,7 @@ export async function peekQueue(
   if (query instanceof Problem) return problemResponse(query)
   const state = query.oneOf('state', UNACKNOWLEDGED_STATES, 'dead')
   if (state instanceof Problem) return problemResponse(state)
-  const partition = query.integer('partition', -1, 0, schema.PARTITION_NUMBER_MAX)
+  const partition = query.integer('partition', -1, 0, Number.MAX_SAFE_INTEGER)
   if (partition instanceof Problem) return problemResponse(partition)
   const firstOffset = query.integer('offset', 0, 0, Number.MAX_SAFE_INTEGER)
   if (firstOffset instanceof Problem) return problemResponse(firstOffset)
