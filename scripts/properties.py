@@ -24,6 +24,8 @@ COMMITTED = {"offsets": [{"topic": "orders", "partition": 0, "nextOffset": 1}]}
 NEEDS_ANOTHER_BROKER = {"recoverPartition", "drainBroker", "forgetBroker", "replaceBroker"}
 #: These operations need archive storage, which the test broker does not have.
 NEEDS_STORAGE = {"verifyArchive", "restoreArchive"}
+#: These operations need an empty cluster, and the test broker has topics.
+NEEDS_EMPTY_CLUSTER = {"restoreBackupMetadata", "restoreBackupBatches"}
 #: This operation could lock the tester out.
 SHUTS_THE_DOOR = {"putAccess"}
 EVENT_STREAMS = {"stream", "streamTopics"}
@@ -101,6 +103,12 @@ def plan() -> dict:
     }
 
 
+def backup_cut() -> dict:
+    """Takes a cut for a backup and returns the query of a valid read from it."""
+    cut = requests.post(f"{URL}/v1/backup/cut", json={"backup": "nightly"}).json()
+    return {"backup": "nightly", "topicId": cut["topics"][0]["id"], "partition": cut["topics"][0]["partitions"][0]["partition"]}
+
+
 def begun() -> str:
     """Begins a transaction and returns its id."""
     return requests.post(f"{URL}/v1/transactions").json()["transaction"]
@@ -139,6 +147,9 @@ def after_load_schema(context, schema) -> None:
     good = {
         **{operation_id: dict for operation_id in plain},
         "createTopic": lambda: {"path_parameters": {"topic": "made"}, "body": {"partitions": 1}, **json_type},
+        "createBackupCut": lambda: {"body": {"backup": "nightly"}, **json_type},
+        "readBackupBatches": lambda: {"query": backup_cut()},
+        "updateBackupLease": lambda: {"body": {"backup": "nightly", "release": True}, **json_type},
         "getTopic": lambda: {"path_parameters": orders},
         "alterTopic": lambda: {"path_parameters": orders, "body": {"config": {"retentionMs": 3600000}}, **json_type},
         "deleteTopic": lambda: {"path_parameters": {"topic": "made"}},
@@ -389,7 +400,7 @@ def main() -> int:
     known = [operation["operationId"] for path in document["paths"].values() for operation in path.values()]
     silent = []
     for operation_id in known:
-        if operation_id in EVENT_STREAMS | NEEDS_ANOTHER_BROKER | NEEDS_STORAGE | SHUTS_THE_DOOR:
+        if operation_id in EVENT_STREAMS | NEEDS_ANOTHER_BROKER | NEEDS_STORAGE | NEEDS_EMPTY_CLUSTER | SHUTS_THE_DOOR:
             continue
         of = counts[operation_id]
         print(f"{operation_id:24}" + "".join(f"  {status}: {count}" for status, count in sorted(of.items())))

@@ -3082,6 +3082,173 @@ export type RestoreRequest = {
     acceptDataLoss?: boolean;
 };
 
+export type BackupCut = {
+    /**
+     * Id of the cluster.
+     */
+    clusterId: string;
+    /**
+     * Time of the cut, in Unix milliseconds.
+     */
+    createdAt: number;
+    /**
+     * Feature level of the cluster.
+     */
+    featureLevel: number;
+    /**
+     * All leader epochs of the cut are below this value.
+     */
+    nextEpoch: number;
+    /**
+     * The topic settings in the broker's `--topic-defaults`.
+     */
+    topicDefaults: {
+        [key: string]: number | string;
+    };
+    /**
+     * Opaque records of the other metadata, such as API keys and secrets.
+     */
+    metadata: Array<string>;
+    /**
+     * All topics, and the internal topics of groups, queues and schedules.
+     */
+    topics: Array<{
+        /**
+         * Topic id.
+         */
+        id: string;
+        /**
+         * Topic name.
+         */
+        name: string;
+        /**
+         * Number of partitions, including removed ones.
+         */
+        partitionCount: number;
+        /**
+         * Requested number of replicas.
+         */
+        replicationFactor: number;
+        /**
+         * The settings that the topic sets explicitly.
+         */
+        config: {
+            [key: string]: number | string;
+        };
+        /**
+         * Creation time of the topic, in Unix milliseconds.
+         */
+        createdAt: number;
+        /**
+         * Numbers of the removed partitions.
+         */
+        removed: Array<number>;
+        /**
+         * The partitions that are being retired.
+         */
+        retiring: Array<{
+            /**
+             * Partition number.
+             */
+            partition: number;
+            /**
+             * Time when the partition stopped accepting records, in Unix milliseconds.
+             */
+            retiredAt: number;
+            /**
+             * Time when the partition will be removed, in Unix milliseconds.
+             */
+            removeAt: number;
+        }>;
+        /**
+         * The offset range of each partition.
+         */
+        partitions: Array<{
+            /**
+             * Partition number.
+             */
+            partition: number;
+            /**
+             * Leader epoch at the time of the cut.
+             */
+            leaderEpoch: number;
+            /**
+             * Offset of the first record.
+             */
+            startOffset: number;
+            /**
+             * First offset of the oldest open transaction, or `endOffset`. A later cut has the same records below this offset.
+             */
+            stableOffset: number;
+            /**
+             * Offset after the last record of the cut.
+             */
+            endOffset: number;
+            /**
+             * Compaction has processed the records below this offset.
+             */
+            compactedOffset: number;
+            /**
+             * Estimated size of the records, in bytes.
+             */
+            bytes: number;
+        }>;
+    }>;
+};
+
+export type BackupCutRequest = {
+    /**
+     * A unique id that the client chooses for this run of the backup.
+     */
+    backup: string;
+};
+
+export type BackupLeaseRequest = {
+    /**
+     * A unique id that the client chooses for this run of the backup.
+     */
+    backup: string;
+    /**
+     * If true, ends the lease instead of renewing it.
+     */
+    release?: boolean;
+};
+
+export type RestoreStepResult = {
+    /**
+     * The settings that this cluster could not keep.
+     */
+    warnings: Array<string>;
+};
+
+export type RestoreStep = {
+    /**
+     * The id of the backup. An interrupted restore continues only with the same id.
+     */
+    backup: string;
+    /**
+     * Topics to create. Each is a topic of the cut, with `begins` (the first offset of each partition), `defaults` (the cut's `topicDefaults`) and the cut's `nextEpoch`.
+     */
+    topics?: Array<{
+        [key: string]: unknown;
+    }>;
+    /**
+     * Records from the cut's `metadata`.
+     */
+    metadata?: Array<string>;
+    /**
+     * Ids of the complete topics to open for writes.
+     */
+    finish?: Array<string>;
+};
+
+export type RestoreAppendResult = {
+    /**
+     * Offset at which the next batch must start. Null if no batches are needed.
+     */
+    endOffset: number | null;
+};
+
 export type TopicVerification = {
     /**
      * Name of the topic.
@@ -10061,6 +10228,373 @@ export type RestoreArchiveResponses = {
 };
 
 export type RestoreArchiveResponse = RestoreArchiveResponses[keyof RestoreArchiveResponses];
+
+export type CreateBackupCutData = {
+    body: BackupCutRequest;
+    path?: never;
+    query?: never;
+    url: '/v1/backup/cut';
+};
+
+export type CreateBackupCutErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `backup-conflict`: Backup or restore not possible.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type CreateBackupCutError = CreateBackupCutErrors[keyof CreateBackupCutErrors];
+
+export type CreateBackupCutResponses = {
+    /**
+     * The metadata and the offset range of every partition.
+     */
+    200: BackupCut;
+};
+
+export type CreateBackupCutResponse = CreateBackupCutResponses[keyof CreateBackupCutResponses];
+
+export type UpdateBackupLeaseData = {
+    body: BackupLeaseRequest;
+    path?: never;
+    query?: never;
+    url: '/v1/backup/lease';
+};
+
+export type UpdateBackupLeaseErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type UpdateBackupLeaseError = UpdateBackupLeaseErrors[keyof UpdateBackupLeaseErrors];
+
+export type UpdateBackupLeaseResponses = {
+    /**
+     * Every reachable broker has renewed or released the lease, if it had one.
+     */
+    204: void;
+};
+
+export type UpdateBackupLeaseResponse = UpdateBackupLeaseResponses[keyof UpdateBackupLeaseResponses];
+
+export type ReadBackupBatchesData = {
+    body?: never;
+    path?: never;
+    query: {
+        /**
+         * The id of the backup.
+         */
+        backup: string;
+        /**
+         * The id of the topic.
+         */
+        topicId: string;
+        /**
+         * The partition number.
+         */
+        partition?: number;
+        /**
+         * The first offset to read.
+         */
+        from?: number;
+        /**
+         * The offset at which the read ends. Defaults to the end offset of the cut.
+         */
+        to?: number;
+        /**
+         * If true, returns only one batch and does not allow retention to delete the earlier records.
+         */
+        probe?: boolean;
+    };
+    url: '/v1/backup/batches';
+};
+
+export type ReadBackupBatchesErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `backup-conflict`: Backup or restore not possible. `backup-expired`: The backup's cut has expired.
+     */
+    409: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type ReadBackupBatchesError = ReadBackupBatchesErrors[keyof ReadBackupBatchesErrors];
+
+export type ReadBackupBatchesResponses = {
+    /**
+     * About 1 MiB of batches.
+     */
+    200: Blob | File;
+};
+
+export type ReadBackupBatchesResponse = ReadBackupBatchesResponses[keyof ReadBackupBatchesResponses];
+
+export type RestoreBackupBatchesData = {
+    body?: Blob | File;
+    path?: never;
+    query: {
+        /**
+         * The id of the backup.
+         */
+        backup: string;
+        /**
+         * The id of the topic.
+         */
+        topicId: string;
+        /**
+         * The partition number.
+         */
+        partition?: number;
+        /**
+         * Deletes the records below this offset after the append.
+         */
+        startOffset?: number;
+    };
+    url: '/v1/backup/batches';
+};
+
+export type RestoreBackupBatchesErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `backup-conflict`: Backup or restore not possible.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type RestoreBackupBatchesError = RestoreBackupBatchesErrors[keyof RestoreBackupBatchesErrors];
+
+export type RestoreBackupBatchesResponses = {
+    /**
+     * The batches are committed.
+     */
+    200: RestoreAppendResult;
+};
+
+export type RestoreBackupBatchesResponse = RestoreBackupBatchesResponses[keyof RestoreBackupBatchesResponses];
+
+export type RestoreBackupMetadataData = {
+    body: RestoreStep;
+    path?: never;
+    query?: never;
+    url: '/v1/backup/restore';
+};
+
+export type RestoreBackupMetadataErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `backup-conflict`: Backup or restore not possible.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type RestoreBackupMetadataError = RestoreBackupMetadataErrors[keyof RestoreBackupMetadataErrors];
+
+export type RestoreBackupMetadataResponses = {
+    /**
+     * The step is committed.
+     */
+    200: RestoreStepResult;
+};
+
+export type RestoreBackupMetadataResponse = RestoreBackupMetadataResponses[keyof RestoreBackupMetadataResponses];
 
 export type VerifyTopicData = {
     body: VerifyTopicRequest;

@@ -8,6 +8,7 @@ import { Command, CommanderError } from 'commander'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
 import { addAccessCommand } from './access.ts'
 import { addTlsOptions, applyTlsFlags, type TlsFlags } from './tls-options.ts'
+import { addBackupCommand } from './backup/backup.ts'
 import { addBenchCommand } from './bench/bench.ts'
 import { addArchiveCommands } from './cluster/archive.ts'
 import { addClusterCommand } from './cluster/cluster.ts'
@@ -77,6 +78,7 @@ Exit codes:
   addTopicCommand(program)
   addClusterCommand(program)
   addArchiveCommands(program)
+  addBackupCommand(program)
   addProduceCommand(program)
   addConsumeCommand(program)
   addGroupCommand(program)

@@ -28,6 +28,7 @@ import { brokerOperations, replicaOperations, verifyOperations } from '../api/re
 import { createControlHandler } from './control.ts'
 import { groupOffsetOperations, groupOperations, groupListOperations, pollMember } from '../api/groups/index.ts'
 import { archiveOperations } from '../api/archive/index.ts'
+import { backupOperations } from '../api/backup/index.ts'
 import { monitoringOperations } from './operations.ts'
 import { queueOperations, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
 import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
@@ -128,6 +129,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...clusterOperations,
   ...replicaOperations,
   ...archiveOperations,
+  ...backupOperations,
   ...verifyOperations,
   ...accessOperations,
 ]

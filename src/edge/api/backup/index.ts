@@ -1,1 +1,2 @@
+export { backupOperations } from './backup.ts'
 export type { RestoreAppendResultView, RestoreStepResultView } from './schemas.ts'

@@ -386,6 +386,23 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Downloads archived objects of a partition and verifies their checksums. One request checks a limited ' +
       'number of objects. To continue, repeat the request with `from` set to the returned `nextOffset`, until ' +
       '`nextOffset` is null.',
+    createBackupCut:
+      'Starts a backup. `naru backup create` sends this request. Transaction commits and scheduled deliveries pause ' +
+      'while the end offsets are captured. Retention and compaction then leave the captured records in place until ' +
+      'the lease of the backup is released or expires.',
+    updateBackupLease: 'Extends the lease of a running backup to one minute from now, or releases it.',
+    readBackupBatches:
+      'Returns the batches from `from` on, including archived ones. Empty batches replace transaction markers and ' +
+      'the records of transactions that were not committed at the cut. Retention may afterwards delete the records ' +
+      'below `from`. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header ' +
+      'contains the new start offset.',
+    restoreBackupMetadata:
+      'Runs one idempotent step of a restore. `naru backup restore` sends this request. The cluster must have no ' +
+      'topics, or an unfinished restore of the same backup. A restored topic rejects writes until it is listed in ' +
+      '`finish`.',
+    restoreBackupBatches:
+      'Appends batches with their original offsets, and skips those that the partition already has. Without a body, ' +
+      'returns the offset at which the restore of the partition continues.',
     restoreArchive:
       'Restores topics and consumer group offsets from the archive into an empty cluster. The restore runs in the' +
       ' background; repeat the request until `state` is `done`. API keys, queues, schedules and transactions are ' +

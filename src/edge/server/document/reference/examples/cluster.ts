@@ -1,8 +1,8 @@
 // Examples of the operations on brokers, replicas and the archive.
 
-import type { Examples } from './operation-example.ts'
+import { BINARY_EXAMPLE, type Examples } from './operation-example.ts'
 
-/** Examples by operation id that need several brokers or an archive. */
+/** Examples by operation id that need several brokers, an archive or a backup. */
 export function clusterExamples(): Examples {
   return {
     verifyTopic: {
@@ -18,6 +18,58 @@ export function clusterExamples(): Examples {
         ],
         nextOffset: null,
       },
+    },
+    createBackupCut: {
+      body: { backup: '5f0c2a9e7b31d846' },
+      status: 200,
+      response: {
+        clusterId: 'k3vq7mzd2xw5rbn6ajty',
+        createdAt: 1798268349520,
+        featureLevel: 6,
+        nextEpoch: 4,
+        topicDefaults: {},
+        metadata: [],
+        topics: [
+          {
+            id: 'c7hs4nqa2vye6kdm3wxb',
+            name: 'orders',
+            partitionCount: 1,
+            replicationFactor: 3,
+            config: {},
+            createdAt: 1798268347659,
+            removed: [],
+            retiring: [],
+            partitions: [
+              {
+                partition: 0,
+                leaderEpoch: 3,
+                startOffset: 0,
+                stableOffset: 2,
+                endOffset: 2,
+                compactedOffset: 0,
+                bytes: 212,
+              },
+            ],
+          },
+        ],
+      },
+    },
+    updateBackupLease: { body: { backup: '5f0c2a9e7b31d846', release: true }, status: 204 },
+    readBackupBatches: {
+      parameters: { backup: '5f0c2a9e7b31d846', topicId: 'c7hs4nqa2vye6kdm3wxb', partition: 0, from: 0 },
+      status: 200,
+      response: BINARY_EXAMPLE,
+    },
+    restoreBackupMetadata: {
+      body: { backup: '5f0c2a9e7b31d846', finish: ['c7hs4nqa2vye6kdm3wxb'] },
+      status: 200,
+      response: { warnings: [] },
+    },
+    restoreBackupBatches: {
+      parameters: { backup: '5f0c2a9e7b31d846', topicId: 'c7hs4nqa2vye6kdm3wxb', partition: 0 },
+      body: BINARY_EXAMPLE,
+      status: 200,
+      response: { endOffset: 2 },
     },
     verifyArchive: {
       body: { topic: 'orders', partition: 0 },

@@ -1,0 +1,219 @@
+// The operations behind `naru backup`: take a cut, read its batches, and restore them into an empty cluster.
+
+import { z } from '@hono/zod-openapi'
+import type { BackupRefusal } from '../../../core/backup/index.ts'
+import { limits, schema, type TopicId } from '../../../core/base/index.ts'
+import {
+  bodyResponse,
+  type ControlOperation,
+  type ControlPathDeps,
+  type ControlRequestContext,
+  flagParameter,
+  integerParameter,
+  isForwardedRequest,
+  jsonResponse,
+  problemResponse,
+  type QueryValues,
+  requiredTextParameter,
+  withQuery,
+} from '../../http/index.ts'
+import { parseJsonWithSchema, Problem, refusalToProblem } from '../../wire/index.ts'
+import {
+  BackupCutRequestSchema,
+  BackupCutSchema,
+  BackupIdSchema,
+  BackupLeaseRequestSchema,
+  BatchesSchema,
+  RestoreAppendResultSchema,
+  type RestoreAppendResultView,
+  RestoreStepResultSchema,
+  type RestoreStepResultView,
+  RestoreStepSchema,
+  TopicIdSchema,
+} from './schemas.ts'
+
+const BATCHES_MEDIA_TYPE = 'application/vnd.naru.batch'
+
+/**
+ * A backup contains every record, the API key hashes and other secrets, and a restore creates keys. Both therefore need
+ * `access`, which can grant any permission anyway.
+ */
+const COMMON = {
+  leader: 'any',
+  needs: [
+    ['operate', 'cluster'],
+    ['access', 'cluster'],
+  ],
+  tag: 'operations',
+} as const
+
+const offsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
+const PARTITION_PARAMETERS = {
+  backup: requiredTextParameter('The id of the backup.', BackupIdSchema),
+  topicId: requiredTextParameter('The id of the topic.', TopicIdSchema),
+  partition: integerParameter('The partition number.', z.int().min(0).max(schema.PARTITION_NUMBER_MAX), 0),
+}
+const READ_PARAMETERS = {
+  ...PARTITION_PARAMETERS,
+  from: integerParameter('The first offset to read.', offsetSchema, 0),
+  to: integerParameter('The offset at which the read ends. Defaults to the end offset of the cut.', offsetSchema),
+  probe: flagParameter('If true, returns only one batch and does not allow retention to delete the earlier records.'),
+}
+const APPEND_PARAMETERS = {
+  ...PARTITION_PARAMETERS,
+  startOffset: integerParameter('Deletes the records below this offset after the append.', offsetSchema, 0),
+}
+
+export const backupOperations: readonly ControlOperation[] = [
+  {
+    ...COMMON,
+    id: 'createBackupCut',
+    method: 'POST',
+    path: '/v1/backup/cut',
+    summary: 'Take a consistent cut of all topics and metadata for a backup',
+    body: { shape: BackupCutRequestSchema, isOptional: false },
+    responses: { 200: { about: 'The metadata and the offset range of every partition.', shape: BackupCutSchema } },
+    problems: ['backup-conflict', 'loading'],
+    run: createCut,
+  },
+  {
+    ...COMMON,
+    id: 'updateBackupLease',
+    method: 'POST',
+    path: '/v1/backup/lease',
+    summary: "Renew or release the lease that protects a backup's cut",
+    body: { shape: BackupLeaseRequestSchema, isOptional: false },
+    responses: { 204: { about: 'Every reachable broker has renewed or released the lease, if it had one.' } },
+    problems: [],
+    run: updateLease,
+  },
+  {
+    ...COMMON,
+    id: 'readBackupBatches',
+    method: 'GET',
+    path: '/v1/backup/batches',
+    summary: "Read one partition's batches from the cut of a backup",
+    responses: { 200: { about: 'About 1 MiB of batches.', shape: BatchesSchema, mediaType: BATCHES_MEDIA_TYPE } },
+    problems: ['backup-conflict', 'backup-expired', 'loading', 'no-leader'],
+    ...withQuery(READ_PARAMETERS, readBatches),
+  },
+  {
+    ...COMMON,
+    id: 'restoreBackupMetadata',
+    method: 'POST',
+    path: '/v1/backup/restore',
+    summary: 'Restore topics or other metadata from a backup into an empty cluster',
+    body: { shape: RestoreStepSchema, isOptional: false },
+    responses: { 200: { about: 'The step is committed.', shape: RestoreStepResultSchema } },
+    problems: ['backup-conflict', 'loading'],
+    run: restoreMetadata,
+  },
+  {
+    ...COMMON,
+    id: 'restoreBackupBatches',
+    method: 'POST',
+    path: '/v1/backup/batches',
+    summary: 'Append batches from a backup to a partition that is being restored',
+    body: {
+      shape: BatchesSchema,
+      isOptional: true,
+      binary: { mediaType: BATCHES_MEDIA_TYPE, bytesMax: limits.RESTORE_REQUEST_BYTES_MAX },
+    },
+    responses: { 200: { about: 'The batches are committed.', shape: RestoreAppendResultSchema } },
+    problems: ['backup-conflict', 'loading'],
+    ...withQuery(APPEND_PARAMETERS, appendBatches),
+  },
+]
+
+async function createCut({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(BackupCutRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const cut = await broker.backups.takeCut(given.backup)
+  return 'kind' in cut ? refusalResponse('Cannot start the backup', cut) : jsonResponse(cut)
+}
+
+async function updateLease({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(BackupLeaseRequestSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  await broker.backups.updateLease(given.backup, given.release === true)
+  return new Response(null, { status: 204 })
+}
+
+async function readBatches(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof READ_PARAMETERS>>,
+): Promise<Response> {
+  const response = await forwardToLeader(path, call)
+  if (response !== null) return response
+  const { backup, topicId, partition, from, to = Number.MAX_SAFE_INTEGER, probe: isProbe } = call.query
+  const result = await path.broker.backups.read({ backup, topicId: topicId as TopicId, partition, from, to, isProbe })
+  if (result.kind === 'batches') return bodyResponse(result.bytes, BATCHES_MEDIA_TYPE)
+  if (result.kind !== 'deleted') return refusalResponse('Cannot read from the cut', result)
+  return bodyResponse(new Uint8Array(0), BATCHES_MEDIA_TYPE, { 'naru-log-start-offset': String(result.startOffset) })
+}
+
+async function restoreMetadata({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(RestoreStepSchema, body)
+  if (given instanceof Problem) return problemResponse(given)
+  const { backup, topics = [], metadata = [], finish = [] } = given
+  const result = await broker.backups.restore({ backup, topics, metadata, finish: finish as TopicId[] })
+  if (result.kind !== 'restored') return refusalResponse('Cannot restore', result)
+  return jsonResponse({ warnings: [...result.warnings] } satisfies RestoreStepResultView)
+}
+
+async function appendBatches(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof APPEND_PARAMETERS>>,
+): Promise<Response> {
+  const response = await forwardToLeader(path, call)
+  if (response !== null) return response
+  const { backup, topicId, partition, startOffset } = call.query
+  // The log keeps the bytes, and the request body is valid only during the request.
+  const bytes = new Uint8Array(call.body)
+  const result = await path.broker.backups.append({
+    backup,
+    topicId: topicId as TopicId,
+    partition,
+    startOffset,
+    bytes,
+  })
+  if (result.kind !== 'appended') return refusalResponse('Cannot restore', result)
+  return jsonResponse({ endOffset: result.endOffset } satisfies RestoreAppendResultView)
+}
+
+/**
+ * Validates the ids in the query, and forwards the request if another broker leads the partition. Returns null if this
+ * broker must handle the request.
+ */
+async function forwardToLeader(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof PARTITION_PARAMETERS>>,
+): Promise<Response | null> {
+  const { request, body, caller, query } = call
+  const { backup, topicId, partition } = query
+  if (!BackupIdSchema.safeParse(backup).success) return invalidIdResponse('backup')
+  if (!schema.isTopicIdField(topicId)) return invalidIdResponse('topicId')
+  const address = await path.broker.backups.remoteLeaderAddress({ topicId, partition })
+  if (address === null) return null
+  if (isForwardedRequest(call)) return problemResponse(new Problem('no-leader', 'The leader has just changed. Retry.'))
+  const { url, method, signal } = request
+  // The body has already been decompressed.
+  const headers = new Headers(request.headers)
+  headers.delete('content-encoding')
+  const content = body.length === 0 ? null : { body: body as Uint8Array<ArrayBuffer> }
+  return path.forwardToBroker(new Request(url, { method, headers, signal, ...content }), caller, address)
+}
+
+function invalidIdResponse(parameter: string): Response {
+  return problemResponse(new Problem('malformed', `The ${parameter} query parameter is not a valid id`, { parameter }))
+}
+
+function refusalResponse(summary: string, refusal: BackupRefusal): Response {
+  if (refusal.kind === 'no-space') return problemResponse(refusalToProblem(refusal))
+  const detail = `${summary}: ${refusal.detail}`
+  if (refusal.kind === 'backup-unavailable') return problemResponse(new Problem('loading', detail))
+  const { why } = refusal
+  return problemResponse(
+    why === 'cut-expired' ? new Problem('backup-expired', detail) : new Problem('backup-conflict', detail, { why }),
+  )
+}

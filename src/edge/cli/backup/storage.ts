@@ -1,0 +1,127 @@
+// The folder or S3 prefix that holds a backup. It uses the archive's storage implementations, which write atomically
+// and create files that only their owner can read. This file adds retries and turns errors into one-line messages.
+
+import { resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { concatBytes } from '../../../core/base/index.ts'
+import { ArchiveError, type ArchiveStorage } from '../../../core/ports/index.ts'
+import { openArchive } from '../../host/index.ts'
+import { CommandError, EXIT_CODES, UsageError } from '../output.ts'
+
+export interface StorageOptions {
+  readonly s3Endpoint?: string
+  readonly s3Region?: string
+  readonly s3KeyFile?: string
+}
+
+/** Transient S3 errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
+const S3_ATTEMPTS_MAX = 6
+const S3_RETRY_DELAY_MS = 500
+const S3_TIMEOUT_MS = 120_000
+const READ_BYTES = 4 * 1024 * 1024
+
+/** Plain descriptions of the file system errors that an operator can fix. */
+const FILE_ERROR_TEXTS: Readonly<Record<string, string>> = {
+  ENOSPC: 'the disk is full',
+  EDQUOT: 'the disk quota is exceeded',
+  EACCES: 'permission denied',
+  EPERM: 'permission denied',
+  EROFS: 'the file system is read-only',
+  ENOTDIR: 'the path is not a folder',
+  EEXIST: 'the path is not a folder',
+}
+
+export class BackupStorage {
+  /** The location as the user entered it. */
+  readonly location: string
+  readonly #storage: ArchiveStorage
+  readonly #isS3: boolean
+
+  constructor(location: string, { s3Endpoint = '', s3Region = '', s3KeyFile = '' }: StorageOptions) {
+    this.location = location
+    this.#isS3 = /^s3:\/\/[^/]/.test(location) && URL.canParse(location)
+    const isUrl = this.#isS3 || location.startsWith('file:///')
+    if (location === '' || (!isUrl && location.includes('://'))) {
+      throw new UsageError(`invalid backup location "${location}": expected a folder or s3://bucket/prefix`)
+    }
+    if (s3Endpoint !== '' && !(/^https?:\/\//.test(s3Endpoint) && URL.canParse(s3Endpoint))) {
+      throw new UsageError('--s3-endpoint must be an http:// or https:// URL')
+    }
+    const archive = isUrl ? location : pathToFileURL(resolve(location)).href
+    this.#storage = openArchive({
+      archive,
+      archiveEndpoint: s3Endpoint,
+      archiveRegion: s3Region,
+      archiveKeyFile: s3KeyFile,
+    })
+  }
+
+  put(name: string, bytes: Uint8Array): Promise<void> {
+    return this.#call('write to', () => this.#storage.put(name, bytes))
+  }
+
+  /** Reads the bytes in [start, end), or fewer if the file is shorter. Resolves to null if it does not exist. */
+  read(name: string, start: number, end: number): Promise<Uint8Array | null> {
+    return this.#call(`read ${name} in`, () =>
+      this.#storage.read(name, start, end).catch((error: unknown) => {
+        if (error instanceof ArchiveError && error.code === 'not-found') return null
+        throw error
+      }),
+    )
+  }
+
+  /** Reads a file of unknown size. Resolves to null if it does not exist. */
+  async readAll(name: string): Promise<Uint8Array | null> {
+    const pieces: Uint8Array[] = []
+    for (let at = 0; ; at += READ_BYTES) {
+      const piece = await this.read(name, at, at + READ_BYTES)
+      if (piece === null) return null
+      pieces.push(piece)
+      if (piece.length < READ_BYTES) return concatBytes(pieces)
+    }
+  }
+
+  remove(name: string): Promise<void> {
+    return this.#call(`delete ${name} in`, () => this.#storage.remove(name))
+  }
+
+  /** Returns the size of each file whose name starts with `prefix`, by name. */
+  async list(prefix: string): Promise<Map<string, number>> {
+    const sizes = new Map<string, number>()
+    for (let after = ''; ;) {
+      const page = await this.#call('list', () => this.#storage.list(prefix, after))
+      if (page.length === 0) return sizes
+      for (const { name, bytes } of page) sizes.set(name, bytes)
+      after = page.at(-1)!.name
+    }
+  }
+
+  async #call<Result>(action: string, run: () => Promise<Result>): Promise<Result> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await (this.#isS3 ? withTimeout(run()) : run())
+      } catch (error) {
+        if (!(error instanceof ArchiveError)) throw error
+        const isTransient = this.#isS3 && error.code === 'unavailable'
+        if (!isTransient || attempt === S3_ATTEMPTS_MAX) {
+          const exitCode = isTransient ? EXIT_CODES.tryAgain : EXIT_CODES.failed
+          throw new CommandError(`cannot ${action} ${this.location}: ${describeError(error)}`, exitCode)
+        }
+      }
+      await Bun.sleep(S3_RETRY_DELAY_MS * 2 ** (attempt - 1))
+    }
+  }
+}
+
+function withTimeout<Result>(result: Promise<Result>): Promise<Result> {
+  const { promise: timeout, reject } = Promise.withResolvers<never>()
+  const error = new ArchiveError('unavailable', `the request timed out after ${S3_TIMEOUT_MS / 1_000} s`)
+  const timer = setTimeout(() => reject(error), S3_TIMEOUT_MS)
+  return Promise.race([result, timeout]).finally(() => clearTimeout(timer))
+}
+
+function describeError({ message }: ArchiveError): string {
+  const code = /: (E[A-Z]+):/.exec(message)?.[1] ?? ''
+  // The S3 storage names the options of `naru serve` in its messages.
+  return FILE_ERROR_TEXTS[code] ?? message.replaceAll('--archive-', '--s3-').replaceAll(/\s+/g, ' ')
+}

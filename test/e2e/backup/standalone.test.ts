@@ -1,0 +1,271 @@
+// Tests `naru backup` against standalone brokers: the restored state, incremental runs, interruptions and bad storage.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { SmallVolume } from '../../support/small-volume.ts'
+import { S3_TEST_BUCKET, S3_TEST_CREDENTIALS, S3Server } from '../archive/s3-server.ts'
+import { backupJson, listFiles, readTopic, runBackup, spawnBackup, startProxy } from './support.ts'
+
+const scratch = createScratchFolder('backup')
+const inScratch = (name: string): string => join(scratch.folder, name)
+const brokers: BrokerProcess[] = []
+/** A complete backup of `source`. Tests change only copies of it. */
+const complete = inScratch('complete')
+let source: BrokerProcess
+let apiKey: string
+
+async function startBroker(name: string, ...flags: string[]): Promise<BrokerProcess> {
+  const broker = await BrokerProcess.start({ data: inScratch(`data-${name}`), flags })
+  brokers.push(broker)
+  return broker
+}
+
+function produce(broker: BrokerProcess, topic: string, values: readonly unknown[], query = ''): Promise<unknown> {
+  return broker.call(
+    'POST',
+    `/v1/topics/${topic}/records${query}`,
+    values.map((value) => ({ value })),
+  )
+}
+
+async function readValues(broker: BrokerProcess, topic: string): Promise<unknown[]> {
+  return (await readTopic(broker, topic)).map(({ value }) => value)
+}
+
+beforeAll(async () => {
+  source = await startBroker('source', '--topic-defaults', 'retentionMs=-1')
+  await source.call('PUT', '/v1/topics/orders', { config: { recordBytesMax: 500_000 } })
+  await produce(source, 'orders', ['trimmed', 'done', 'dead', 'new'])
+  await source.call('POST', '/v1/topics/orders/trim', { partition: 0, beforeOffset: 1 })
+  await produce(source, 'large', ['x'.repeat(300_000)])
+  const queue = '/v1/topics/orders/queues/jobs'
+  await source.call('PUT', queue, { attemptsMax: 1, deadLetter: null })
+  const { records } = await source.call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?limit=2&wait=30s`)
+  await source.call('POST', `${queue}/ack`, { receipts: [records[0].receipt] })
+  await source.call('POST', `${queue}/nack`, { receipts: [records[1].receipt] })
+  await source.call('PUT', '/v1/groups/billing/offsets', {
+    offsets: [{ topic: 'orders', partition: 0, nextOffset: 2 }],
+  })
+  await produce(source, 'orders', ['later'], '?delay=1h')
+  await source.call('PUT', '/v1/schedules/yearly', { cron: '0 0 29 2 *', topic: 'orders', record: { value: 1 } })
+  const grants = [{ actions: ['operate'], cluster: true }]
+  ;({ key: apiKey } = await source.call<{ key: string }>('POST', '/v1/keys', { name: 'operator', grants }))
+  await backupJson('create', complete, '--server', source.url)
+}, 60_000)
+
+afterAll(async () => {
+  await Promise.all(brokers.map((broker) => broker.kill()))
+  scratch.remove()
+})
+
+async function expectSameState(restored: BrokerProcess): Promise<void> {
+  expect(await readTopic(restored, 'orders')).toEqual(await readTopic(source, 'orders'))
+  for (const path of [
+    'topics/orders/queues/jobs',
+    'topics/orders/scheduled',
+    'groups/billing/offsets',
+    'schedules',
+    'keys',
+  ]) {
+    expect(await restored.call('GET', `/v1/${path}`)).toEqual(await source.call('GET', `/v1/${path}`))
+  }
+  expect(await restored.call('GET', '/v1/topics/orders')).toMatchObject({
+    config: { recordBytesMax: { value: 500_000 }, retentionMs: { value: -1 } },
+    partitions: [{ logStartOffset: 1, highWatermark: 4 }],
+  })
+  const received = await restored.call('POST', '/v1/topics/orders/queues/jobs/receive?wait=30s')
+  expect(received).toMatchObject({ records: [{ value: 'new' }] })
+}
+
+test('an interrupted restore keeps its topics closed, and a second run restores all state', async () => {
+  const target = await startBroker('resumed')
+  let appends = 0
+  using proxy = startProxy(target, async (_, { pathname }) => {
+    return pathname === '/v1/backup/batches' && ++appends > 20 ? new Response('gone', { status: 500 }) : null
+  })
+  const interrupted = await runBackup('restore', complete, '--server', proxy.url.href)
+  expect(interrupted).toMatchObject({ code: 1, stderr: expect.stringContaining('run the same command again') })
+  await expect(produce(target, 'orders', ['too early'], '?timeout=100ms')).rejects.toThrow('503')
+  const backedUp = await runBackup('create', inScratch('half'), '--server', target.url)
+  expect(backedUp).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('restore into this cluster has not finished'),
+  })
+
+  await backupJson('restore', complete, '--server', target.url)
+  await expectSameState(target)
+
+  const repeated = await runBackup('restore', complete, '--server', target.url)
+  expect(repeated).toMatchObject({ code: 1, stderr: expect.stringMatching(/^naru: .*this cluster is not empty.*\n$/) })
+  const overwriting = await runBackup('create', complete, '--server', target.url)
+  expect(overwriting).toMatchObject({ code: 1, stderr: expect.stringContaining('has a backup of another cluster') })
+})
+
+test('restored API keys work, and a key without the access permission cannot take a backup', async () => {
+  const [admin, operator] = [inScratch('admin.key'), inScratch('operator.key')]
+  writeFileSync(admin, Bun.spawnSync([binaryPath(), 'key', 'new']).stdout, { mode: 0o600 })
+  writeFileSync(operator, apiKey, { mode: 0o600 })
+  const target = await startBroker('protected', '--admin-key-file', admin)
+  await backupJson('restore', complete, '--server', target.url, '--key-file', admin)
+  expect((await fetch(`${target.url}/v1/topics/orders`)).status).toBe(401)
+  const denied = await runBackup('create', inScratch('denied'), '--server', target.url, '--key-file', operator)
+  expect(denied).toMatchObject({ code: 4, stderr: expect.stringMatching(/access.*\(forbidden/) })
+})
+
+test('verify and restore report a flipped bit in any file, and the cluster stays empty', async () => {
+  const target = await startBroker('untouched')
+  const copy = inScratch('flipped')
+  cpSync(complete, copy, { recursive: true })
+  const flip = (file: string): void => {
+    const bytes = readFileSync(file)
+    bytes[bytes.length >> 1] ^= 1
+    writeFileSync(file, bytes)
+  }
+  const expectReported = async (files: readonly string[]): Promise<void> => {
+    for (const args of [
+      ['verify', copy],
+      ['restore', copy, '--server', target.url],
+    ]) {
+      const { code, stderr } = await runBackup(...args)
+      expect(code).toBe(3)
+      for (const file of files)
+        expect(stderr).toMatch(new RegExp(`${basename(file)} .*is corrupt|${basename(file)} is corrupt`))
+    }
+  }
+  const manifest = join(copy, 'naru-backup.manifest')
+  const dataFiles = listFiles(copy).filter((file) => file !== manifest)
+  expect(dataFiles.length).toBe(6)
+  expect(listFiles(complete).map((file) => statSync(file).mode & 0o777)).toEqual(Array(7).fill(0o600))
+  dataFiles.forEach(flip)
+  await expectReported(dataFiles)
+  flip(manifest)
+  await expectReported([manifest])
+  expect(await target.call('GET', '/v1/topics')).toMatchObject({ topics: [] })
+})
+
+test('a killed backup is reported as incomplete, and leaves an earlier backup intact', async () => {
+  const broker = await startBroker('killed')
+  const location = inScratch('killed')
+  const killAtFirstRead = async (): Promise<void> => {
+    await produce(broker, 't', ['record'])
+    using proxy = startProxy(broker, async (method) => {
+      if (method === 'GET') run.kill()
+      return null
+    })
+    const run = spawnBackup('create', location, '--server', proxy.url.href)
+    await run.result
+  }
+  await killAtFirstRead()
+  expect(await runBackup('verify', location)).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('is incomplete'),
+  })
+  await backupJson('create', location, '--server', broker.url)
+  await killAtFirstRead()
+  expect(await runBackup('verify', location)).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('1 topic with 1 record '),
+    stderr: expect.stringContaining('a later backup'),
+  })
+})
+
+test('later runs copy only new records, and follow late commits, recreated topics and a log that was rolled back', async () => {
+  const location = inScratch('incremental')
+  let broker = await startBroker('incremental')
+  await produce(broker, 'large', ['x'.repeat(200_000)])
+  for (const topic of ['recreated', 'rolled-back']) await produce(broker, topic, ['first'])
+  await broker.stop()
+  cpSync(inScratch('data-incremental'), inScratch('data-older'), { recursive: true })
+  broker = await startBroker('incremental')
+  await produce(broker, 'rolled-back', ['lost'])
+  await backupJson('create', location, '--server', broker.url)
+  expect(await backupJson('create', location, '--server', broker.url)).toMatchObject({ copiedBytes: 0, records: 4 })
+  await broker.kill()
+
+  broker = await startBroker('older')
+  await produce(broker, 'rolled-back', ['second', 'third'])
+  await produce(broker, 'late', ['before'])
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+  await produce(broker, 'late', ['in the transaction'], `?transaction=${transaction}`)
+  await produce(broker, 'late', ['behind the transaction'])
+  expect(await backupJson('create', location, '--server', broker.url)).toMatchObject({ records: 7 })
+  await broker.call('POST', `/v1/transactions/${transaction}/commit`)
+
+  // Recreate a topic after the cut, which forces the run to take a second one.
+  let recreation: Promise<unknown> | null = null
+  using proxy = startProxy(broker, async (method) => {
+    if (method !== 'GET') return null
+    await (recreation ??= broker.call('DELETE', '/v1/topics/recreated').then(async () => {
+      await broker.call('PUT', '/v1/topics/recreated', {})
+      await produce(broker, 'recreated', ['again'])
+    }))
+    return null
+  })
+  await broker.call('POST', '/v1/topics/recreated/records', { value: 'deleted with its topic' })
+  const last = await backupJson('create', location, '--server', proxy.url.href)
+  expect(last.copiedBytes).toBeLessThan(10_000)
+  expect(listFiles(join(location, 'batches')).reduce((sum, file) => sum + statSync(file).size, 0)).toBe(last.bytes)
+
+  const target = await startBroker('incremental-target')
+  await backupJson('restore', location, '--server', target.url)
+  for (const topic of ['large', 'late', 'recreated', 'rolled-back']) {
+    expect(await readTopic(target, topic)).toEqual(await readTopic(broker, topic))
+  }
+  expect(await readValues(target, 'late')).toEqual(['before', 'in the transaction', 'behind the transaction'])
+})
+
+test('a run copies a missing file again', async () => {
+  const copy = inScratch('missing')
+  cpSync(complete, copy, { recursive: true })
+  rmSync(listFiles(join(copy, 'batches'))[0])
+  expect(await runBackup('verify', copy)).toMatchObject({ code: 3, stderr: expect.stringContaining('is missing') })
+  await backupJson('create', copy, '--server', source.url)
+  expect(await runBackup('verify', copy)).toMatchObject({ code: 0, stderr: '' })
+})
+
+test('an unwritable location and a full disk each give one line and exit code 1', async () => {
+  const expectFailure = async (location: string, why: string): Promise<void> => {
+    const stderr = expect.stringMatching(new RegExp(`^naru: cannot .*${location}: ${why}\n$`))
+    expect(await runBackup('create', location, '--server', source.url)).toEqual({ code: 1, stdout: '', stderr })
+  }
+  await expectFailure(join(complete, 'naru-backup.manifest'), 'the path is not a folder')
+  const volume = new SmallVolume(128 * 1024)
+  try {
+    // Mounting the volume requires root.
+    if (!volume.isMounted) return
+    await expectFailure(volume.folder, 'the disk is full')
+    expect(await runBackup('verify', volume.folder)).toMatchObject({ code: 3 })
+    Bun.spawnSync(['mount', '-o', 'remount,ro', volume.folder])
+    await expectFailure(volume.folder, 'the file system is read-only')
+  } finally {
+    volume.end()
+  }
+})
+
+test('a backup in S3 is incremental, survives throttling and restores all state', async () => {
+  const [s3, target] = await Promise.all([S3Server.start(), startBroker('from-s3')])
+  try {
+    const keyFile = inScratch('s3.key')
+    const { accessKeyId, secretAccessKey } = S3_TEST_CREDENTIALS
+    writeFileSync(keyFile, `AWS_ACCESS_KEY_ID=${accessKeyId}\nAWS_SECRET_ACCESS_KEY=${secretAccessKey}\n`, {
+      mode: 0o600,
+    })
+    const where = [`s3://${S3_TEST_BUCKET}/nightly`, '--s3-endpoint', s3.endpoint, '--s3-key-file', keyFile]
+    s3.fault = 'forbidden'
+    const denied = await runBackup('create', ...where, '--server', source.url)
+    expect(denied).toMatchObject({ code: 1, stderr: expect.stringMatching(/^naru: .*InvalidAccessKeyId.*\n$/) })
+    s3.fault = 'slow-down'
+    const requests = s3.requests
+    const throttled = backupJson('create', ...where, '--server', source.url)
+    await pollUntilTrue(Date.now() + 30_000, async () => s3.requests > requests)
+    s3.fault = 'none'
+    await throttled
+    expect(await backupJson('create', ...where, '--server', source.url)).toMatchObject({ copiedBytes: 0 })
+    await backupJson('restore', ...where, '--server', target.url)
+    await expectSameState(target)
+  } finally {
+    await s3.stop()
+  }
+}, 120_000)
