@@ -595,6 +595,7 @@ const LAYERS: readonly Layer[] = [
         'core/base',
         'core/ports',
         'core/record',
+        'core/cluster',
         'core/contracts',
         'core/replicas',
         'core/fetch',

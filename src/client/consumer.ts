@@ -398,7 +398,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       if (error instanceof NaruError && !error.retryable && this.#membership?.mayRejoin(error) !== true) {
         return this.#end(error)
       }
-      // A WebSocket member must connect to the group coordinator. HTTP requests are forwarded, so they need no
+      // Below feature level 6, a WebSocket member must connect to the group coordinator. HTTP requests need no
       // redirect.
       if (brokers.followLeaderHint(error)) {
         this.#isOpen = false

@@ -3,7 +3,7 @@
 import { expect } from 'bun:test'
 import { z } from 'zod'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { sendGet, JSON_CONTENT_TYPE } from './client.ts'
+import { sendGet } from './client.ts'
 import type { ConformanceTarget } from './target.ts'
 
 const RECEIVE_TIMEOUT_MS = 10_000
@@ -93,19 +93,6 @@ export class ValidatingSocketClient {
     const client = new ValidatingSocketClient(port, await WebSocketSchemas.of(target))
     await client.next('welcome')
     return client
-  }
-
-  /**
-   * Connects to the group's coordinator, because a WebSocket can join a group only there. Creates the group if it does
-   * not exist.
-   */
-  static async openAtCoordinator(target: ConformanceTarget, group: string): Promise<ValidatingSocketClient> {
-    const init = { method: 'PUT', body: '{"offsets":[]}', headers: JSON_CONTENT_TYPE }
-    const answer = await target.fetch(`/v1/groups/${group}/offsets`, init)
-    // The request fails with 409 if the group has members, but that response also comes from the coordinator.
-    expect([200, 409]).toContain(answer.status)
-    const { port } = new URL(answer.headers.get('naru-leader') ?? answer.url)
-    return ValidatingSocketClient.open(target, Number(port))
   }
 
   send(op: WebSocketTestMessage): void {

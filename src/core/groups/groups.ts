@@ -53,10 +53,10 @@ import { GroupCoordinator } from './group-coordinator.ts'
 import { GroupLagTracker } from './group-lag.ts'
 import { createGroupTopicLookup } from './group-topics.ts'
 import { GroupMetrics } from './group-metrics.ts'
-import { MemberPoll } from './member-poll.ts'
+import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
 import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
-import { type AssignedFetchPositions, openAssignedPositions } from './fetch-positions.ts'
+import { type AssignedFetchPositions, type GroupPollReply, openAssignedPositions } from './fetch-positions.ts'
 import { type TransactionResolver, PendingOffsetResolver } from './undecided.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 
@@ -85,6 +85,8 @@ export interface LongPollOptions {
   /** Called once with a function that ends the wait early, for use when the client disconnects. */
   onPark: (cancel: () => void) => void
 }
+
+type GroupPollRequest = GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned' | 'transaction' | 'waitMs'>
 
 /** The successful state machine reply of the given kind. */
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
@@ -269,28 +271,61 @@ export class GroupService implements CoordinatedService {
    * Renews the member's session, commits its offsets and completes its revocations in one decision. Resolves to a poll
    * whose fetch session starts at the committed offset of each assigned partition. The caller must end the poll.
    */
-  async poll(
-    request: GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned' | 'transaction' | 'waitMs'>,
-    isUncommitted = false,
-  ): Promise<MemberPoll | GroupServiceRefusal> {
-    const reply = await this.#request({ kind: 'poll', ...request }, 'polled')
+  async poll(request: GroupPollRequest, isUncommitted = false): Promise<MemberPoll | GroupServiceRefusal> {
+    const reply = await this.submitPoll(request)
     if (reply.kind !== 'polled') return reply
     const coordinator = this.coordinators.localCoordinator(request.group)
     if (coordinator === null) return this.coordinators.refusalOf(request.group)
+    const watcher = coordinator.watch(reply, reply.undecided)
+    return this.openPoll(reply, watcher, this, { isUncommitted, isParked: request.waitMs > 0 })
+  }
+
+  /** Runs the coordinator's part of a poll. Resolves to the membership and the position in each assigned partition. */
+  async submitPoll(request: GroupPollRequest): Promise<GroupPollReply | GroupServiceRefusal> {
+    const reply = await this.#request({ kind: 'poll', ...request }, 'polled')
+    if (reply.kind !== 'polled') return reply
     for (const { topicId } of reply.positions) {
       const topic = this.#unreadableRemoteTopic(topicId)
       if (topic !== null) return { kind: 'held-elsewhere', group: request.group, topic }
     }
     for (const { transaction, isOwn } of reply.undecided)
       void this.#undecided.forceResolution(request.group, transaction, isOwn)
-    const watcher = coordinator.watch(reply, reply.undecided)
-    const assigned = await this.#openPositions(reply, isUncommitted)
+    return reply
+  }
+
+  /**
+   * Opens the fetch session for a result of `submitPoll`. This works on any broker, because `coordinator` provides the
+   * calls to the group's coordinator. Ends `watcher` on failure.
+   */
+  async openPoll(
+    polled: GroupPollReply,
+    watcher: PollWatcher,
+    coordinator: MemberPollDependencies,
+    { isUncommitted, isParked }: { isUncommitted: boolean; isParked: boolean },
+  ): Promise<MemberPoll | GroupServiceRefusal> {
+    const assigned = await this.#openPositions(polled, coordinator, isUncommitted)
     if (!('positions' in assigned)) {
       watcher.end()
       return assigned
     }
     const session = new FetchSession(this.#fetchPath, assigned.positions, [], false, watcher.waitList)
-    return new MemberPoll(this, reply, watcher, session, request.waitMs > 0)
+    return new MemberPoll(coordinator, polled, watcher, session, isParked)
+  }
+
+  /**
+   * Waits until a member's status differs from `reported`, or the offset of a partition in `undecided` is resolved.
+   * Resolves to `changed` also if this broker is not, or may no longer be, the coordinator.
+   */
+  async waitForChange(
+    reported: Membership,
+    undecided: GroupPollReply['undecided'],
+    { deadlineMs, onPark }: LongPollOptions,
+  ): Promise<{ kind: 'changed' | 'unchanged' }> {
+    const watcher = this.coordinators.localCoordinator(reported.group)?.watch(reported, undecided)
+    if (watcher === undefined) return { kind: 'changed' }
+    const reason = watcher.isChanged ? null : await this.#fetchPath.waiting.wait([watcher.waitList], deadlineMs, onPark)
+    watcher.end()
+    return { kind: watcher.isChanged || reason === 'closing' || !this.#hasLease() ? 'changed' : 'unchanged' }
   }
 
   /**
@@ -298,14 +333,15 @@ export class GroupService implements CoordinatedService {
    * truncation offset.
    */
   async #openPositions(
-    polled: Extract<GroupReply, { kind: 'polled' }>,
+    polled: GroupPollReply,
+    coordinator: MemberPollDependencies,
     isUncommitted: boolean,
   ): Promise<AssignedFetchPositions | GroupServiceRefusal> {
     const assigned = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
     if (!('positions' in assigned) || assigned.cut.length === 0) return assigned
     const { group, member } = polled
     const { member: name, generation } = member
-    const reply = await this.commit({ group, member: name, generation, offsets: assigned.cut })
+    const reply = await coordinator.commit({ group, member: name, generation, offsets: assigned.cut })
     return reply.kind === 'committed' ? assigned : reply
   }
 

@@ -27,5 +27,5 @@ export { GroupMachine, type GroupMachineOptions } from './machine/group-machine.
 export { type GroupRecord, groupRecordCodec } from './machine/state/records.ts'
 export type { GroupTopicLookup } from './machine/state/topics.ts'
 export type { Assignment, Assignor, GroupsView, GroupView, MemberView, GroupStartPolicy } from './machine/view.ts'
-export { MemberPoll } from './member-poll.ts'
+export { MemberPoll, type MemberPollDependencies } from './member-poll.ts'
 export { GROUP_PROTOCOL } from './peer-commands.ts'

@@ -7,7 +7,7 @@ import { limits } from '../base/index.ts'
 import type { ClaimOffsetsCommand, Membership, PolledOffsetRange } from './machine/commands.ts'
 import type { FetchPosition } from '../contracts/index.ts'
 import type { FetchSession } from '../fetch/index.ts'
-import type { GroupServiceRefusal, MembershipResult } from './requests.ts'
+import type { GroupServiceRefusal, MembershipResult, OffsetCommitRequest } from './requests.ts'
 import type { MembershipWatcher } from './group-coordinator.ts'
 import { leaderEpochBeforeOffset, type GroupPollReply } from './fetch-positions.ts'
 
@@ -15,9 +15,13 @@ import { leaderEpochBeforeOffset, type GroupPollReply } from './fetch-positions.
 export interface MemberPollDependencies {
   refreshMembership(membership: Membership): Promise<MembershipResult>
   claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupServiceRefusal>
+  commit(request: OffsetCommitRequest): Promise<{ kind: 'committed' } | GroupServiceRefusal>
   touch(membership: Membership): void
   hasLease(): boolean
 }
+
+/** Signals a change of the membership to a poll. */
+export type PollWatcher = Pick<MembershipWatcher, 'waitList' | 'isChanged' | 'end'>
 
 export class MemberPoll {
   /** The membership at the start of the poll. */
@@ -31,7 +35,7 @@ export class MemberPoll {
   /** The tags to filter records by, or null to deliver all records. */
   readonly tags: ReadonlySet<string> | null
   readonly #host: MemberPollDependencies
-  readonly #watcher: MembershipWatcher
+  readonly #watcher: PollWatcher
   /** Whether the request may wait, in which case the session timer restarts when the response is sent. */
   readonly #isParked: boolean
   /** The initial offset of each position in the session. */
@@ -40,7 +44,7 @@ export class MemberPoll {
   constructor(
     host: MemberPollDependencies,
     polled: GroupPollReply,
-    watcher: MembershipWatcher,
+    watcher: PollWatcher,
     session: FetchSession,
     isParked: boolean,
   ) {

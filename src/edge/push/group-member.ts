@@ -7,7 +7,7 @@
 // end offsets are committed before the chunk is sent.
 
 import { limits } from '../../core/base/index.ts'
-import type { Broker } from '../../core/broker/index.ts'
+import type { CursorEntry } from '../../core/contracts/index.ts'
 import type {
   GroupServiceRefusal,
   MemberPoll,
@@ -23,6 +23,8 @@ import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'
 import { ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
+import { FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
+import type { RoutedGroups } from './coordinator/routed-groups.ts'
 import type { PushContext } from './context.ts'
 import { type AssignedPartitionOffset, AssignedPartitions, type MemberPartition } from './member/assigned-partitions.ts'
 
@@ -51,7 +53,7 @@ export class PushGroupMember implements ActiveSubscription {
   readonly #isUncommitted: boolean
   readonly #outlet: GroupMemberMessageSink
   readonly #context: PushContext
-  readonly #groups: Broker['groups']
+  readonly #groups: RoutedGroups
   readonly #assigned = new AssignedPartitions()
   #isAtMostOnce = false
   #joinedGeneration = 0
@@ -71,6 +73,7 @@ export class PushGroupMember implements ActiveSubscription {
   #activeAtMs = 0
   #onReleased: (() => void) | null = null
   #commits: Promise<void> = Promise.resolve()
+  #commitsInFlight = 0
   #cancelHeartbeat: (() => void) | null = null
 
   constructor(
@@ -88,7 +91,7 @@ export class PushGroupMember implements ActiveSubscription {
     this.#isUncommitted = isUncommitted
     this.#outlet = outlet
     this.#context = context
-    this.#groups = context.broker.groups
+    this.#groups = context.groups
   }
 
   get isOpen(): boolean {
@@ -163,7 +166,7 @@ export class PushGroupMember implements ActiveSubscription {
 
   /** Leaves the group. A static member keeps its partitions for `sessionMs`. */
   async leave(): Promise<void> {
-    await this.#groups.leave(this.group, this.member, { generation: this.#joinedGeneration })
+    await this.#groups.leave(this.group, this.member, this.#joinedGeneration)
   }
 
   /** Fences this member because another socket or polling client has joined under the same name. */
@@ -226,8 +229,9 @@ export class PushGroupMember implements ActiveSubscription {
    * Reads and sends the records of one poll until the membership changes. Resolves to the new membership or an error.
    */
   async #readUntilChanged(poll: MemberPoll): Promise<MembershipResult> {
+    if (poll.membership.member.joinedGeneration !== this.#joinedGeneration) this.replaced()
     // Revoked partitions must be released before any more records are read.
-    if (poll.membership.member.revoke.length > 0) return poll.end()
+    if (this.#isClosed || poll.membership.member.revoke.length > 0) return poll.end()
     this.#poll = poll
     this.#adopt(poll)
     this.#resetReader(poll)
@@ -349,13 +353,35 @@ export class PushGroupMember implements ActiveSubscription {
       if (topicId === undefined) return Problem.at(`/offsets/${i}/topic`, `topic "${topic}" does not exist`)
       positions.push({ topicId, partition, offset, epoch: null })
     }
+    const refusal = await this.#commitWithRetries(positions)
+    if (refusal === null) return null
+    if (isFencing(refusal)) await this.#handleGroupError(refusal)
+    return this.#problemOf(refusal)
+  }
+
+  /** Commits offsets, and repeats the commit while the coordinator changes. Resolves to null on success. */
+  async #commitWithRetries(positions: readonly CursorEntry[]): Promise<GroupServiceRefusal | null> {
+    const { router, monotonicMs } = this.#context
+    const deadlineMs = monotonicMs() + FAILOVER_TIMEOUT_MS
+    for (;;) {
+      const refusal = await this.#commitOnce(positions)
+      if (refusal === null) return null
+      if (!router.isFailover(refusal) && !(router.isEnabled && refusal.kind === 'unknown-outcome')) return refusal
+      // A retry must not follow a later commit that is still in flight, because it would lower the committed offset.
+      do {
+        await router.pause()
+        if (this.#isClosed || monotonicMs() >= deadlineMs) return { kind: 'unknown-outcome' }
+      } while (this.#commitsInFlight > 0 && this.#assigned.filterUncommitted(positions).length > 0)
+    }
+  }
+
+  async #commitOnce(positions: readonly CursorEntry[]): Promise<GroupServiceRefusal | null> {
     const fresh = this.#assigned.filterUncommitted(positions)
     this.#activeAtMs = this.#context.monotonicMs()
+    this.#commitsInFlight++
     const response = await this.#groups.commit({ ...this.#memberIdentity, offsets: fresh })
-    if (response.kind !== 'committed') {
-      if (isFencing(response)) await this.#handleGroupError(response)
-      return this.#problemOf(response)
-    }
+    this.#commitsInFlight--
+    if (response.kind !== 'committed') return response
     this.#needsSeek ||= this.#assigned.recordCommit(fresh)
     this.#isTooLarge &&= !this.#needsSeek
     if (this.#assigned.isRevokedFullyCommitted) this.#onReleased?.()
@@ -379,15 +405,9 @@ export class PushGroupMember implements ActiveSubscription {
    */
   async #runHeartbeats(): Promise<void> {
     while (!this.#isClosed) {
-      const status = await this.#groups.heartbeat(
-        { ...this.#memberIdentity, owned: null },
-        {
-          deadlineMs: this.#context.monotonicMs() + HEARTBEAT_WAIT_MS,
-          onPark: (cancel) => {
-            this.#cancelHeartbeat = cancel
-          },
-        },
-      )
+      const status = await this.#groups.heartbeat(this.group, this.member, HEARTBEAT_WAIT_MS, (cancel) => {
+        this.#cancelHeartbeat = cancel
+      })
       if (!('settings' in status)) await this.#handleGroupError(status)
       else if (status.member.joinedGeneration !== this.#joinedGeneration) this.replaced()
     }
@@ -396,6 +416,7 @@ export class PushGroupMember implements ActiveSubscription {
   /** Handles an error from the group by waiting before a retry, ending the subscription, or fencing the member. */
   async #handleGroupError(refusal: GroupServiceRefusal): Promise<void> {
     if (this.#isClosed) return
+    if (this.#context.router.isFailover(refusal)) return this.#context.sleep(COORDINATOR_RETRY_INTERVAL_MS)
     switch (refusal.kind) {
       case 'closing':
         return this.close()

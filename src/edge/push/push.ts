@@ -3,7 +3,7 @@
 
 import { InvariantViolationError, limits, yieldToEventLoop } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
-import type { Clock, EventLogger, Meter, PeerNetwork } from '../../core/ports/index.ts'
+import { type Clock, type EventLogger, type Meter, NO_PEER_NETWORK, type PeerNetwork } from '../../core/ports/index.ts'
 import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import {
   fetchSessionCursor,
@@ -13,6 +13,9 @@ import {
   RecordsJsonWriter,
   servingBrokerIds,
 } from '../wire/index.ts'
+import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
+import { RoutedGroups } from './coordinator/routed-groups.ts'
+import { RoutedQueues } from './coordinator/routed-queues.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
 import { openPushSession, type PushSubscriptionRequest, createSubscription } from './open-subscription.ts'
@@ -89,8 +92,13 @@ export class PushServer {
     this.#options = options
     const turn = (): Promise<void> => yieldToEventLoop(clock)
     const slow = new SlowConsumerTracker(limits.PUSH_BUFFERED_BYTES_MAX)
+    const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
+    const router = new CoordinatorRouter(broker, options.peers ?? NO_PEER_NETWORK, clock, onFailure)
     this.#context = {
       broker,
+      router,
+      groups: new RoutedGroups(broker, router),
+      queues: new RoutedQueues(broker, router),
       gate,
       audit,
       nodeId,
@@ -108,7 +116,7 @@ export class PushServer {
       yieldToEventLoop: turn,
       sleep: (ms) => new Promise((resolve) => void clock.wakeAt(clock.monotonic() + ms, resolve)),
       members: new PushMemberRegistry(),
-      onFailure: (error) => reportPushFailure(options.events, error),
+      onFailure,
     }
     this.websocket = this.#createHandler(options.idleS)
     meter.gauge('naru_push_sockets', () => this.#sockets.size)
@@ -191,6 +199,7 @@ export class PushServer {
    */
   async drain(afterMs: number): Promise<void> {
     this.#isDraining = true
+    this.#context.router.stopRetrying()
     for (const stream of this.#streams) stream.drain(afterMs)
     for (const socket of this.#sockets) socket.drain(afterMs)
     if (this.#isEmpty) return

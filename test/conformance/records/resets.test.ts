@@ -104,7 +104,7 @@ forEachTarget(
       const group = new GroupTestClient(target, uniqueGroupName())
       const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 }))
       expectOk(await group.putOffsets({ offsets }))
-      const socket = await ValidatingSocketClient.openAtCoordinator(target(), group.group)
+      const socket = await ValidatingSocketClient.open(target())
       const join = { op: 'subscribe', id: 's', topics: [topic], group: group.group, member: 'm' }
       socket.send(join)
       const resets = [await socket.next('reset'), await socket.next('reset')]
@@ -112,7 +112,7 @@ forEachTarget(
       await socket.next('records')
       // A second member takes one partition. The first member fetches its remaining partition again but gets no second
       // reset.
-      const second = await ValidatingSocketClient.openAtCoordinator(target(), group.group)
+      const second = await ValidatingSocketClient.open(target())
       second.send({ ...join, member: 'n' })
       const revoked = await socket.next('revoked')
       socket.send({ op: 'release', id: 'r', sub: 's' })
@@ -131,7 +131,7 @@ forEachTarget(
       const group = new GroupTestClient(target, uniqueGroupName())
       const offsets = [0, 1].map((partition) => ({ topic, partition, nextOffset: 2 }))
       expectOk(await group.putOffsets({ offsets }))
-      const socket = await ValidatingSocketClient.openAtCoordinator(target(), group.group)
+      const socket = await ValidatingSocketClient.open(target())
       socket.send({ op: 'subscribe', id: 's', topics: [topic], group: group.group, member: 'm', from: 'none' })
       const { problem } = await socket.next('error')
       expect(problem).toMatchObject({ status: 410, code: 'below-log-start', topic, partition: 1, offset: 2 })

@@ -20,7 +20,7 @@ forEachTarget(
       const topic = uniqueTopicName()
       await createTopic(target(), topic, 2)
       const group = uniqueGroupName()
-      const socket = await ValidatingSocketClient.openAtCoordinator(target(), group)
+      const socket = await ValidatingSocketClient.open(target())
       socket.send({ op: 'hello', id: 'h' })
       await socket.next('welcome')
       socket.send({ op: 'ping', id: 'p' })
@@ -101,7 +101,7 @@ forEachTarget(
     test('responds with an error to WebSocket messages that violate the AsyncAPI document and stays connected', async () => {
       const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
-      const socket = await ValidatingSocketClient.openAtCoordinator(target(), 'g')
+      const socket = await ValidatingSocketClient.open(target())
       const wrong = [
         { op: 'ping' },
         { op: 'ping', id: '' },
@@ -184,7 +184,7 @@ async function exerciseGroupMessages(
   expect(generation).toBeNumber()
   expect((await socket.next('assigned'))['partitions']).toMatchObject([{ topic }, { topic }])
   await socket.next('records', ({ sub }) => sub === 'm')
-  const other = await ValidatingSocketClient.openAtCoordinator(target, group)
+  const other = await ValidatingSocketClient.open(target)
   other.send({ ...join, id: 'o', member: 'two' })
   const { partitions } = await socket.next('revoked')
   const [{ partition }] = partitions as { partition: number }[]

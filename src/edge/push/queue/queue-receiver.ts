@@ -24,6 +24,7 @@ import {
 } from '../../api/queues/index.ts'
 import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
+import type { RoutedQueues } from '../coordinator/routed-queues.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 
 /** The socket operations that a queue receiver uses. */
@@ -37,7 +38,7 @@ export interface QueueDeliverySink {
 /** A record that is leased to this receiver. */
 interface LeasedRecord {
   readonly receipt: DeliveryReceipt
-  /** Expiry time of the lease, by the clock of this broker, which coordinates the queue. */
+  /** Expiry time of the lease, by the clock of the queue's coordinator. */
   leasedUntil: number
 }
 
@@ -59,6 +60,7 @@ export class PushQueueReceiver implements ActiveSubscription {
   readonly name: string
   readonly #op: ReceiveOp
   readonly #broker: Broker
+  readonly #queues: RoutedQueues
   readonly #records: RecordsJsonWriter
   readonly #outlet: QueueDeliverySink
   readonly #holder: ResourceOwner
@@ -76,10 +78,16 @@ export class PushQueueReceiver implements ActiveSubscription {
   #isClosed = false
   #endWait = (): void => {}
 
-  constructor(op: ReceiveOp, { broker, drafts }: PushContext, outlet: QueueDeliverySink, holder: ResourceOwner) {
+  constructor(
+    op: ReceiveOp,
+    { broker, queues, drafts }: PushContext,
+    outlet: QueueDeliverySink,
+    holder: ResourceOwner,
+  ) {
     this.name = op.id
     this.#op = op
     this.#broker = broker
+    this.#queues = queues
     this.#records = drafts.records
     this.#outlet = outlet
     this.#holder = holder
@@ -87,11 +95,11 @@ export class PushQueueReceiver implements ActiveSubscription {
   }
 
   /**
-   * An error that names the queue's coordinator if that is another broker, or null if it is this one. Receivers must
-   * connect to the coordinator.
+   * An error that names the queue's coordinator if the cluster's feature level requires receivers to connect to it, and
+   * it is another broker. Otherwise null.
    */
   get remoteCoordinatorError(): Problem | null {
-    const other = this.#broker.queues.remoteCoordinator(this.#op)
+    const other = this.#queues.unreachableCoordinator(this.#op)
     return other === null ? null : queueRefusalToProblem(other, this.#op.topic)
   }
 
@@ -165,14 +173,14 @@ export class PushQueueReceiver implements ActiveSubscription {
     settlement: QueueSettlement,
   ): ReturnType<Broker['queues']['settle']> {
     const { topic, queue } = this.#op
-    return this.#broker.queues.settle({ topic, queue, receipts, settlement })
+    return this.#queues.settle({ topic, queue, receipts, settlement })
   }
 
   async #run(): Promise<void> {
     this.#isRunning = true
     const { topic, queue, leaseMs } = this.#op
     while (!this.#isClosed && this.#outlet.isWritable && this.#hasCapacity) {
-      const delivery = await this.#broker.queues.receive(
+      const delivery = await this.#queues.receive(
         { topic, queue },
         {
           recordsMax: this.#credit - this.#unacknowledged.size,

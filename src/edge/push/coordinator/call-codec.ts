@@ -1,0 +1,200 @@
+// The calls that a broker makes to a coordinator on behalf of a WebSocket, and their encoding. A call is a JSON object.
+// A reply consists of the length of a JSON object (u32, little-endian), that object, and the batches of a queue delivery.
+
+import { schema, type Validator } from '../../../core/base/index.ts'
+import type { GroupService, JoinCommand, Membership } from '../../../core/groups/index.ts'
+import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
+import type { QueueDelivery, QueueReceiveRequest, QueueService } from '../../../core/queues/index.ts'
+
+const { isBoolean, isCount, isNumber, isObject, isPartitionNumber, isString, isTopicIdField } = schema
+const { listOf, nullable, objectWith, oneOf, optional, parseJson, strictObject, unionByKind } = schema
+
+type FirstParameter<Method extends keyof GroupService> = GroupService[Method] extends (
+  first: infer P,
+  ...rest: never[]
+) => unknown
+  ? P
+  : never
+
+export type QueueAddress = Parameters<QueueService['receive']>[0]
+export type QueueSettleRequest = Parameters<QueueService['settle']>[0]
+export type PolledMembership = FirstParameter<'openPoll'>
+
+export type CoordinatorCall =
+  | { readonly kind: 'join'; readonly request: Omit<JoinCommand, 'kind'> }
+  | { readonly kind: 'heartbeat'; readonly request: FirstParameter<'heartbeat'>; readonly waitMs: number }
+  | { readonly kind: 'poll'; readonly request: FirstParameter<'submitPoll'> }
+  /** Waits until the membership differs from `membership`, or the offset of an undecided partition is resolved. */
+  | {
+      readonly kind: 'watch'
+      readonly membership: Membership
+      readonly undecided: PolledMembership['undecided']
+      readonly waitMs: number
+    }
+  | { readonly kind: 'commit'; readonly request: FirstParameter<'commit'> }
+  | { readonly kind: 'claim'; readonly request: FirstParameter<'claim'> }
+  | { readonly kind: 'leave'; readonly group: string; readonly member: string; readonly generation: number }
+  | {
+      readonly kind: 'receive'
+      readonly address: QueueAddress
+      readonly request: Omit<QueueReceiveRequest, 'deadlineMs' | 'onPark'>
+      readonly waitMs: number
+    }
+  | { readonly kind: 'settle'; readonly request: QueueSettleRequest }
+
+const isWaitMs = schema.integerBetween(0, 600_000)
+const isAssignment = listOf(objectWith({ topicId: isTopicIdField, partitions: listOf(isPartitionNumber) }))
+const MEMBER_FIELDS = { group: isString, member: isString, generation: nullable(isCount) }
+const OFFSET_FIELDS = {
+  topicId: isTopicIdField,
+  partition: isNumber,
+  nextOffset: isNumber,
+  leaderEpoch: nullable(isNumber),
+}
+const isStartPolicy = oneOf('earliest', 'latest', 'none')
+const isGuarantee = oneOf('at-least-once', 'at-most-once')
+const MEMBERSHIP_FIELDS = {
+  group: isString,
+  settings: objectWith({ from: isStartPolicy, delivery: isGuarantee, tags: listOf(isString) }),
+  member: objectWith({
+    member: isString,
+    generation: isCount,
+    joinedGeneration: isCount,
+    pollMs: isCount,
+    assignment: isAssignment,
+    revoke: isAssignment,
+  }),
+}
+const isUndecidedList = listOf(
+  objectWith({
+    topicId: isTopicIdField,
+    partition: isPartitionNumber,
+    transaction: objectWith({ producerId: isCount, producerEpoch: isCount }),
+  }),
+)
+const QUEUE_FIELDS = { topic: isString, queue: isString }
+
+const isCall = unionByKind({
+  join: {
+    request: strictObject({
+      group: isString,
+      member: isString,
+      topics: listOf(isString),
+      by: optional(isString),
+      from: optional(isStartPolicy),
+      delivery: optional(isGuarantee),
+      assignor: optional(oneOf('sticky', 'range', 'leader')),
+      tags: optional(listOf(isString)),
+      sessionMs: optional(isNumber),
+      pollMs: optional(isNumber),
+      rebalanceMs: optional(isNumber),
+      static: optional(isString),
+      takeOver: optional(isBoolean),
+    }),
+  },
+  heartbeat: { request: strictObject({ ...MEMBER_FIELDS, owned: oneOf(null) }), waitMs: isWaitMs },
+  poll: {
+    request: strictObject({
+      ...MEMBER_FIELDS,
+      commit: listOf(strictObject(OFFSET_FIELDS)),
+      owned: isAssignment,
+      waitMs: oneOf(0),
+    }),
+  },
+  watch: { membership: objectWith(MEMBERSHIP_FIELDS), undecided: isUndecidedList, waitMs: isWaitMs },
+  commit: { request: strictObject({ ...MEMBER_FIELDS, offsets: listOf(strictObject(OFFSET_FIELDS)) }) },
+  claim: {
+    request: strictObject({
+      ...MEMBER_FIELDS,
+      kind: oneOf('claim-offsets'),
+      claims: listOf(strictObject({ ...OFFSET_FIELDS, from: isCount })),
+    }),
+  },
+  leave: { ...MEMBER_FIELDS, generation: isCount },
+  receive: {
+    address: strictObject(QUEUE_FIELDS),
+    request: objectWith({ recordsMax: isCount, bytesMax: isCount, leaseMs: optional(isCount), isDone: isBoolean }),
+    waitMs: isWaitMs,
+  },
+  settle: {
+    request: strictObject({
+      ...QUEUE_FIELDS,
+      receipts: listOf(strictObject({ partition: isCount, offset: isCount, lease: isString })),
+      settlement: unionByKind({
+        ack: {},
+        release: {},
+        nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString) },
+        extend: { leaseMs: isCount },
+      }),
+    }),
+  },
+})
+
+/** A queue delivery as it is sent. `attempts` lists pairs of offset and attempt, and `batches` lists byte lengths. */
+const isEncodedDelivery = objectWith({
+  full: listOf(isPartitionNumber),
+  parts: listOf(
+    objectWith({
+      partition: isPartitionNumber,
+      lease: isString,
+      leasedUntil: isNumber,
+      attempts: listOf(listOf(isCount, 2)),
+      batches: listOf(isCount),
+    }),
+  ),
+})
+
+/** Validators for the replies that the caller acts on. Any other reply is an error, which is only shown to the client. */
+const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Validator>([
+  [undefined, objectWith({ lost: listOf(isCount) })],
+  ['joined', objectWith(MEMBERSHIP_FIELDS)],
+  ['alive', objectWith(MEMBERSHIP_FIELDS)],
+  [
+    'polled',
+    objectWith({
+      ...MEMBERSHIP_FIELDS,
+      positions: listOf(objectWith({ ...OFFSET_FIELDS, partition: isPartitionNumber, nextOffset: nullable(isCount) })),
+      undecided: isUndecidedList,
+    }),
+  ],
+])
+
+const LENGTH_BYTES = 4
+
+export function encodeCall(call: CoordinatorCall): Uint8Array {
+  return Buffer.from(JSON.stringify(call))
+}
+
+/** Decodes a call. Throws `InvalidPeerMessageError` if it is malformed. */
+export function decodeCall(body: Uint8Array): CoordinatorCall {
+  const call = parseJson(body)
+  if (!isCall(call)) throw new InvalidPeerMessageError('a subscriber call is malformed')
+  return call as CoordinatorCall
+}
+
+export function encodeReply(reply: object): Uint8Array {
+  const parts = 'parts' in reply ? (reply as QueueDelivery).parts : null
+  const encodedParts = parts?.map((part) => {
+    return { ...part, attempts: [...part.attempts], batches: part.batches.map(({ length }) => length) }
+  })
+  const json = Buffer.from(JSON.stringify({ ...reply, parts: encodedParts }))
+  const length = Buffer.alloc(LENGTH_BYTES)
+  length.writeUInt32LE(json.length)
+  return Buffer.concat([length, json, ...(parts?.flatMap(({ batches }) => batches) ?? [])])
+}
+
+/** Decodes a reply. Returns null if it is malformed. */
+export function decodeReply(body: Uint8Array): object | null {
+  if (body.length < LENGTH_BYTES) return null
+  let at = LENGTH_BYTES + new DataView(body.buffer, body.byteOffset).getUint32(0, true)
+  const reply = parseJson(body.subarray(LENGTH_BYTES, at))
+  if (!isObject(reply)) return null
+  if (reply['kind'] !== 'delivery') return REPLY_VALIDATORS.get(reply['kind'])?.(reply) === false ? null : reply
+  if (!isEncodedDelivery(reply)) return null
+  const parts = reply.parts.map((part) => ({
+    ...part,
+    attempts: new Map(part.attempts.map(([offset, attempt]) => [offset, attempt])),
+    batches: part.batches.map((length) => body.subarray(at, (at += length))),
+  }))
+  return at === body.length ? { ...reply, parts } : null
+}

@@ -1,0 +1,156 @@
+// Runs the group and queue calls of WebSockets at their coordinator, which may be this broker or another one. The state
+// of a subscription stays on the broker that holds its socket, so the subscription continues if the coordinator changes.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import { SUBSCRIBER_ROUTING_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/contracts/index.ts'
+import type { Clock, PeerNetwork } from '../../../core/ports/index.ts'
+import { CoordinatorCallChannel, type OnPark } from './call-channel.ts'
+import { type CoordinatorCall, decodeCall, decodeReply, encodeCall, encodeReply } from './call-codec.ts'
+
+/** How long to wait for the reply of another broker, in addition to the call's own wait time. */
+const REPLY_TIMEOUT_MS = 15_000
+/** How long a client's operation is retried while its coordinator changes. */
+export const FAILOVER_TIMEOUT_MS = 15_000
+const FAILOVER_RETRY_INTERVAL_MS = 100
+/** Maximum number of calls from other brokers in progress. A group member has two, and a queue receiver has one. */
+const SERVED_CALLS_MAX = 100_000
+const NO_COORDINATOR: NotCoordinatorRefusal = { kind: 'not-coordinator', leader: null }
+
+export class CoordinatorRouter {
+  readonly #broker: Broker
+  readonly #clock: Clock
+  readonly #channel: CoordinatorCallChannel
+  readonly #onFailure: (error: unknown) => void
+  #servedCount = 0
+  #isStopping = false
+
+  constructor(broker: Broker, peers: PeerNetwork, clock: Clock, onFailure: (error: unknown) => void) {
+    this.#broker = broker
+    this.#clock = clock
+    this.#onFailure = onFailure
+    this.#channel = new CoordinatorCallChannel(peers, clock, async (body, onPark) =>
+      encodeReply(await this.#serve(decodeCall(body), onPark)),
+    )
+  }
+
+  /** Whether the cluster's feature level allows calls to other brokers. Below it, a socket needs a local coordinator. */
+  get isEnabled(): boolean {
+    return this.#broker.image.featureLevel >= SUBSCRIBER_ROUTING_FEATURE_LEVEL
+  }
+
+  /** Returns true if `reply` means that a call had no effect because its coordinator is changing. */
+  isFailover(reply: object): boolean {
+    return (
+      this.isEnabled && 'kind' in reply && (reply.kind === 'not-coordinator' || reply.kind === 'coordinator-loading')
+    )
+  }
+
+  /** Runs a call once. `Reply` is the result type of the service method that the call invokes. */
+  call<Reply extends object>(call: CoordinatorCall, onPark?: OnPark): Promise<Reply | CoordinatorRefusal> {
+    const remote = this.isEnabled ? this.#findRemote(call) : null
+    const reply = remote === null ? this.#runLocally(call, onPark ?? (() => {})) : this.#send(remote, call, onPark)
+    return reply as Promise<Reply | CoordinatorRefusal>
+  }
+
+  /** Runs a call, and repeats it for up to `FAILOVER_TIMEOUT_MS` while it has no effect because of a failover. */
+  async callWithRetries<Reply extends object>(call: CoordinatorCall): Promise<Reply | CoordinatorRefusal> {
+    const deadlineMs = this.#clock.monotonic() + FAILOVER_TIMEOUT_MS
+    for (;;) {
+      const reply = await this.call<Reply>(call)
+      if (!this.isFailover(reply) || this.#clock.monotonic() >= deadlineMs) return reply
+      if (this.#isStopping) return { kind: 'closing' }
+      await this.pause()
+    }
+  }
+
+  /** Stops the retries of `callWithRetries`, so that they do not delay the broker's shutdown. */
+  stopRetrying(): void {
+    this.#isStopping = true
+  }
+
+  /** Waits before the next attempt of a call. */
+  pause(): Promise<void> {
+    return new Promise(
+      (resolve) => void this.#clock.wakeAt(this.#clock.monotonic() + FAILOVER_RETRY_INTERVAL_MS, resolve),
+    )
+  }
+
+  #findRemote(call: CoordinatorCall): NotCoordinatorRefusal | null {
+    const { groups, queues } = this.#broker
+    switch (call.kind) {
+      case 'receive':
+        return queues.remoteCoordinator(call.address)
+      case 'settle':
+        return queues.remoteCoordinator(call.request)
+      case 'watch':
+        return groups.remoteCoordinator(call.membership.group)
+      case 'leave':
+        return groups.remoteCoordinator(call.group)
+      default:
+        return groups.remoteCoordinator(call.request.group)
+    }
+  }
+
+  async #send(remote: NotCoordinatorRefusal, call: CoordinatorCall, onPark: OnPark | undefined): Promise<object> {
+    const broker = this.#broker
+    if (remote.leader === null) return remote
+    const to = remote.leader.nodeId
+    let checkedImage = broker.image
+    const result = await this.#channel.call({
+      to,
+      body: encodeCall(call),
+      deadlineMs: this.#clock.monotonic() + REPLY_TIMEOUT_MS + ('waitMs' in call ? call.waitMs : 0),
+      isTargetCurrent: () => {
+        if (checkedImage === broker.image) return true
+        checkedImage = broker.image
+        return this.#findRemote(call)?.leader?.nodeId === to
+      },
+      onPark,
+    })
+    if (result === 'unsent') return remote
+    return (result === 'lost' ? null : decodeReply(result)) ?? { kind: 'unknown-outcome' }
+  }
+
+  /** Runs a call from another broker. The call is never forwarded again. */
+  async #serve(call: CoordinatorCall, onPark: OnPark): Promise<object> {
+    if (this.#servedCount >= SERVED_CALLS_MAX) return { kind: 'coordinator-loading' }
+    this.#servedCount++
+    try {
+      const reply = await this.#runLocally(call, onPark)
+      // The caller's broker is not shutting down, so it must continue at the next coordinator.
+      return 'kind' in reply && reply.kind === 'closing' ? NO_COORDINATOR : reply
+    } catch (error) {
+      this.#onFailure(error)
+      return { kind: 'unknown-outcome' }
+    } finally {
+      this.#servedCount--
+    }
+  }
+
+  #runLocally(call: CoordinatorCall, onPark: OnPark): Promise<object> {
+    const { groups, queues } = this.#broker
+    const waitMs = 'waitMs' in call ? call.waitMs : 0
+    const parking = { deadlineMs: this.#broker.monotonicMs() + waitMs, onPark }
+    switch (call.kind) {
+      case 'join':
+        return groups.join(call.request)
+      case 'heartbeat':
+        return groups.heartbeat(call.request, waitMs === 0 ? null : parking)
+      case 'poll':
+        return groups.submitPoll(call.request)
+      case 'watch':
+        return groups.waitForChange(call.membership, call.undecided, parking)
+      case 'commit':
+        return groups.commit(call.request)
+      case 'claim':
+        return groups.claim(call.request)
+      case 'leave':
+        return groups.leave(call.group, call.member, { generation: call.generation })
+      case 'receive':
+        return queues.receive(call.address, { ...call.request, ...parking })
+      case 'settle':
+        return queues.settle(call.request)
+    }
+  }
+}
