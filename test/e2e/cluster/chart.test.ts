@@ -1,0 +1,38 @@
+// Starts three brokers from the rendered Helm chart. test/nightly/rollout.test.ts restarts and replaces them under load.
+
+import { YAML } from 'bun'
+import { expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { version } from '../../../package.json'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import { CHART, ChartPods } from '../../support/chart-pods.ts'
+import { testRequiring } from '../../support/requirements.ts'
+
+test('the chart has the version of the package', async () => {
+  expect(YAML.parse(await Bun.file(join(CHART, 'Chart.yaml')).text())).toMatchObject({ version, appVersion: version })
+})
+
+testRequiring('helm', 'bubblewrap', 'openssl', 'dpkg')(
+  'the pods of the chart form a cluster over TLS, and a restarted pod is ready only after it has caught up',
+  async () => {
+    const pods = await ChartPods.install()
+    try {
+      await pods.startAll()
+      for (const probe of ['startupProbe', 'livenessProbe'] as const) expect(await pods.probe(0, probe)).toBe(true)
+      await pods.exec(0, 'cluster', 'health', '--cluster-only', '--wait', '2m')
+      expect((await pods.request(0, 'PUT', '/v1/topics/orders', { partitions: 3 })).status).toBe(201)
+
+      expect(await pods.pod(2).stop()).toBe(0)
+      const records = Array.from({ length: 3000 }, (_, n) => ({ key: `${n}`, value: 'x'.repeat(1000) }))
+      await pollUntilTrue(Date.now() + 60_000, async () => (await pods.request(0, 'POST', '/v1/topics/orders/records', { records })).ok)
+      await pods.start(2)
+      await pods.waitFor(2, 'readinessProbe')
+      const topic = (await (await pods.request(2, 'GET', '/v1/topics/orders')).json()) as { partitions: { isr: number[] }[] }
+      expect(topic.partitions.map(({ isr }) => isr.includes(3))).toEqual([true, true, true])
+      await pods.exec(2, 'ready', '--in-sync', '--wait', '1m')
+    } finally {
+      await pods.uninstall()
+    }
+  },
+  480_000,
+)
