@@ -25,7 +25,9 @@ test.each([
 })
 
 test('the template unit has the same restart policy, limits and sandbox as the plain unit', () => {
-  const [plain, template] = ['naru.service', 'naru@.service'].map((name) => readUnit(name).split('StateDirectoryMode=')[1])
+  const [plain, template] = ['naru.service', 'naru@.service'].map(
+    (name) => readUnit(name).split('StateDirectoryMode=')[1],
+  )
   expect(template).toBe(plain)
   expect(plain).toContain('ProtectSystem=strict')
 })
@@ -63,11 +65,15 @@ test('the ServiceMonitor selects the headless service and its port', async () =>
 test('helm lints the chart, and rejects a missing image and a misspelled value', async () => {
   await $`helm lint --strict ${CHART} --set image.repository=registry.example/naru`.quiet()
   expect(await $`helm template ${CHART} 2>&1`.nothrow().text()).toContain('set image.repository')
-  expect(await $`helm template ${CHART} --set image.repository=r,replica=5 2>&1`.nothrow().text()).toContain("'replica'")
+  expect(await $`helm template ${CHART} --set image.repository=r,replica=5 2>&1`.nothrow().text()).toContain(
+    "'replica'",
+  )
 })
 
 test('Compose accepts the file, and every broker is a seed with a read-only root and its own volume', async () => {
-  const { services } = (await $`docker-compose -f scripts/deploy/docker/compose.yaml config --format json`.cwd(ROOT).json()) as {
+  const { services } = (await $`docker-compose -f scripts/deploy/docker/compose.yaml config --format json`
+    .cwd(ROOT)
+    .json()) as {
     services: Record<string, object>
   }
   const names = Object.keys(services)

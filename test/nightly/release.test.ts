@@ -51,19 +51,23 @@ test('SHA256SUMS lists every file with its checksum', async () => {
   expect(checked.trimEnd().split('\n')).toEqual(files.toSorted().map((file) => `${file}: OK`))
 })
 
-test.each([...PLATFORMS])('the archive for %s has an executable for it, the licence and completions', async (platform) => {
-  const name = `naru-${version}-${platform}`
-  const isWindows = platform === 'windows-x64'
-  await (isWindows ? $`unzip -q ${RELEASE}/${name}.zip` : $`tar -xzf ${RELEASE}/${name}.tar.gz`).cwd(scratch.folder)
-  const folder = join(scratch.folder, name)
-  const path = join(folder, isWindows ? 'naru.exe' : 'naru')
-  const executable = readFileSync(path)
-  expect(executable.toString('latin1', 0, 4096)).toContain(HEADER_MARKS[platform])
-  for (const file of ['LICENSE', 'completions/naru', 'completions/_naru', 'completions/naru.fish'])
-    expect(statSync(join(folder, file)).size).toBeGreaterThan(100)
-  if (platform.startsWith('darwin')) expect(countStalePages(executable)).toBe(0)
-  if (platform === `${process.platform}-${process.arch}`) expect(await $`${path} --version`.text()).toStartWith(version)
-})
+test.each([...PLATFORMS])(
+  'the archive for %s has an executable for it, the licence and completions',
+  async (platform) => {
+    const name = `naru-${version}-${platform}`
+    const isWindows = platform === 'windows-x64'
+    await (isWindows ? $`unzip -q ${RELEASE}/${name}.zip` : $`tar -xzf ${RELEASE}/${name}.tar.gz`).cwd(scratch.folder)
+    const folder = join(scratch.folder, name)
+    const path = join(folder, isWindows ? 'naru.exe' : 'naru')
+    const executable = readFileSync(path)
+    expect(executable.toString('latin1', 0, 4096)).toContain(HEADER_MARKS[platform])
+    for (const file of ['LICENSE', 'completions/naru', 'completions/_naru', 'completions/naru.fish'])
+      expect(statSync(join(folder, file)).size).toBeGreaterThan(100)
+    if (platform.startsWith('darwin')) expect(countStalePages(executable)).toBe(0)
+    if (platform === `${process.platform}-${process.arch}`)
+      expect(await $`${path} --version`.text()).toStartWith(version)
+  },
+)
 
 test.each(['x64', 'arm64'])('the %s image serves as its user on a read-only root and stops on SIGTERM', async (cpu) => {
   const folder = join(scratch.folder, `image-${cpu}`)
@@ -79,7 +83,8 @@ test.each(['x64', 'arm64'])('the %s image serves as its user on a read-only root
   expect(spec.user.uid).toBe(65532)
   expect(readdirSync(join(root, 'usr/bin'))).toEqual(['naru'])
   const emulator = cpu === process.arch ? [] : ['/qemu']
-  if (emulator.length > 0) await $`cp -L ${Bun.which(`qemu-${cpu === 'x64' ? 'x86_64' : 'aarch64'}-static`)} ${root}/qemu`
+  if (emulator.length > 0)
+    await $`cp -L ${Bun.which(`qemu-${cpu === 'x64' ? 'x86_64' : 'aarch64'}-static`)} ${root}/qemu`
   // A container engine initializes a new volume with the owner and mode of the image's directory.
   const volume = join(folder, 'volume')
   await $`cp -a ${root}/var/lib/naru ${volume}`
@@ -106,7 +111,10 @@ test.each(['x64', 'arm64'])('the %s image serves as its user on a read-only root
 })
 
 test.each(['amd64', 'arm64'])('lintian accepts the %s Debian package', async (architecture) => {
-  const { stdout, exitCode } = await $`lintian --fail-on error,warning naru_${version}_${architecture}.deb`.cwd(RELEASE).quiet().nothrow()
+  const { stdout, exitCode } = await $`lintian --fail-on error,warning naru_${version}_${architecture}.deb`
+    .cwd(RELEASE)
+    .quiet()
+    .nothrow()
   expect([stdout.toString(), exitCode]).toEqual(['', 0])
 })
 
@@ -127,7 +135,9 @@ testRequiring('root')('the Debian package creates the user on installation and k
     mkdir /var/lib/naru && touch /var/lib/naru/identity
     dpkg --purge naru >/dev/null
     test ! -e /usr/bin/naru && test ! -e /etc/naru && ls /var/lib/naru`
-  expect(await $`unshare --mount --propagation private sh -c ${script}`.cwd(folder).text()).toBe(`naru\n${version}\nidentity\n`)
+  expect(await $`unshare --mount --propagation private sh -c ${script}`.cwd(folder).text()).toBe(
+    `naru\n${version}\nidentity\n`,
+  )
 })
 
 test('the release has the chart, both npm packages and a bill of materials for this version', async () => {
@@ -136,5 +146,7 @@ test('the release has the chart, both npm packages and a bill of materials for t
     const manifest: unknown = await $`tar -xOzf ${name}-${version}.tgz package/package.json`.cwd(RELEASE).json()
     expect(manifest).toMatchObject({ name, version })
   }
-  expect(await Bun.file(join(RELEASE, `naru-${version}.cdx.json`)).json()).toMatchObject({ metadata: { component: { version } } })
+  expect(await Bun.file(join(RELEASE, `naru-${version}.cdx.json`)).json()).toMatchObject({
+    metadata: { component: { version } },
+  })
 })

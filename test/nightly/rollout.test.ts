@@ -51,7 +51,9 @@ async function underLoad(disrupt: () => Promise<void>): Promise<void> {
   }
   const stored = await readKeys()
   expect(acknowledged.filter((key) => !stored.has(key))).toEqual([])
-  console.log(`${load.requests} requests, failed: [${load.failures.join()}], slowest ${load.slowestMs} ms; ${acknowledged.length} records checked`)
+  console.log(
+    `${load.requests} requests, failed: [${load.failures.join()}], slowest ${load.slowestMs} ms; ${acknowledged.length} records checked`,
+  )
 }
 
 function waitForProgress(records: number): Promise<void> {
@@ -61,7 +63,7 @@ function waitForProgress(records: number): Promise<void> {
 
 async function readKeys(): Promise<Set<string>> {
   const keys = new Set<string>()
-  for (let query = ''; ; ) {
+  for (let query = ''; ;) {
     const response = await pods.request(0, 'GET', `${TOPIC}/records?limit=1000${query}`)
     const page = (await response.json()) as { records: { key: string }[]; cursor: string; caughtUp: boolean }
     for (const { key } of page.records) keys.add(key)
@@ -73,7 +75,9 @@ async function readKeys(): Promise<Set<string>> {
 /** Waits for the readiness probe, and checks that the broker is then in the ISR of every partition. */
 async function expectInSyncWhenReady(ordinal: number): Promise<void> {
   await pods.waitFor(ordinal, 'readinessProbe')
-  const { partitions } = (await (await pods.request(ordinal, 'GET', TOPIC)).json()) as { partitions: { isr: number[] }[] }
+  const { partitions } = (await (await pods.request(ordinal, 'GET', TOPIC)).json()) as {
+    partitions: { isr: number[] }[]
+  }
   expect(partitions.filter(({ isr }) => isr.includes(ordinal + 1))).toHaveLength(PARTITIONS)
   endpoints.add(ordinal)
 }

@@ -59,7 +59,9 @@ export class ChartPods {
 
   /** Renders the chart with TLS, and creates its secrets and the image's files. Starts no pod. */
   static async install(...values: string[]): Promise<ChartPods> {
-    const manifests = YAML.parse(await renderChart(`port=${findFreePort()}`, 'tls.secretName=naru-tls', ...values)) as StatefulSet[]
+    const manifests = YAML.parse(
+      await renderChart(`port=${findFreePort()}`, 'tls.secretName=naru-tls', ...values),
+    ) as StatefulSet[]
     const pods = new ChartPods(manifests.find(({ kind }) => kind === 'StatefulSet')!)
     await Promise.all([pods.#createRoot(), pods.#createSecrets()])
     return pods
@@ -88,7 +90,8 @@ export class ChartPods {
   async #createRoot(): Promise<void> {
     chmodSync(this.#scratch.folder, 0o755)
     await $`${DEPLOY}/docker/root-filesystem.sh ${binaryPath()} ${machine()} ${this.#path('root')}`
-    for (const { mountPath } of this.#template.containers[0].volumeMounts) mkdirSync(this.#path('root', mountPath), { recursive: true })
+    for (const { mountPath } of this.#template.containers[0].volumeMounts)
+      mkdirSync(this.#path('root', mountPath), { recursive: true })
     const records = this.ordinals.map((ordinal) => `${podAddress(ordinal)} ${this.#podName(ordinal)}.${this.#domain}\n`)
     writeFileSync(this.#path('root/etc/hosts'), `127.0.0.1 localhost\n${records.join('')}`)
     await $`chmod -R a+rX ${this.#path('root')}`
@@ -113,19 +116,29 @@ export class ChartPods {
   }
 
   async #run(ordinal: number, args: readonly string[]): Promise<Container> {
-    const { containers: [{ env, volumeMounts }], volumes, securityContext: { runAsUser: uid } } = this.#template
+    const {
+      containers: [{ env, volumeMounts }],
+      volumes,
+      securityContext: { runAsUser: uid },
+    } = this.#template
     const hostname = this.#podName(ordinal)
     const fields: Record<string, string> = { 'metadata.name': hostname }
     const environment: Record<string, string> = {}
-    const expand = (text: string): string => text.replaceAll(/\$\((\w+)\)/g, (reference, name: string) => environment[name] ?? reference)
-    for (const { name, value = '', valueFrom } of env) environment[name] = valueFrom === undefined ? expand(value) : fields[valueFrom.fieldRef.fieldPath]
+    const expand = (text: string): string =>
+      text.replaceAll(/\$\((\w+)\)/g, (reference, name: string) => environment[name] ?? reference)
+    for (const { name, value = '', valueFrom } of env)
+      environment[name] = valueFrom === undefined ? expand(value) : fields[valueFrom.fieldRef.fieldPath]
     const mounts = volumeMounts.map(({ name, mountPath, readOnly = false }) => {
       const secret = volumes.find((volume) => volume.name === name)?.secret
       const source = secret === undefined ? this.#path(hostname, name) : this.#path('secrets', secret.secretName)
       return { source, target: mountPath, isReadOnly: readOnly }
     })
-    for (const { source } of mounts) if (mkdirSync(source, { recursive: true }) !== undefined) await giveToContainerUser(this.#path(hostname), uid)
-    const command = ['/usr/bin/naru', ...args.map((arg) => (arg === '--host=0.0.0.0' ? `--host=${podAddress(ordinal)}` : expand(arg)))]
+    for (const { source } of mounts)
+      if (mkdirSync(source, { recursive: true }) !== undefined) await giveToContainerUser(this.#path(hostname), uid)
+    const command = [
+      '/usr/bin/naru',
+      ...args.map((arg) => (arg === '--host=0.0.0.0' ? `--host=${podAddress(ordinal)}` : expand(arg))),
+    ]
     return new Container({ root: this.#path('root'), command, environment, hostname, uid, mounts })
   }
 
@@ -153,17 +166,28 @@ export class ChartPods {
 
   /** Sends the probe's request. Like the kubelet, it has no credentials and does not verify the certificate. */
   async probe(ordinal: number, name: ProbeName): Promise<boolean> {
-    const [{ ports, [name]: { httpGet } }] = this.#template.containers
+    const [
+      {
+        ports,
+        [name]: { httpGet },
+      },
+    ] = this.#template.containers
     const { containerPort } = ports.find((port) => port.name === httpGet.port)!
     const url = `${httpGet.scheme.toLowerCase()}://${podAddress(ordinal)}:${containerPort}${httpGet.path}`
-    return fetch(url, { tls: { rejectUnauthorized: false } }).then(({ ok }) => ok, () => false)
+    return fetch(url, { tls: { rejectUnauthorized: false } }).then(
+      ({ ok }) => ok,
+      () => false,
+    )
   }
 
   /** Waits until a probe passes. Throws with the pod's log if the pod exits or the probe keeps failing. */
   async waitFor(ordinal: number, name: ProbeName): Promise<void> {
     const pod = this.pod(ordinal)
     const isSettled = async (): Promise<boolean> => !pod.isRunning || this.probe(ordinal, name)
-    const isInTime = await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isSettled).then(() => true, () => false)
+    const isInTime = await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isSettled).then(
+      () => true,
+      () => false,
+    )
     if (!isInTime || !pod.isRunning) throw new Error(`the ${name} of pod ${ordinal} did not pass:\n${pod.output}`)
   }
 

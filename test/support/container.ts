@@ -31,14 +31,30 @@ export class Container {
     // Root switches to the real user id. Any other user is mapped to that id inside the namespace.
     const switchUser = IS_ROOT ? ['setpriv', `--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'] : []
     const bubblewrap = [
-      ['bwrap', '--unshare-user', '--uid', `${uid}`, '--gid', `${uid}`, '--unshare-pid', '--as-pid-1', '--die-with-parent'],
+      [
+        'bwrap',
+        '--unshare-user',
+        '--uid',
+        `${uid}`,
+        '--gid',
+        `${uid}`,
+        '--unshare-pid',
+        '--as-pid-1',
+        '--die-with-parent',
+      ],
       ['--unshare-uts', '--hostname', hostname, '--clearenv', '--chdir', '/'],
       ['--ro-bind', root, '/', '--proc', '/proc', '--dev', '/dev', '--tmpfs', '/tmp'],
       ...mounts.map(({ source, target, isReadOnly }) => [isReadOnly ? '--ro-bind' : '--bind', source, target]),
       ...Object.entries(environment).map(([name, value]) => ['--setenv', name, value]),
     ].flat()
-    this.#child = Bun.spawn([...switchUser, ...bubblewrap, '--', ...command], { stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
-    this.exited = Promise.all([this.#collect(this.#child.stdout), this.#collect(this.#child.stderr)]).then(() => this.#child.exited)
+    this.#child = Bun.spawn([...switchUser, ...bubblewrap, '--', ...command], {
+      stdin: 'ignore',
+      stdout: 'pipe',
+      stderr: 'pipe',
+    })
+    this.exited = Promise.all([this.#collect(this.#child.stdout), this.#collect(this.#child.stderr)]).then(
+      () => this.#child.exited,
+    )
   }
 
   /** Everything that the program has written to stdout and stderr. */

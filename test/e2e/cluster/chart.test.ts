@@ -12,7 +12,12 @@ test('the chart has the version of the package', async () => {
   expect(YAML.parse(await Bun.file(join(CHART, 'Chart.yaml')).text())).toMatchObject({ version, appVersion: version })
 })
 
-testRequiring('helm', 'bubblewrap', 'openssl', 'dpkg')(
+testRequiring(
+  'helm',
+  'bubblewrap',
+  'openssl',
+  'dpkg',
+)(
   'the pods of the chart form a cluster over TLS, and a restarted pod is ready only after it has caught up',
   async () => {
     const pods = await ChartPods.install()
@@ -24,10 +29,15 @@ testRequiring('helm', 'bubblewrap', 'openssl', 'dpkg')(
 
       expect(await pods.pod(2).stop()).toBe(0)
       const records = Array.from({ length: 3000 }, (_, n) => ({ key: `${n}`, value: 'x'.repeat(1000) }))
-      await pollUntilTrue(Date.now() + 60_000, async () => (await pods.request(0, 'POST', '/v1/topics/orders/records', { records })).ok)
+      await pollUntilTrue(
+        Date.now() + 60_000,
+        async () => (await pods.request(0, 'POST', '/v1/topics/orders/records', { records })).ok,
+      )
       await pods.start(2)
       await pods.waitFor(2, 'readinessProbe')
-      const topic = (await (await pods.request(2, 'GET', '/v1/topics/orders')).json()) as { partitions: { isr: number[] }[] }
+      const topic = (await (await pods.request(2, 'GET', '/v1/topics/orders')).json()) as {
+        partitions: { isr: number[] }[]
+      }
       expect(topic.partitions.map(({ isr }) => isr.includes(3))).toEqual([true, true, true])
       await pods.exec(2, 'ready', '--in-sync', '--wait', '1m')
     } finally {
