@@ -23,6 +23,7 @@ import { benchGroupRestart, benchConsumerGroups, benchIdleGroups } from './group
 import { benchLoadGeneratorLimit } from './load-ceiling.ts'
 import { benchOpenConsole, benchMetricsScrape } from './monitoring.ts'
 import { benchBatchProduce, benchJsonProduce, benchManyPartitions, benchSingleRecordProduce } from './produce-paths.ts'
+import { benchValueFormat } from './value-format.ts'
 import { benchIdleSubscribers } from './push-idle.ts'
 import { benchPush } from './push-paths.ts'
 import { benchIdleQueues, benchQueues } from './queue-paths.ts'
@@ -44,6 +45,7 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   ceiling: benchLoadGeneratorLimit,
   single: benchSingleRecordProduce,
   batches: benchBatchProduce,
+  values: benchValueFormat,
   'json-produce': benchJsonProduce,
   'json-fetch': benchJsonFetch,
   stored: benchBatchFetch,

@@ -15,7 +15,12 @@ const ACCEPTED: Readonly<Record<string, readonly RegExp[]>> = {
   // This release documented each NDJSON line as a record. A line is the bare value unless `format=record` is given.
   fcada91: [/ response 200 application\/x-ndjson\.\w+: was removed$/],
   // This release documented relative times such as `-1h` for the produce parameter `at`, but rejected them.
-  '0bb7eb0c': [/^operation POST \S+\/records query at: pattern narrowed/],
+  // It also documented `value` as the default of the produce parameter `format`. That was, and still is, the default
+  // only for NDJSON, the one media type with which the release accepted the parameter.
+  '0bb7eb0c': [
+    /^operation POST \S+\/records query format: default changed from "value"/,
+    /^operation POST \S+\/records query at: pattern narrowed/,
+  ],
 }
 
 let current: Surface

@@ -58,7 +58,10 @@ test('Alertmanager stores one record per alert', async () => {
       annotations: { summary: 'Only 5 % of "/var" is free <€>\nSecond line' },
     }))
     const init = { method: 'POST', body: JSON.stringify(alerts), headers: { 'content-type': 'application/json' } }
-    await pollUntilTrue(Date.now() + WAIT_MS, async () => (await fetch(`http://${address}/api/v2/alerts`, init).catch(() => null))?.ok === true)
+    await pollUntilTrue(
+      Date.now() + WAIT_MS,
+      async () => (await fetch(`http://${address}/api/v2/alerts`, init).catch(() => null))?.ok === true,
+    )
     expect(await awaitRecords('alerts', 2)).toMatchObject(
       alerts.map((value) => ({ key: expect.stringMatching(/^[0-9a-f]{16}$/), tags: ['firing'], value })),
     )
@@ -86,7 +89,10 @@ test('syslog-ng stores one record per message', async () => {
 })
 
 test('the OpenTelemetry exporter stores its spans with gzip', async () => {
-  const variables = readExample('otlp-environment').trim().split('\n').map((line) => line.split(/=(.*)/, 2))
+  const variables = readExample('otlp-environment')
+    .trim()
+    .split('\n')
+    .map((line) => line.split(/=(.*)/, 2))
   const script = `
     const { OTLPTraceExporter } = require('@opentelemetry/exporter-trace-otlp-http')
     const { BasicTracerProvider, BatchSpanProcessor } = require('@opentelemetry/sdk-trace-base')

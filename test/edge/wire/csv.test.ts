@@ -49,7 +49,13 @@ test.each<[string, unknown[]]>([
   ['', []],
   ['a,b\n', []],
   ['name\nAnn\n"Smith, J"\n', [{ name: 'Ann' }, { name: 'Smith, J' }]],
-  ['name;price\ntea;1,5\nrope;2,5\n', [{ name: 'tea', price: '1,5' }, { name: 'rope', price: '2,5' }]],
+  [
+    'name;price\ntea;1,5\nrope;2,5\n',
+    [
+      { name: 'tea', price: '1,5' },
+      { name: 'rope', price: '2,5' },
+    ],
+  ],
   [',size\n0,5" disk\n', [{ column1: '0', size: '5" disk' }]],
 ])('reads the CSV file %j', async (input, rows) => {
   expect(await readRows(input, 3)).toEqual(rows)

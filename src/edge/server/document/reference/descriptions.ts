@@ -11,7 +11,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has ' +
       'the `create` permission. Records with the same key go to the same partition.\n\nSend ' +
       '`application/json` for one or more records, or `application/x-ndjson` to stream one value per line. ' +
-      'Most other media types store the body as one raw value. The broker stores records in batches and ' +
+      'Most other media types store the body as one raw value. To store your own JSON or CSV, set `format`. ' +
+      'CloudEvents are accepted in binary, structured and batch mode. The body may have the `Content-Encoding` ' +
+      '`gzip`, `deflate`, `zstd` or `br`. The broker stores records in batches and ' +
       'appends each batch atomically. A request that spans several batches or partitions can succeed in ' +
       'part. Send an `Idempotency-Key` to make retries safe.',
     produceToPartition:
