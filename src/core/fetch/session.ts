@@ -191,8 +191,10 @@ export class FetchSession {
     for (let i = 0; i < count; i++) {
       const at = (this.#roundRobinIndex + i) % count
       const position = this.positions[at]
-      if (!this.#canRead(position) || position.offset >= endOf(position)) continue
-      if (!position.reader.isAvailable(position.offset)) continue
+      // Call `isAvailable` even at the end of the log, because it returns credit to a remote leader. A leader without
+      // credit sends neither batches nor a new end offset.
+      if (!this.#canRead(position) || !position.reader.isAvailable(position.offset)) continue
+      if (position.offset >= endOf(position)) continue
       this.#roundRobinIndex = at
       return position
     }
