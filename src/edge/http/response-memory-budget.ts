@@ -14,8 +14,8 @@ import { bodyResponse, jsonTextResponse } from './responses.ts'
 import { markIfLarge } from './response-compression.ts'
 import type { ResponseBufferPool } from './response-buffer-pool.ts'
 
-/** The part of the budget that is reserved for buffered responses. */
-const BUFFERED_TOTAL_BYTES_MAX = 64 * 1024 * 1024
+/** The fraction of the budget that is reserved for buffered responses. */
+const BUFFERED_SHARE = 1 / 4
 /** Responses up to this size are always buffered, because a stream would use more memory than the response. */
 const SMALL_BYTES_MAX = 16 * 1024
 const STREAM_CHUNK_BYTES = 256 * 1024
@@ -41,7 +41,9 @@ interface TrackedRequest {
 }
 
 export class ResponseMemoryBudget {
-  readonly #counted = new WeightedSemaphore('answers in flight', limits.ANSWER_BYTES_MAX - BUFFERED_TOTAL_BYTES_MAX)
+  readonly bytesMax: number
+  readonly #bufferedBytesMax: number
+  readonly #counted: WeightedSemaphore
   readonly #bytesByConnection = new Map<string, number>()
   /** The server that accepted the requests. Null for in-process requests, whose responses are received immediately. */
   #connection: ServerConnectionInfo | null = null
@@ -56,14 +58,17 @@ export class ResponseMemoryBudget {
   #latest: Request | null = null
 
   /** `pushedStreams` returns the number of open event streams, which Bun also counts as pending requests. */
-  constructor(buffers: ResponseBufferPool, pushedStreams: () => number) {
+  constructor(buffers: ResponseBufferPool, pushedStreams: () => number, bytesMax: number = limits.ANSWER_BYTES_MAX) {
+    this.bytesMax = bytesMax
+    this.#bufferedBytesMax = Math.floor(bytesMax * BUFFERED_SHARE)
+    this.#counted = new WeightedSemaphore('answers in flight', bytesMax - this.#bufferedBytesMax)
     this.buffers = buffers
     this.#pushedStreams = pushedStreams
   }
 
   /** An upper bound on the total size of unsent responses. */
   get usedBytes(): number {
-    return this.#counted.used + Math.min(BUFFERED_TOTAL_BYTES_MAX, this.#unsentCount() * this.#largestBuffered)
+    return this.#counted.used + Math.min(this.#bufferedBytesMax, this.#unsentCount() * this.#largestBuffered)
   }
 
   /**
@@ -130,7 +135,7 @@ export class ResponseMemoryBudget {
     if (bytes <= SMALL_BYTES_MAX) return true
     const unsent = this.#unsentCount()
     if (unsent === 0) this.#largestBuffered = 0
-    return (unsent + 1) * Math.max(this.#largestBuffered, bytes) <= BUFFERED_TOTAL_BYTES_MAX
+    return (unsent + 1) * Math.max(this.#largestBuffered, bytes) <= this.#bufferedBytesMax
   }
 
   recordBuffered(bytes: number): void {
@@ -190,7 +195,7 @@ export class ResponseMemoryReservation {
   refusal(): Problem {
     const over = this.#allowance?.refusal('fetchBytes') ?? null
     if (over !== null) return over
-    const bytesMax = limits.ANSWER_BYTES_MAX
+    const { bytesMax } = this.#budget
     const connectionBytesMax = limits.CONNECTION_ANSWER_BYTES_MAX
     return new Problem(
       'busy',

@@ -16,6 +16,7 @@ import { JOURNAL_PATH, JournaledDisk } from '../../core/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
   type TlsCertificateStore,
+  availableMemoryBytes,
   descriptorLimit,
   maxOpenFilesFor,
   checkFolderAccess,
@@ -33,7 +34,7 @@ import {
   restrictFolderPermissions,
 } from '../host/index.ts'
 import { RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
-import { type HttpServer, startHttpServer, SpanExporter, Tracer } from '../server/index.ts'
+import { type HttpServer, startHttpServer, resolveOtlpSettings, SpanExporter, Tracer } from '../server/index.ts'
 import {
   EventLog,
   HttpRequestMetrics,
@@ -56,6 +57,7 @@ import {
 } from './access.ts'
 import { ConnectionLimiter } from './connection-limiter.ts'
 import { loadPushAllowlist } from './push-allowlist.ts'
+import { memoryBudgetsFor } from './memory-budgets.ts'
 import { startMonitoring } from './monitoring.ts'
 import {
   createAdminKeyReloader,
@@ -184,8 +186,9 @@ export async function serve(config: Config): Promise<void> {
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
+  const budgets = memoryBudgetsFor(availableMemoryBytes(), config.requestBytesMax)
   const push = startPush(
-    { broker, gate, audit, proxies, clock, events, meter: metrics, peers: link?.transport },
+    { broker, gate, audit, proxies, clock, events, meter: metrics, peers: link?.transport, bufferedBytesMax: budgets.pushBufferedBytesMax },
     config,
   )
   sockets.openToClients(push)
@@ -206,6 +209,7 @@ export async function serve(config: Config): Promise<void> {
     events,
     push,
     limits: {
+      ...budgets,
       openFilesMax: filesMax,
       connectionsMax: connections.connectionsMax,
       ...describeQuotaSettings(config),
@@ -257,16 +261,25 @@ function registerAllMetrics(
   metrics.gauge('naru_journal_size_bytes', () => disk.fill?.sizeBytes ?? 0)
 }
 
-/** Creates the trace exporter. Returns null if no OTLP endpoint is configured. */
+/**
+ * Creates the trace exporter. Returns null if no OTLP endpoint is configured. Unusable OpenTelemetry variables only turn
+ * tracing off, because a platform may set them for every process.
+ */
 function createSpanExporter(
-  { otlpEndpoint: endpoint }: Config,
+  { otlpEndpoint }: Config,
   { identity: { clusterId, nodeId } }: Broker,
   events: EventLogger,
   meter: Meter,
 ): SpanExporter | null {
-  const { version } = BUILD_INFO
-  const collector = redactUrl(endpoint)
-  return endpoint === '' ? null : new SpanExporter({ endpoint, collector, clusterId, nodeId, version, events, meter })
+  try {
+    const settings = resolveOtlpSettings(otlpEndpoint, process.env)
+    if (settings === null) return null
+    const collector = redactUrl(settings.endpoint)
+    return new SpanExporter({ settings, collector, clusterId, nodeId, version: BUILD_INFO.version, events, meter })
+  } catch (error) {
+    events.warn('traces-lost', { collector: redactUrl(otlpEndpoint), why: error instanceof Error ? error.message : String(error) })
+    return null
+  }
 }
 
 /** Opens the archive. The region in the AWS environment variables takes precedence over the setting's default. */
@@ -351,7 +364,7 @@ async function startBroker(
 }
 
 function startPush(
-  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers'>,
+  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers' | 'bufferedBytesMax'>,
   config: Config,
 ): PushServer {
   return new PushServer({

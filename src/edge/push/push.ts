@@ -43,6 +43,8 @@ export interface PushServerOptions {
   readonly nodeId: number
   /** Maximum number of WebSockets and event streams combined. */
   readonly connectionsMax: number
+  /** Memory for data that slow subscribers have not read. Defaults to `limits.PUSH_BUFFERED_BYTES_MAX`. */
+  readonly bufferedBytesMax?: number
   readonly slowMs: number
   readonly heartbeatMs: number
   /** A socket is closed if it receives nothing, not even a pong, for this many seconds. Bun requires at least 8. */
@@ -91,7 +93,8 @@ export class PushServer {
     const { broker, gate, audit = null, clock, meter, nodeId, slowMs, heartbeatMs } = options
     this.#options = options
     const turn = (): Promise<void> => yieldToEventLoop(clock)
-    const slow = new SlowConsumerTracker(limits.PUSH_BUFFERED_BYTES_MAX)
+    const { bufferedBytesMax = limits.PUSH_BUFFERED_BYTES_MAX } = options
+    const slow = new SlowConsumerTracker(bufferedBytesMax)
     const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
     const router = new CoordinatorRouter(broker, options.peers ?? NO_PEER_NETWORK, clock, onFailure)
     this.#context = {
@@ -124,7 +127,7 @@ export class PushServer {
     meter.gauge('naru_push_slow_readers', () => slow.count)
     meter.gauge('naru_push_slow_bytes', () => slow.bytes)
     meter.gauge('naru_budget_used_bytes', () => slow.bytes, { pool: 'push' })
-    meter.gauge('naru_budget_limit_bytes', () => limits.PUSH_BUFFERED_BYTES_MAX, { pool: 'push' })
+    meter.gauge('naru_budget_limit_bytes', () => bufferedBytesMax, { pool: 'push' })
     meter.gauge('naru_push_members', () => this.#context.members.count)
     meter.gauge('naru_push_subscriptions', () => this.#subscriptionCount())
   }

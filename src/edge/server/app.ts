@@ -108,7 +108,7 @@ class HttpApp implements HttpApplication {
     const { uploads, lingerMs, heartbeatMs, push } = options
     const deadlines = new DeadlineList()
     const buffers = new ResponseBufferPool()
-    const bodyMemory = new BodyMemoryBudget(deadlines)
+    const bodyMemory = new BodyMemoryBudget(deadlines, options.limits?.['produceBytesMax'])
     this.#broker = broker
     this.#options = options
     this.#admission = new AdmissionController(options, () => broker.isStandalone)
@@ -121,7 +121,7 @@ class HttpApp implements HttpApplication {
       tlsOfClient: options.tlsOfClient,
       sendPeerRequest: options.sendPeerRequest,
     })
-    this.#responses = new ResponseMemoryBudget(buffers, () => push.streamCount)
+    this.#responses = new ResponseMemoryBudget(buffers, () => push.streamCount, options.limits?.['answerBytesMax'])
     const forwardToBroker: RouteContext['data']['forwardToBroker'] = (...forwarded) =>
       this.#forwarder.queryBroker(...forwarded)
     this.#context = {
@@ -153,7 +153,7 @@ class HttpApp implements HttpApplication {
       },
       push,
     }
-    registerPoolGauges(options.meter, 'answers', limits.ANSWER_BYTES_MAX, () => this.#responses.usedBytes)
+    registerPoolGauges(options.meter, 'answers', this.#responses.bytesMax, () => this.#responses.usedBytes)
     // Small and large request bodies have separate memory budgets. A body is rejected if its budget is exhausted.
     const [small, large] = bodyMemory.budgets
     registerPoolGauges(options.meter, 'small-bodies', small.limit, () => small.used)

@@ -76,7 +76,7 @@ const { folder, remove } = createScratchFolder('traces')
 let broker: BrokerProcess
 
 beforeAll(async () => {
-  broker = await BrokerProcess.start({ data: folder, flags: ['--otlp-endpoint', collector.url] })
+  broker = await BrokerProcess.start({ data: folder, environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.url } })
 })
 
 afterAll(async () => {
@@ -125,7 +125,7 @@ test("a broker traces a request only if its traceparent is sampled, and links th
 }, 60_000)
 
 test('a broker drops and counts trace spans without failing requests if the collector rejects them, hangs or is unreachable', async () => {
-  collector.answer = () => new Response('full', { status: 503 })
+  collector.answer = () => new Response('bad', { status: 400 })
   expect((await post('orders', traceHeaders('01'))).status).toBe(200)
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchLostSpanCount(broker)) === 1)
   expect(broker.output).toContain('traces-lost')

@@ -1,0 +1,28 @@
+// Sizes the broker's largest memory pools so that they fit the memory of its host or container.
+
+import { limits } from '../../core/base/index.ts'
+
+const MIB = 1024 * 1024
+/** Memory for the runtime, the metadata and the caches, which the pools cannot use. */
+const RESERVED_BYTES = 128 * MIB
+/** The fraction of the remaining memory that the pools may use. The rest holds garbage until it is collected. */
+const POOL_SHARE = 1 / 2
+const SCALE_MIN = 1 / 16
+/** The body pool reserves an eighth for small bodies, and the rest must hold the largest allowed body. */
+const BODY_POOL_PER_REQUEST = 8 / 7
+
+/** The pool sizes, named like the limits that they replace in `GET /v1/limits`. */
+export type MemoryBudgets = Readonly<Record<'answerBytesMax' | 'produceBytesMax' | 'pushBufferedBytesMax', number>>
+
+/** Returns the default pool sizes, reduced in proportion if they do not fit in `memoryBytes`. */
+export function memoryBudgetsFor(memoryBytes: number, requestBytesMax: number): MemoryBudgets {
+  const defaultBytes = limits.ANSWER_BYTES_MAX + limits.PRODUCE_BYTES_MAX + limits.PUSH_BUFFERED_BYTES_MAX
+  const scale = Math.min(1, Math.max(SCALE_MIN, ((memoryBytes - RESERVED_BYTES) * POOL_SHARE) / defaultBytes))
+  const toWholeMib = (bytes: number): number => Math.ceil(bytes / MIB) * MIB
+  const bodyBytesMin = Math.min(limits.PRODUCE_BYTES_MAX, requestBytesMax * BODY_POOL_PER_REQUEST)
+  return {
+    answerBytesMax: toWholeMib(limits.ANSWER_BYTES_MAX * scale),
+    produceBytesMax: toWholeMib(Math.max(limits.PRODUCE_BYTES_MAX * scale, bodyBytesMin)),
+    pushBufferedBytesMax: toWholeMib(limits.PUSH_BUFFERED_BYTES_MAX * scale),
+  }
+}
