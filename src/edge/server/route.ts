@@ -34,6 +34,8 @@ export interface Route {
   readonly operation: ControlOperation | DataOperation | null
   /** True if the client controls the duration of the response. Such requests are counted but not timed. */
   readonly isStream?: true
+  /** True if this GET route also serves HEAD. Routes that read records or open a stream do not. */
+  readonly servesHead?: boolean
   /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true
   handle(edge: RouteContext, address: RouteParams, call: HttpRequestContext): Response | Promise<Response>

@@ -38,7 +38,7 @@ export class Router {
     for (const route of routes) this.#router.add(route.method, route.path.replaceAll(/\{(\w+)\}/g, ':$1'), route)
   }
 
-  /** Returns the matching route, or null if there is none. HEAD matches only routes that declare it. */
+  /** Returns the matching route, or null if there is none. HEAD also matches GET routes with `servesHead`. */
   find(method: string, path: string): RouteMatch | null {
     const known = this.#cache.get(method)
     return known?.get(path) ?? this.#match(method, path, known)
@@ -47,7 +47,10 @@ export class Router {
   #match(method: string, path: string, known: Map<string, RouteMatch> | undefined): RouteMatch | null {
     const [handlers, segments] = this.#router.match(method, path)
     const handler = handlers[0]
-    if (handler === undefined) return null
+    if (handler === undefined) {
+      const ofGet = method === 'HEAD' ? this.find('GET', path) : null
+      return ofGet?.route.servesHead === true ? ofGet : null
+    }
     const [route, indices] = handler
     const address = parsePathParams(indices as Readonly<Record<string, number>>, segments as readonly string[])
     const found = { route, address }

@@ -140,7 +140,7 @@ export const routes: readonly Route[] = [
     const { id, method, path } = operation
     return { method, path, operation, ...dataRouteBindings[id] }
   }),
-  { ...openRoute('/v1/ws', handleWebSocket), needs: 'admitted', isStream: true },
+  { ...openRoute('/v1/ws', handleWebSocket), needs: 'admitted', isStream: true, servesHead: false },
   openRoute('/openapi.json', openApiHandler()),
   openRoute(
     '/openapi-client.json',
@@ -162,11 +162,11 @@ function staticPageResponse(path: string, ifNoneMatch: string | undefined): Resp
 
 function controlRoute(operation: ControlOperation): Route {
   const { method, path, leader, needs, label = 'control' } = operation
-  return { method, path, leader, needs, label, operation, handle: createControlHandler(operation) }
+  return { method, path, leader, needs, label, operation, servesHead: method === 'GET', handle: createControlHandler(operation) }
 }
 
 function openRoute(path: string, handle: Route['handle']): Route {
-  return { method: 'GET', path, leader: 'any', needs: 'open', label: 'control', operation: null, handle }
+  return { method: 'GET', path, leader: 'any', needs: 'open', label: 'control', operation: null, servesHead: true, handle }
 }
 
 function withDataPath(

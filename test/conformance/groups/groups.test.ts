@@ -441,13 +441,12 @@ forEachTarget((target) => {
   test('group routes reject unsupported methods with 405 and writes from a foreign origin with 403', async () => {
     const group = new GroupTestClient(target, uniqueGroupName())
     for (const [method, path, allowed] of [
-      ['HEAD', group.path, 'GET, DELETE, OPTIONS'],
-      ['POST', group.path, 'GET, DELETE, OPTIONS'],
+      ['POST', group.path, 'GET, HEAD, DELETE, OPTIONS'],
       ['GET', `${group.member('m')}/poll`, 'POST, OPTIONS'],
       ['HEAD', `${group.member('m')}/poll`, 'POST, OPTIONS'],
       ['GET', `${group.member('m')}/heartbeat`, 'POST, OPTIONS'],
       ['GET', group.member('m'), 'PUT, DELETE, OPTIONS'],
-      ['PATCH', `${group.path}/offsets`, 'GET, PUT, DELETE, OPTIONS'],
+      ['PATCH', `${group.path}/offsets`, 'GET, HEAD, PUT, DELETE, OPTIONS'],
     ] as const) {
       const answer = await sendRequest(target(), method, path)
       expect([method, path, answer.status]).toEqual([method, path, 405])

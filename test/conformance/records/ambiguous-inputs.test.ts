@@ -117,8 +117,8 @@ forEachTarget((target) => {
   test('rejects an undocumented method with 405 and lists the allowed methods', async () => {
     for (const [method, path, allow] of [
       ['PUT', '/v1/records', 'GET, POST, OPTIONS'],
-      ['DELETE', '/v1/brokers', 'GET, OPTIONS'],
-      ['POST', '/v1/brokers', 'GET, OPTIONS'],
+      ['DELETE', '/v1/brokers', 'GET, HEAD, OPTIONS'],
+      ['POST', '/v1/brokers', 'GET, HEAD, OPTIONS'],
     ] as const) {
       const answer = await sendJson(target(), method, path, [])
       expectProblem(answer, 405, 'method-not-allowed')

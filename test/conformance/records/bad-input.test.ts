@@ -266,11 +266,10 @@ forEachTarget((target) => {
       expectProblem(await sendGet(target(), path), 404, 'not-found')
     }
     const wrong: [method: string, path: string, allow: string][] = [
-      ['POST', '/v1/topics', 'GET, OPTIONS'],
+      ['POST', '/v1/topics', 'GET, HEAD, OPTIONS'],
       ['DELETE', '/v1/topics/a/records', 'GET, POST, OPTIONS'],
       ['HEAD', '/v1/topics/a/records', 'GET, POST, OPTIONS'],
-      ['HEAD', '/v1/topics', 'GET, OPTIONS'],
-      ['PUT', '/healthz', 'GET, OPTIONS'],
+      ['PUT', '/healthz', 'GET, HEAD, OPTIONS'],
       ['PATCH', '/v1/topics/a/partitions/0/batches', 'GET, POST, OPTIONS'],
     ]
     for (const [method, path, allow] of wrong) {
@@ -278,7 +277,14 @@ forEachTarget((target) => {
       expect([method, path, answer.status, answer.headers.get('allow')]).toEqual([method, path, 405, allow])
     }
     const options = await sendRequest(target(), 'OPTIONS', '/v1/topics')
-    expect([options.status, options.headers.get('allow')]).toEqual([204, 'GET, OPTIONS'])
+    expect([options.status, options.headers.get('allow')]).toEqual([204, 'GET, HEAD, OPTIONS'])
+  })
+
+  test('HEAD returns the status and content type of GET on probes, pages and descriptions', async () => {
+    for (const path of ['/readyz', '/healthz', '/metrics', '/', '/v1/topics', '/v1/groups', '/v1/topics/absent']) {
+      const [head, get] = [await sendRequest(target(), 'HEAD', path), await sendGet(target(), path)]
+      expect([path, head.status, head.headers.get('content-type')]).toEqual([path, get.status, get.headers.get('content-type')])
+    }
   })
 
   test('rejects a non-JSON body on a JSON route and any body on a route that takes none', async () => {
