@@ -22,22 +22,40 @@ export interface AlertRule {
 const p99 = (metric: string, labels = ''): string =>
   `histogram_quantile(0.99, sum by (instance, le) (rate(${metric}_bucket{job="naru"${labels}}[5m])))`
 
+/**
+ * Aggregates `series` over the brokers of each cluster, by the additional `labels`. One Prometheus may scrape several
+ * clusters, and only `naru_broker_info` has the cluster ID.
+ */
+function perCluster(operator: 'sum' | 'max' | 'count', series: string, ...labels: string[]): string {
+  const clusters = 'max by (namespace, instance, cluster_id) (naru_broker_info)'
+  const grouping = ['cluster_id', ...labels].join(', ')
+  return `${operator} by (${grouping}) (${series} * on (namespace, instance) group_left (cluster_id) ${clusters})`
+}
+
 export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, AlertRule>> = {
   'broker-down': { for: '1m', expr: 'up{job="naru"} == 0' },
-  'no-controller': { for: '30s', expr: 'max(naru_raft_has_controller) == 0' },
-  'two-controllers': { for: '1m', expr: 'sum(naru_raft_is_controller) > 1' },
-  'controller-changes': { for: '0m', expr: 'max(changes(naru_raft_term[1h])) > 5' },
-  'partitions-offline': { for: '1m', expr: 'max(naru_partitions_offline) > 0' },
-  'under-min-isr': { for: '2m', expr: 'sum(naru_partitions_under_min_isr) > 0' },
+  'no-controller': { for: '30s', expr: `${perCluster('max', 'naru_raft_has_controller')} == 0` },
+  'two-controllers': { for: '1m', expr: `${perCluster('sum', 'naru_raft_is_controller')} > 1` },
+  'controller-changes': { for: '0m', expr: `${perCluster('max', 'changes(naru_raft_term[1h])')} > 5` },
+  'partitions-offline': { for: '1m', expr: `${perCluster('max', 'naru_partitions_offline')} > 0` },
+  'under-min-isr': { for: '2m', expr: `${perCluster('sum', 'naru_partitions_under_min_isr')} > 0` },
   'under-replicated': {
     for: '10m',
-    expr: 'sum(naru_partitions_under_replicated) > 0 and on () (max(naru_reassignments) == 0)',
+    expr:
+      `${perCluster('sum', 'naru_partitions_under_replicated')} > 0 ` +
+      `and on (cluster_id) (${perCluster('max', 'naru_reassignments')} == 0)`,
   },
-  'unclean-election': { for: '0m', expr: 'sum(increase(naru_leader_elections_total{kind="unclean"}[1h])) > 0' },
+  'unclean-election': {
+    for: '0m',
+    expr: `${perCluster('sum', 'increase(naru_leader_elections_total{kind="unclean"}[1h])')} > 0`,
+  },
   'voter-count-mismatch': { for: '5m', expr: 'naru_raft_voters != naru_raft_voters_target' },
   'rack-loss-stops-writes': { for: '15m', expr: 'naru_rack_loss_risks > 0' },
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
-  'mixed-versions': { for: '2h', expr: 'count(count by (version) (naru_build_info)) > 1' },
+  'mixed-versions': {
+    for: '2h',
+    expr: `count by (cluster_id) (${perCluster('count', 'naru_build_info', 'version')}) > 1`,
+  },
   // The threshold allows for a cached /metrics response, which can be one second old.
   'clock-off': { for: '5m', expr: 'abs(naru_time_seconds - timestamp(naru_time_seconds)) > 5' },
   damaged: { for: '0m', expr: 'naru_log_damaged_partitions > 0' },
@@ -65,26 +83,29 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'produce-errors': {
     for: '5m',
     expr:
-      'sum(rate(naru_http_requests_total{route=~"produce.*", status="5xx"}[5m])) ' +
-      '/ sum(rate(naru_http_requests_total{route=~"produce.*"}[5m])) > 0.01',
+      `${perCluster('sum', 'rate(naru_http_requests_total{route=~"produce.*", status="5xx"}[5m])')} ` +
+      `/ ${perCluster('sum', 'rate(naru_http_requests_total{route=~"produce.*"}[5m])')} > 0.01`,
   },
   'produce-slow': { for: '10m', expr: `${p99('naru_http_request_seconds', ', route=~"produce.*"')} > 0.5` },
   'loop-stalls': { for: '10m', expr: 'rate(naru_loop_stalls_total[5m]) > 0.1' },
   'group-stuck': {
     for: '10m',
     expr:
-      'max by (group) (naru_group_lag_seconds) > 600 ' +
-      'and on (group) (sum by (group) (delta(naru_group_lag_records[10m])) >= 0)',
+      `${perCluster('max', 'naru_group_lag_seconds', 'group')} > 600 ` +
+      `and on (cluster_id, group) (${perCluster('sum', 'delta(naru_group_lag_records[10m])', 'group')} >= 0)`,
   },
   'partition-hot': { for: '10m', expr: 'naru_partitions_hot > 0' },
   'queue-full': {
     for: '5m',
-    expr: 'sum by (topic, queue) (naru_queue_records{state!="backlog"}) >= 10000',
+    expr: `${perCluster('sum', 'naru_queue_records{state!="backlog"}', 'topic', 'queue')} >= 10000`,
   },
-  'queue-records-lost': { for: '0m', expr: 'sum by (topic, queue) (increase(naru_queue_lost_total[1h])) > 0' },
-  'queue-dead': { for: '0m', expr: 'sum by (topic, queue) (naru_queue_records{state="dead"}) > 0' },
-  'push-endpoint-down': { for: '1m', expr: 'max by (topic, queue) (naru_queue_push_down) > 0' },
-  'transaction-hangs': { for: '1m', expr: 'max(naru_transactions_oldest_seconds) > 300' },
+  'queue-records-lost': {
+    for: '0m',
+    expr: `${perCluster('sum', 'increase(naru_queue_lost_total[1h])', 'topic', 'queue')} > 0`,
+  },
+  'queue-dead': { for: '0m', expr: `${perCluster('sum', 'naru_queue_records{state="dead"}', 'topic', 'queue')} > 0` },
+  'push-endpoint-down': { for: '1m', expr: `${perCluster('max', 'naru_queue_push_down', 'topic', 'queue')} > 0` },
+  'transaction-hangs': { for: '1m', expr: `${perCluster('max', 'naru_transactions_oldest_seconds')} > 300` },
   'schedule-late': { for: '5m', expr: `${p99('naru_schedule_lateness_seconds')} > 10` },
 }
 

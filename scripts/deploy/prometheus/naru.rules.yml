@@ -12,7 +12,7 @@ groups:
           action: 'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. If its disk is lost, run `naru cluster replace BROKER` and start the broker with an empty data directory. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If the broker has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/broker-down
       - alert: NaruNoController
-        expr: 'max(naru_raft_has_controller) == 0'
+        expr: 'max by (cluster_id) (naru_raft_has_controller * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0'
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -20,7 +20,7 @@ groups:
           action: 'Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses. If most voters are permanently lost, see `naru cluster recover-quorum --help`.'
           runbook: /docs/runbooks/no-controller
       - alert: NaruTwoControllers
-        expr: 'sum(naru_raft_is_controller) > 1'
+        expr: 'sum by (cluster_id) (naru_raft_is_controller * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 1'
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -28,7 +28,7 @@ groups:
           action: 'Run `naru cluster status` against each broker (with `--server`) and compare the cluster ID and the controller. Restart the broker that disagrees with the majority of the voters.'
           runbook: /docs/runbooks/two-controllers
       - alert: NaruControllerChanges
-        expr: 'max(changes(naru_raft_term[1h])) > 5'
+        expr: 'max by (cluster_id) (changes(naru_raft_term[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 5'
         for: 0m
         labels: { severity: warning }
         annotations:
@@ -36,7 +36,7 @@ groups:
           action: 'Look for a voter with a slow disk (`naru_log_sync_seconds`), a stalled event loop (`naru_loop_stalls_total`) or an unreliable network.'
           runbook: /docs/runbooks/controller-changes
       - alert: NaruPartitionsOffline
-        expr: 'max(naru_partitions_offline) > 0'
+        expr: 'max by (cluster_id) (naru_partitions_offline * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -44,7 +44,7 @@ groups:
           action: 'Start the brokers that store the offline partitions. `naru topic describe TOPIC --json` lists the replicas of each partition. If their disks are lost, you can elect an out-of-sync replica and accept data loss: see `naru cluster recover --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/partitions-offline
       - alert: NaruUnderMinIsr
-        expr: 'sum(naru_partitions_under_min_isr) > 0'
+        expr: 'sum by (cluster_id) (naru_partitions_under_min_isr * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -52,7 +52,7 @@ groups:
           action: 'Run `naru cluster status` and start any broker that is down. If all brokers are running, check the logs of the brokers whose replicas are out of sync.'
           runbook: /docs/runbooks/under-min-isr
       - alert: NaruUnderReplicated
-        expr: 'sum(naru_partitions_under_replicated) > 0 and on () (max(naru_reassignments) == 0)'
+        expr: 'sum by (cluster_id) (naru_partitions_under_replicated * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0 and on (cluster_id) (max by (cluster_id) (naru_reassignments * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0)'
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -60,7 +60,7 @@ groups:
           action: 'Run `naru cluster status` and start any broker that is down. A restarted broker catches up automatically. If a running broker stays out of sync, check its disk and network, and run `naru cluster moves` to see whether a reassignment is using the bandwidth.'
           runbook: /docs/runbooks/under-replicated
       - alert: NaruUncleanElection
-        expr: 'sum(increase(naru_leader_elections_total{kind="unclean"}[1h])) > 0'
+        expr: 'sum by (cluster_id) (increase(naru_leader_elections_total{kind="unclean"}[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
         labels: { severity: critical }
         annotations:
@@ -92,7 +92,7 @@ groups:
           action: 'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS certificate errors. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/peer-down
       - alert: NaruMixedVersions
-        expr: 'count(count by (version) (naru_build_info)) > 1'
+        expr: 'count by (cluster_id) (count by (cluster_id, version) (naru_build_info * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))) > 1'
         for: 2h
         labels: { severity: warning }
         annotations:
@@ -196,7 +196,7 @@ groups:
           action: "Run `iostat -x 1` on the broker's host to see how busy the disk is, and check `dmesg` for disk errors."
           runbook: /docs/runbooks/sync-slow
       - alert: NaruProduceErrors
-        expr: 'sum(rate(naru_http_requests_total{route=~"produce.*", status="5xx"}[5m])) / sum(rate(naru_http_requests_total{route=~"produce.*"}[5m])) > 0.01'
+        expr: 'sum by (cluster_id) (rate(naru_http_requests_total{route=~"produce.*", status="5xx"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) / sum by (cluster_id) (rate(naru_http_requests_total{route=~"produce.*"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0.01'
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -220,7 +220,7 @@ groups:
           action: 'Check `naru_loop_step_seconds`, which shows task durations by kind. If no task is slow, look for another process or a container limit that takes CPU time from the broker.'
           runbook: /docs/runbooks/loop-stalls
       - alert: NaruGroupStuck
-        expr: 'max by (group) (naru_group_lag_seconds) > 600 and on (group) (sum by (group) (delta(naru_group_lag_records[10m])) >= 0)'
+        expr: 'max by (cluster_id, group) (naru_group_lag_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 600 and on (cluster_id, group) (sum by (cluster_id, group) (delta(naru_group_lag_records[10m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) >= 0)'
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -236,7 +236,7 @@ groups:
           action: 'Run `naru consume TOPIC --partition PARTITION --from -1000 --json` to find the most frequent key in recent records. If those records do not need to stay in order, produce them without a key or add a varying suffix to the key. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/partition-hot
       - alert: NaruQueueFull
-        expr: 'sum by (topic, queue) (naru_queue_records{state!="backlog"}) >= 10000'
+        expr: 'sum by (cluster_id, topic, queue) (naru_queue_records{state!="backlog"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) >= 10000'
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -244,7 +244,7 @@ groups:
           action: 'Run `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state leased` to list the in-flight records and their lease expiry. Check that workers acknowledge the records they finish, and restart workers that hang. Unacknowledged records are redelivered when their leases expire.'
           runbook: /docs/runbooks/queue-full
       - alert: NaruQueueRecordsLost
-        expr: 'sum by (topic, queue) (increase(naru_queue_lost_total[1h])) > 0'
+        expr: 'sum by (cluster_id, topic, queue) (increase(naru_queue_lost_total[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
         labels: { severity: warning }
         annotations:
@@ -252,7 +252,7 @@ groups:
           action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. Start more workers or increase the retention of the topic. Produce the lost records again if they are still needed.'
           runbook: /docs/runbooks/queue-records-lost
       - alert: NaruQueueDead
-        expr: 'sum by (topic, queue) (naru_queue_records{state="dead"}) > 0'
+        expr: 'sum by (cluster_id, topic, queue) (naru_queue_records{state="dead"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
         labels: { severity: warning }
         annotations:
@@ -260,7 +260,7 @@ groups:
           action: 'Inspect the dead records with `naru queue records {{ $labels.topic }} {{ $labels.queue }} --state dead`. Fix the cause of the failures, then retry the records with `naru queue redrive {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/queue-dead
       - alert: NaruPushEndpointDown
-        expr: 'max by (topic, queue) (naru_queue_push_down) > 0'
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_push_down * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -268,7 +268,7 @@ groups:
           action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the URL and the last failure. Repair the endpoint or correct the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.'
           runbook: /docs/runbooks/push-endpoint-down
       - alert: NaruTransactionHangs
-        expr: 'max(naru_transactions_oldest_seconds) > 300'
+        expr: 'max by (cluster_id) (naru_transactions_oldest_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 300'
         for: 1m
         labels: { severity: warning }
         annotations:

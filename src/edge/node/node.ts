@@ -188,7 +188,17 @@ export async function serve(config: Config): Promise<void> {
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
   const budgets = memoryBudgetsFor(availableMemoryBytes(), config.requestBytesMax)
   const push = startPush(
-    { broker, gate, audit, proxies, clock, events, meter: metrics, peers: link?.transport, bufferedBytesMax: budgets.pushBufferedBytesMax },
+    {
+      broker,
+      gate,
+      audit,
+      proxies,
+      clock,
+      events,
+      meter: metrics,
+      peers: link?.transport,
+      bufferedBytesMax: budgets.pushBufferedBytesMax,
+    },
     config,
   )
   sockets.openToClients(push)
@@ -277,7 +287,10 @@ function createSpanExporter(
     const collector = redactUrl(settings.endpoint)
     return new SpanExporter({ settings, collector, clusterId, nodeId, version: BUILD_INFO.version, events, meter })
   } catch (error) {
-    events.warn('traces-lost', { collector: redactUrl(otlpEndpoint), why: error instanceof Error ? error.message : String(error) })
+    events.warn('traces-lost', {
+      collector: redactUrl(otlpEndpoint),
+      why: error instanceof Error ? error.message : String(error),
+    })
     return null
   }
 }
@@ -364,7 +377,10 @@ async function startBroker(
 }
 
 function startPush(
-  parts: Pick<PushServerOptions, 'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers' | 'bufferedBytesMax'>,
+  parts: Pick<
+    PushServerOptions,
+    'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers' | 'bufferedBytesMax'
+  >,
   config: Config,
 ): PushServer {
   return new PushServer({

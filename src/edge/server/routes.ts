@@ -162,11 +162,29 @@ function staticPageResponse(path: string, ifNoneMatch: string | undefined): Resp
 
 function controlRoute(operation: ControlOperation): Route {
   const { method, path, leader, needs, label = 'control' } = operation
-  return { method, path, leader, needs, label, operation, servesHead: method === 'GET', handle: createControlHandler(operation) }
+  return {
+    method,
+    path,
+    leader,
+    needs,
+    label,
+    operation,
+    servesHead: method === 'GET',
+    handle: createControlHandler(operation),
+  }
 }
 
 function openRoute(path: string, handle: Route['handle']): Route {
-  return { method: 'GET', path, leader: 'any', needs: 'open', label: 'control', operation: null, servesHead: true, handle }
+  return {
+    method: 'GET',
+    path,
+    leader: 'any',
+    needs: 'open',
+    label: 'control',
+    operation: null,
+    servesHead: true,
+    handle,
+  }
 }
 
 function withDataPath(

@@ -283,7 +283,11 @@ forEachTarget((target) => {
   test('HEAD returns the status and content type of GET on probes, pages and descriptions', async () => {
     for (const path of ['/readyz', '/healthz', '/metrics', '/', '/v1/topics', '/v1/groups', '/v1/topics/absent']) {
       const [head, get] = [await sendRequest(target(), 'HEAD', path), await sendGet(target(), path)]
-      expect([path, head.status, head.headers.get('content-type')]).toEqual([path, get.status, get.headers.get('content-type')])
+      expect([path, head.status, head.headers.get('content-type')]).toEqual([
+        path,
+        get.status,
+        get.headers.get('content-type'),
+      ])
     }
   })
 

@@ -106,16 +106,30 @@ testRequiring('strace')('a broker without statx reopens the files that it closed
   expect(broker.output).not.toContain('log-damaged')
 })
 
-testRequiring('bwrap')('a broker in a 256 MiB cgroup shrinks its memory pools and still accepts a large request', async () => {
-  const MIB = 1024 * 1024
-  const limit = writeScratchFile('limit', `${256 * MIB}\n`)
-  const files = ['memory.max', 'memory/memory.limit_in_bytes'].map((name) => `--ro-bind '${limit}' /sys/fs/cgroup/${name}`)
-  const sandbox = `bwrap --die-with-parent --dev-bind / / --tmpfs /sys/fs/cgroup ${files.join(' ')}`
-  const broker = spawn({ binary: writeScratchFile('naru', `#!/bin/sh\nexec ${sandbox} '${binaryPath()}' "$@"\n`, 0o755) })
-  await broker.ready()
-  const page = await (await fetch(`${broker.url}/metrics`)).text()
-  const pools = [...page.matchAll(/^naru_budget_limit_bytes\{pool="(?:answers|bodies|small-bodies|push)"\} (\d+)$/gm)]
-  expect(pools.reduce((sum, [, bytes]) => sum + Number(bytes), 0)).toBe(77 * MIB)
-  expect(await broker.call('GET', '/v1/limits')).toMatchObject({ answerBytesMax: 29 * MIB, produceBytesMax: 19 * MIB })
-  await broker.call('POST', '/v1/topics/t/records', Array.from({ length: 150 }, () => ({ value: 'x'.repeat(100_000) })))
-})
+testRequiring('bwrap')(
+  'a broker in a 256 MiB cgroup shrinks its memory pools and still accepts a large request',
+  async () => {
+    const MIB = 1024 * 1024
+    const limit = writeScratchFile('limit', `${256 * MIB}\n`)
+    const files = ['memory.max', 'memory/memory.limit_in_bytes'].map(
+      (name) => `--ro-bind '${limit}' /sys/fs/cgroup/${name}`,
+    )
+    const sandbox = `bwrap --die-with-parent --dev-bind / / --tmpfs /sys/fs/cgroup ${files.join(' ')}`
+    const broker = spawn({
+      binary: writeScratchFile('naru', `#!/bin/sh\nexec ${sandbox} '${binaryPath()}' "$@"\n`, 0o755),
+    })
+    await broker.ready()
+    const page = await (await fetch(`${broker.url}/metrics`)).text()
+    const pools = [...page.matchAll(/^naru_budget_limit_bytes\{pool="(?:answers|bodies|small-bodies|push)"\} (\d+)$/gm)]
+    expect(pools.reduce((sum, [, bytes]) => sum + Number(bytes), 0)).toBe(77 * MIB)
+    expect(await broker.call('GET', '/v1/limits')).toMatchObject({
+      answerBytesMax: 29 * MIB,
+      produceBytesMax: 19 * MIB,
+    })
+    await broker.call(
+      'POST',
+      '/v1/topics/t/records',
+      Array.from({ length: 150 }, () => ({ value: 'x'.repeat(100_000) })),
+    )
+  },
+)

@@ -120,20 +120,29 @@ test(
   TEST_TIMEOUT_MS,
 )
 
-test('a queue receiver gets consecutive large records, whichever broker leads their partition', async () => {
-  const values = range(0, 3).map((i) => String(i).repeat(900_000))
-  for (const entry of BROKER_IDS) {
-    const topic = `large${entry}`
-    await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-    await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/work`, {})
-    const receiver = new Client(entry)
-    await receiver.request({ op: 'receive', id: 's', topic, queue: 'work', credit: 10 })
-    await produce(entry, topic, values)
-    await receiver.until(() => receiver.records.length >= 3)
-    expect(Bun.deepEquals(receiver.records.map(({ value }) => value), values)).toBe(true)
-    await receiver.request({ op: 'unsubscribe', sub: 's' })
-  }
-}, TEST_TIMEOUT_MS)
+test(
+  'a queue receiver gets consecutive large records, whichever broker leads their partition',
+  async () => {
+    const values = range(0, 3).map((i) => String(i).repeat(900_000))
+    for (const entry of BROKER_IDS) {
+      const topic = `large${entry}`
+      await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+      await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/work`, {})
+      const receiver = new Client(entry)
+      await receiver.request({ op: 'receive', id: 's', topic, queue: 'work', credit: 10 })
+      await produce(entry, topic, values)
+      await receiver.until(() => receiver.records.length >= 3)
+      expect(
+        Bun.deepEquals(
+          receiver.records.map(({ value }) => value),
+          values,
+        ),
+      ).toBe(true)
+      await receiver.request({ op: 'unsubscribe', sub: 's' })
+    }
+  },
+  TEST_TIMEOUT_MS,
+)
 
 test(
   'a queue receiver keeps its leases and its credit limit when the coordinator stops',

@@ -118,6 +118,9 @@ const HEALTHY_SERIES: Readonly<Record<string, string>> = {
   'naru_raft_has_controller{instance="a"}': '1x150',
   'naru_raft_is_controller{instance="a"}': '1x150',
   'naru_raft_term{instance="a"}': '3x150',
+  // A second cluster has its own controller and may run another version.
+  'naru_raft_is_controller{instance="c"}': '1x150',
+  'naru_build_info{instance="c", version="2"}': '1x150',
   'naru_partitions_offline{instance="a"}': '0x150',
   'naru_partitions_hot{instance="a"}': '0x150',
   'naru_partitions_under_min_isr{instance="a"}': '0x150',
@@ -153,8 +156,15 @@ const HEALTHY_SERIES: Readonly<Record<string, string>> = {
   'naru_transactions_oldest_seconds{instance="a"}': '30x150',
 }
 
+/** Brokers `a` and `b` belong to one cluster, and broker `c` to another. */
+const BROKER_INFO_SERIES: Readonly<Record<string, string>> = {
+  'naru_broker_info{instance="a", cluster_id="one"}': '1x150',
+  'naru_broker_info{instance="b", cluster_id="one"}': '1x150',
+  'naru_broker_info{instance="c", cluster_id="two"}': '1x150',
+}
+
 const toInputSeries = (series: Readonly<Record<string, string>>): object[] =>
-  Object.entries(series).map(([name, values]) => ({ series: name, values }))
+  Object.entries({ ...BROKER_INFO_SERIES, ...series }).map(([name, values]) => ({ series: name, values }))
 
 async function promtool(...args: string[]): Promise<string> {
   const child = Bun.spawn(['promtool', ...args], { stdout: 'pipe', stderr: 'pipe' })
@@ -172,6 +182,13 @@ test('every health check has an alert rule that uses existing metrics, and the P
     }
   }
   expect(Bun.YAML.parse(await Bun.file(ALERT_RULES_PATH).text())).toEqual(Bun.YAML.parse(renderAlertRules()))
+})
+
+test('every aggregation in an alert rule keeps clusters or brokers apart', () => {
+  for (const { expr } of Object.values(ALERT_RULES)) {
+    for (const [aggregation] of expr.matchAll(/\b(?:sum|max|min|avg|count)(?: by \([^)]*\)|\()/g))
+      expect(aggregation).toMatch(/cluster_id|instance/)
+  }
 })
 
 testRequiring('promtool')('promtool accepts the Prometheus rules file and the example configuration', async () => {

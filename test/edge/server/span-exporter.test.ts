@@ -15,14 +15,26 @@ async function exportBatch(responses: readonly Response[], environment: Record<s
     port: 0,
     hostname: '127.0.0.1',
     async fetch(request) {
-      requests.push({ headers: request.headers, body: new Uint8Array(await request.arrayBuffer()), atMs: performance.now() })
+      requests.push({
+        headers: request.headers,
+        body: new Uint8Array(await request.arrayBuffer()),
+        atMs: performance.now(),
+      })
       return responses[requests.length - 1]
     },
   })
   const meter = new MetricsRegistry()
   const settings = resolveOtlpSettings(collector.url.href, { OTEL_EXPORTER_OTLP_TIMEOUT: '60000', ...environment })!
   const events = createEventLogger(() => {})
-  const exporter = new SpanExporter({ settings, collector: 'c', clusterId: 'k', nodeId: 1, version: '1', events, meter })
+  const exporter = new SpanExporter({
+    settings,
+    collector: 'c',
+    clusterId: 'k',
+    nodeId: 1,
+    version: '1',
+    events,
+    meter,
+  })
   for (let i = 0; i < BATCH_SPANS; i++) exporter.add({ name: `span ${i}` })
   await pollUntilTrue(Date.now() + 30_000, async () => requests.length >= responses.length)
   await exporter.close()
@@ -38,7 +50,9 @@ test('the exporter retries a batch after 503 and 429, and waits as long as Retry
 })
 
 test('the exporter counts the spans of a permanent error or a partial success, and does not send them again', async () => {
-  const partial = await exportBatch([Response.json({ partialSuccess: { rejectedSpans: '7', errorMessage: 'too old' } })])
+  const partial = await exportBatch([
+    Response.json({ partialSuccess: { rejectedSpans: '7', errorMessage: 'too old' } }),
+  ])
   expect([partial.lost, partial.requests.length]).toEqual([7, 1])
   const failed = await exportBatch([new Response('', { status: 500 })])
   expect([failed.lost, failed.requests.length]).toEqual([BATCH_SPANS, 1])
@@ -52,7 +66,9 @@ test('the exporter applies the header, compression and resource variables', asyn
   })
   const [{ headers, body }] = requests
   expect(headers.toJSON()).toMatchObject({ authorization: 'Basic YQ==', 'x-team': 'a', 'content-encoding': 'gzip' })
-  expect(Buffer.from(Bun.gunzipSync(body)).toString()).toContain('{"key":"service.name","value":{"stringValue":"events"}}')
+  expect(Buffer.from(Bun.gunzipSync(body)).toString()).toContain(
+    '{"key":"service.name","value":{"stringValue":"events"}}',
+  )
 })
 
 test.each<[string, Record<string, string>, string | undefined]>([
@@ -60,7 +76,11 @@ test.each<[string, Record<string, string>, string | undefined]>([
   ['http://c/v1/traces', {}, 'http://c/v1/traces'],
   ['http://c/in?key=1', { OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'http://other' }, 'http://c/in/v1/traces?key=1'],
   ['', { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://c/in' }, 'http://c/in/v1/traces'],
-  ['', { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://other', OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'http://c/in' }, 'http://c/in'],
+  [
+    '',
+    { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://other', OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'http://c/in' },
+    'http://c/in',
+  ],
   ['', { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://c', OTEL_SDK_DISABLED: 'TRUE' }, undefined],
   ['', {}, undefined],
 ])('the endpoint flag "%s" with the variables %j resolves to %s', (flag, environment, url) => {

@@ -96,7 +96,8 @@ export class AdmissionController {
     if (audit === null || headers[FORWARDED_HEADER] !== undefined) return
     const { status } = response
     const isRefused = DENIAL_STATUSES.has(status)
-    if (!isRefused && !(request.method !== 'GET' && request.method !== 'HEAD' && status < 400 && isAudited(found))) return
+    if (!isRefused && !(request.method !== 'GET' && request.method !== 'HEAD' && status < 400 && isAudited(found)))
+      return
     const location = response.headers.get('location')
     const requestId = response.headers.get(REQUEST_ID_HEADER)
     const audited = {

@@ -180,7 +180,8 @@ export class RequestForwarder {
     // The forwarding signature identifies the caller, so the other broker does not need the ticket.
     const queryText = removeTicketParam(search.slice(1))
     // The handler needs the other broker's response body even if the client asked only for headers.
-    if (request.method === 'HEAD') request = new Request(request.url, { headers: request.headers, signal: request.signal })
+    if (request.method === 'HEAD')
+      request = new Request(request.url, { headers: request.headers, signal: request.signal })
     const call = { request, caller, headers, path: pathname, queryText, connection: null, span: null }
     return this.#send(call, address, () => true)
   }

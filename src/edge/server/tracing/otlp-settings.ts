@@ -38,7 +38,8 @@ export function resolveOtlpSettings(flagEndpoint: string, environment: Environme
       throw new Error("OTLP over gRPC is not supported. Set --otlp-endpoint to the collector's HTTP port.")
   }
   const url = URL.parse(endpoint)
-  if (url === null || !/^https?:$/.test(url.protocol)) throw new Error('the OTLP endpoint is not an http:// or https:// URL')
+  if (url === null || !/^https?:$/.test(url.protocol))
+    throw new Error('the OTLP endpoint is not an http:// or https:// URL')
   const isCompleteUrl = flagEndpoint === '' && read('EXPORTER_OTLP_TRACES_ENDPOINT') !== ''
   const basePath = url.pathname.replace(/\/+$/, '')
   if (!isCompleteUrl) url.pathname = basePath.endsWith(TRACES_PATH) ? basePath : basePath + TRACES_PATH
@@ -51,7 +52,11 @@ export function resolveOtlpSettings(flagEndpoint: string, environment: Environme
     headers: parseHeaders(option('HEADERS')),
     timeoutMs: /^[1-9]\d{0,8}$/.test(option('TIMEOUT')) ? Number(option('TIMEOUT')) : DEFAULT_TIMEOUT_MS,
     isGzip: option('COMPRESSION').toLowerCase() === 'gzip',
-    tls: { ...pemOption('ca', 'CERTIFICATE'), ...pemOption('cert', 'CLIENT_CERTIFICATE'), ...pemOption('key', 'CLIENT_KEY') },
+    tls: {
+      ...pemOption('ca', 'CERTIFICATE'),
+      ...pemOption('cert', 'CLIENT_CERTIFICATE'),
+      ...pemOption('key', 'CLIENT_KEY'),
+    },
     resource: {
       ...Object.fromEntries(parsePairs(read('RESOURCE_ATTRIBUTES'), 'OTEL_RESOURCE_ATTRIBUTES')),
       ...(serviceName !== '' && { 'service.name': serviceName }),
@@ -74,7 +79,8 @@ function parsePairs(text: string, variable: string): [string, string][] {
   return entries.map((entry) => {
     const at = entry.indexOf('=')
     const value = at > 0 ? decodeOrNull(entry.slice(at + 1).trim()) : null
-    if (value === null) throw new Error(`${variable} must have the form key=value,key=value with percent-encoded values`)
+    if (value === null)
+      throw new Error(`${variable} must have the form key=value,key=value with percent-encoded values`)
     return [entry.slice(0, at).trim(), value]
   })
 }

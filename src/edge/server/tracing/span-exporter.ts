@@ -78,10 +78,12 @@ export class SpanExporter {
   #send(): void {
     if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timer = null
-    this.#sending = this.#post(this.#buffered.splice(0, BATCH_SPANS_MAX), this.#options.settings.timeoutMs).finally(() => {
-      this.#sending = null
-      if (this.#buffered.length > 0 && !this.#isClosed) this.#send()
-    })
+    this.#sending = this.#post(this.#buffered.splice(0, BATCH_SPANS_MAX), this.#options.settings.timeoutMs).finally(
+      () => {
+        this.#sending = null
+        if (this.#buffered.length > 0 && !this.#isClosed) this.#send()
+      },
+    )
   }
 
   /** Exports one batch, with retries for up to `timeoutMs`. Counts and logs the spans that the collector did not accept. */
@@ -108,7 +110,11 @@ export class SpanExporter {
   }
 
   /** Sends one export request. Resolves to null if the collector accepted all spans. */
-  async #attempt(body: string | Uint8Array<ArrayBuffer>, spanCount: number, deadlineMs: number): Promise<ExportFailure | null> {
+  async #attempt(
+    body: string | Uint8Array<ArrayBuffer>,
+    spanCount: number,
+    deadlineMs: number,
+  ): Promise<ExportFailure | null> {
     const { url, tls } = this.#options.settings
     const signal = AbortSignal.timeout(Math.max(1, Math.ceil(deadlineMs - performance.now())))
     try {
@@ -117,9 +123,17 @@ export class SpanExporter {
       await response.body?.cancel()
       const failure = { why: `status ${response.status}`, rejectedSpans: spanCount }
       if (!RETRYABLE_STATUSES.has(response.status)) return { ...failure, isRetryable: false }
-      return { ...failure, isRetryable: true, retryAfterMs: parseRetryAfterMs(response.headers.get('retry-after') ?? '') }
+      return {
+        ...failure,
+        isRetryable: true,
+        retryAfterMs: parseRetryAfterMs(response.headers.get('retry-after') ?? ''),
+      }
     } catch (error) {
-      return { why: error instanceof Error ? error.message : String(error), rejectedSpans: spanCount, isRetryable: true }
+      return {
+        why: error instanceof Error ? error.message : String(error),
+        rejectedSpans: spanCount,
+        isRetryable: true,
+      }
     }
   }
 
