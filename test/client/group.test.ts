@@ -289,7 +289,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     const batches = consumer.batches()
     const { records } = (await batches.next()).value!
     expect(records.map(({ value }) => value)).toEqual(range(10))
-    expect(await fetchGroupLag(given.group)).toBe(Infinity)
+    expect(await fetchGroupLag(given.group)).toBe(10)
     const next = batches.next()
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
     consumer.close()

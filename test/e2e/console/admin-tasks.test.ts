@@ -80,7 +80,7 @@ test(
 )
 
 test(
-  'the console shows the lag of a group without committed offsets as unknown',
+  'the console counts the lag of a group without committed offsets from the first record',
   async () => {
     await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
     const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
@@ -88,13 +88,13 @@ test(
       await broker.call('POST', `/v1/topics/orders/partitions/${partition}/records`, { records })
     await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
     await open('groups')
-    await page.getByRole('row', { name: 'billing unknown' }).getByRole('link').click()
-    await page.getByText('The group has no committed offset in 2 partitions containing 6 records').waitFor()
-    expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+unknown$/)
+    await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
+    await page.getByText('The group has no committed offset in 2 partitions, for which the lag counts from the first record').waitFor()
+    expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
     await expectAccessibleLayout('group')
     const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
     await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
-    await page.getByText('at least 2 records', { exact: true }).waitFor()
+    await page.getByText('5 records', { exact: true }).waitFor()
   },
   TEST_TIMEOUT_MS,
 )

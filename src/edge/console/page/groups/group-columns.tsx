@@ -25,11 +25,11 @@ export function groupColumns(names: readonly (keyof typeof COLUMNS)[]): readonly
   ]
 }
 
-/** Shows a group's lag. Lag is measured from committed offsets, so without any it is unknown rather than zero. */
+/** Shows a group's lag. It is unknown rather than zero if no partition of the group could be measured. */
 function Lag({ stats }: { stats: GroupStats }) {
-  if (stats.topics > 0) return <>{formatCount(stats.lagRecords)}</>
+  if (stats.topics > 0) return <>{`${stats.isEstimate ? '~' : ''}${formatCount(stats.lagRecords)}`}</>
   return (
-    <span class="muted" title="The group has no committed offsets, or its partitions are unavailable">
+    <span class="muted" title="The group has no topics, or its partitions are unavailable">
       unknown
     </span>
   )

@@ -105,20 +105,21 @@ function GroupStatus({ group }: { group: Group }) {
   )
 }
 
-/** Formats the total lag. A partition's lag is known only if it has a committed offset and a known end offset. */
+/** Formats the total lag. The prefix `~` marks an upper bound, and `at least` a total that lacks some partitions. */
 function formatLag(partitions: readonly GroupPartition[]): string {
   const unknown = partitions.filter(({ lag }) => lag === null)
   if (unknown.length === partitions.length) return 'unknown'
   const isExact = unknown.every(({ highWatermark }) => highWatermark === 0)
-  return `${isExact ? '' : 'at least '}${formatCountWithNoun(totalLag(partitions), 'record')}`
+  const mark = partitions.some(({ isEstimate }) => isEstimate) ? '~' : ''
+  return `${isExact ? '' : 'at least '}${mark}${formatCountWithNoun(totalLag(partitions), 'record')}`
 }
 
 function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] }) {
-  const records = partitions.reduce((sum, one) => sum + (one.highWatermark ?? 0) - (one.logStartOffset ?? 0), 0)
+  const records = totalLag(partitions)
   return (
     <p class={records > 0 ? 'notice warn' : 'muted'}>
       The group has no committed offset in {formatCountWithNoun(partitions.length, 'partition')}
-      {records > 0 && ` containing ${formatCountWithNoun(records, 'record')}, so the lag for these records is unknown`}.
+      {records > 0 && `, for which the lag counts from the first record`}.
     </p>
   )
 }
@@ -142,7 +143,7 @@ function LagChart({ group }: { group: string }) {
 
 const PARTITIONS: readonly TableColumn<GroupPartition>[] = [
   { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
-  { title: 'Lag', kind: 'number', cell: ({ lag }) => (lag === null ? '?' : formatCount(lag)) },
+  { title: 'Lag', kind: 'number', cell: ({ lag, isEstimate }) => (lag === null ? '?' : `${isEstimate ? '~' : ''}${formatCount(lag)}`) },
   { title: 'Committed offset', kind: 'number', cell: ({ nextOffset }) => nextOffset ?? 'none' },
   { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
   { title: 'Assigned to', cell: ({ member }) => member ?? <span class="muted">unassigned</span> },
