@@ -1,6 +1,7 @@
 // Counts the records that a client can read in a range of offsets. The distance between two offsets is only an upper
-// bound, because transaction markers and aborted, expired, compacted and filtered records also occupy offsets. The exact
-// number requires reading the batch headers, so the work is limited, and a count that exceeds the limit is an estimate.
+// bound, because transaction markers and aborted, expired, compacted and filtered records also occupy offsets. The
+// exact number requires reading the batch headers, so the work is limited, and a count that exceeds the limit is an
+// estimate.
 
 import { limits, type TopicId } from '../base/index.ts'
 import {
@@ -19,7 +20,9 @@ import {
 } from '../record/index.ts'
 import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
-/** The offsets from `from` up to but excluding `end`, and the filters of their reader. `end` must be a batch boundary. */
+/**
+ * The offsets from `from` up to but excluding `end`, and the filters of their reader. `end` must be a batch boundary.
+ */
 export interface CountedRange {
   readonly topicId: TopicId
   readonly partition: number

@@ -1,6 +1,6 @@
 // A token bucket that enforces a queue's `ratePerS`. The rate is replicated with the queue's settings, but the tokens
-// are soft state of the coordinator. A coordinator that loads a limited queue starts with an empty bucket, so a failover
-// or a restart never adds deliveries.
+// are soft state of the coordinator. A coordinator that loads a limited queue starts with an empty bucket, so a
+// failover or a restart never adds deliveries.
 
 import { isBugInjected } from '../base/index.ts'
 

@@ -290,8 +290,8 @@ export class QueueDispatcher {
   }
 
   /**
-   * Sends empty responses to receivers whose deadline has passed. Returns the earliest remaining deadline, or null if no
-   * receiver is left.
+   * Sends empty responses to receivers whose deadline has passed. Returns the earliest remaining deadline, or null if
+   * no receiver is left.
    */
   #expireReceivers(): number | null {
     const nowMs = this.#context.timers.nowMs()

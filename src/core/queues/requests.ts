@@ -107,8 +107,8 @@ export interface QueueDelivery {
   /** Number of records that are waiting for their next attempt. */
   readonly waiting: number
   /**
-   * Whether the delivery is one record whose last attempt ended without a response. The receiver should process no other
-   * record at the same time, because this one may crash it.
+   * Whether the delivery is one record whose last attempt ended without a response. The receiver should process no
+   * other record at the same time, because this one may crash it.
    */
   readonly isAlone: boolean
 }

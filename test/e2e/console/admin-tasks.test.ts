@@ -89,7 +89,9 @@ test(
     await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
     await open('groups')
     await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
-    await page.getByText('The group has no committed offset in 2 partitions, for which the lag counts from the first record').waitFor()
+    await page
+      .getByText('The group has no committed offset in 2 partitions, for which the lag counts from the first record')
+      .waitFor()
     expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
     await expectAccessibleLayout('group')
     const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]

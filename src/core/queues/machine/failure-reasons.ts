@@ -1,5 +1,5 @@
-// The reasons that a queue stores for failed deliveries. The constants are stored and compared, so their values must not
-// change.
+// The reasons that a queue stores for failed deliveries. The constants are stored and compared, so their values must
+// not change.
 
 import { limits } from '../../base/index.ts'
 import type { UnacknowledgedRecord } from './records.ts'

@@ -45,7 +45,9 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
   }
 }
 
-/** Makes the next records of a deferred key ready. The key stops being deferred when it reaches the queue's position. */
+/**
+ * Makes the next records of a deferred key ready. The key stops being deferred when it reaches the queue's position.
+ */
 export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision {
   const { partition, keyHash, from, nextOffset, offsets, logStartOffset } = resume
   const known = queue.partitions.get(partition)

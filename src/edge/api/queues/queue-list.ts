@@ -1,5 +1,5 @@
-// GET /v1/queues: returns a page of the queues of all topics. Each coordinator returns a page of its own queues, and the
-// receiving broker merges these pages and truncates the result to the limit.
+// GET /v1/queues: returns a page of the queues of all topics. Each coordinator returns a page of its own queues, and
+// the receiving broker merges these pages and truncates the result to the limit.
 
 import { z } from '@hono/zod-openapi'
 import {

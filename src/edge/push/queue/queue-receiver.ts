@@ -2,8 +2,9 @@
 // Settling a record, or the expiry of its lease, frees capacity for another.
 //
 // On unsubscribe, unacknowledged records are released and the delivery does not count as an attempt. If the connection
-// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered. Such a
-// record is redelivered only to a receiver that has no other record, and that receiver gets no other until it settles it.
+// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered. Such
+// a record is redelivered only to a receiver that has no other record, and that receiver gets no other until it settles
+// it.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'

@@ -143,7 +143,11 @@ function LagChart({ group }: { group: string }) {
 
 const PARTITIONS: readonly TableColumn<GroupPartition>[] = [
   { title: 'Partition', cell: ({ topic, partition }) => `${topic}/${partition}` },
-  { title: 'Lag', kind: 'number', cell: ({ lag, isEstimate }) => (lag === null ? '?' : `${isEstimate ? '~' : ''}${formatCount(lag)}`) },
+  {
+    title: 'Lag',
+    kind: 'number',
+    cell: ({ lag, isEstimate }) => (lag === null ? '?' : `${isEstimate ? '~' : ''}${formatCount(lag)}`),
+  },
   { title: 'Committed offset', kind: 'number', cell: ({ nextOffset }) => nextOffset ?? 'none' },
   { title: 'End offset', kind: 'number', cell: ({ highWatermark }) => highWatermark ?? '?' },
   { title: 'Assigned to', cell: ({ member }) => member ?? <span class="muted">unassigned</span> },
