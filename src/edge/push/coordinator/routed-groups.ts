@@ -109,7 +109,9 @@ class RemoteMembershipWatcher {
     this.#cancel()
   }
 
-  async #watch(router: CoordinatorRouter, { positions: _, undecided, ...membership }: PolledMembership): Promise<void> {
+  async #watch(router: CoordinatorRouter, polled: PolledMembership): Promise<void> {
+    const { group, settings, member, leader, plan, undecided } = polled
+    const membership = { group, settings, member, leader, plan }
     const call = { kind: 'watch', membership, undecided, waitMs: WATCH_WAIT_MS } as const
     while (!this.#isEnded) {
       const { kind } = await router.call<{ kind: string }>(call, (cancel) => (this.#cancel = cancel))
