@@ -552,6 +552,23 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'edge/api/webhooks': {
+      summary: 'Routes that manage inbound webhooks and receive their deliveries',
+      imports: [
+        'core/base',
+        'core/ports',
+        'core/cluster',
+        'core/contracts',
+        'core/produce',
+        'core/broker',
+        'core/health',
+        'edge/wire',
+        'edge/auth',
+        'edge/http',
+        'edge/api/admin',
+      ],
+      packages: ['@hono/zod-openapi', 'node'],
+    },
     'edge/api/groups': {
       summary: 'Routes for consumer groups',
       imports: [
@@ -636,6 +653,7 @@ const LAYERS: readonly Layer[] = [
         'edge/api/backup',
         'edge/api/admin',
         'edge/api/replication',
+        'edge/api/webhooks',
         'edge/push',
       ],
       packages: ['@hono/zod-openapi', 'hono', 'node'],

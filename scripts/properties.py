@@ -80,6 +80,16 @@ def scheduled() -> str:
     return later.json()["scheduled"][0]["id"]
 
 
+def webhook() -> dict:
+    requests.put(f"{URL}/v1/topics/orders/webhooks/shop", json={})
+    return {"topic": "orders", "webhook": "shop"}
+
+
+def webhook_secret() -> str:
+    webhook()
+    return requests.post(f"{URL}/v1/topics/orders/webhooks/shop/rotate").json()["url"].removeprefix("/hooks/")
+
+
 def schedule() -> str:
     requests.put(f"{URL}/v1/schedules/hourly", json=HOURLY)
     return "hourly"
@@ -202,6 +212,10 @@ def after_load_schema(context, schema) -> None:
         "produceTopics": lambda: {"body": {"records": [{"topic": "orders", "value": 1}]}, **json_type},
         "checkAccess": lambda: {"body": {"action": "read", "topic": "orders"}, **json_type},
         "createTicket": lambda: {"body": {"topics": ["orders"]}, **json_type},
+        "listWebhooks": lambda: {"path_parameters": orders},
+        **{name: lambda: {"path_parameters": webhook()} for name in ("getWebhook", "deleteWebhook")},
+        **{name: lambda: {"path_parameters": webhook(), "body": {}, **json_type} for name in ("putWebhook", "rotateWebhook")},
+        "deliverWebhook": lambda: {"path_parameters": {"secret": webhook_secret()}, "body": {"id": 1}, **json_type},
         "createKey": lambda: {"body": KEY, **json_type},
         "getKey": lambda: {"path_parameters": {"key": key()}},
         "alterKey": lambda: {"path_parameters": {"key": key()}, "body": {"name": "other"}, **json_type},
@@ -380,6 +394,9 @@ BEYOND_OPENAPI = [
     "at most one year in the future",
     'must be later than the time in "from"',
     "a header name must not be empty",
+    "must be a base64 signing secret",
+    "must not start or end with whitespace",
+    "is reserved or may carry a credential",
     # Reported for a cursor that lists a partition or a topic twice.
     "is truncated or malformed",
 ]

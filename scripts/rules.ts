@@ -105,6 +105,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   },
   'queue-dead': { for: '0m', expr: `${perCluster('sum', 'naru_queue_records{state="dead"}', 'topic', 'queue')} > 0` },
   'push-endpoint-down': { for: '1m', expr: `${perCluster('max', 'naru_queue_push_down', 'topic', 'queue')} > 0` },
+  'webhook-rejecting': { for: '1m', expr: 'naru_webhooks_rejecting > 0' },
   'transaction-hangs': { for: '1m', expr: `${perCluster('max', 'naru_transactions_oldest_seconds')} > 300` },
   'schedule-late': { for: '5m', expr: `${p99('naru_schedule_lateness_seconds')} > 10` },
 }

@@ -103,7 +103,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'last-partition' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'copies-pending' | 'not-in-time' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -2068,6 +2068,126 @@ export type ScheduleDeleted = {
     name: string;
 };
 
+export type WebhookList = {
+    /**
+     * The webhooks of the topic, ordered by name.
+     */
+    webhooks: Array<Webhook>;
+};
+
+export type Webhook = {
+    /**
+     * Topic to which the webhook appends.
+     */
+    topic: string;
+    /**
+     * Name of the webhook.
+     */
+    name: string;
+    /**
+     * Path to which the sender posts. It is a credential, and is returned only when the webhook is created or its URL is rotated.
+     */
+    url?: string;
+    /**
+     * The signature check, or null if there is none.
+     */
+    verify: {
+        /**
+         * The signature scheme of the sender.
+         */
+        scheme: 'github' | 'stripe' | 'standard-webhooks';
+    } | null;
+    /**
+     * JSON Pointer that selects the record key from a JSON body. If the field is missing, the record has no key.
+     */
+    keyPointer: string | null;
+    /**
+     * JSON Pointer that selects the record tag from a JSON body. If the field exists, it takes precedence over `tagHeader`.
+     */
+    tagPointer: string | null;
+    /**
+     * Request header whose value becomes the record tag.
+     */
+    tagHeader: string | null;
+    /**
+     * Request header that identifies a delivery, so that a retry stores no second record. Without it, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, only signed data identifies a delivery.
+     */
+    idHeader: string | null;
+    /**
+     * Request headers to store as record headers. Headers that carry credentials are not allowed.
+     */
+    keepHeaders: Array<string>;
+    /**
+     * Time when the webhook was created, in Unix milliseconds.
+     */
+    createdAt: number;
+    /**
+     * Principal that created the webhook.
+     */
+    createdBy: string;
+    /**
+     * Time until which the previous URL is valid, in Unix milliseconds. Null if only the current URL is valid.
+     */
+    previousUrlExpiresAt: number | null;
+};
+
+/**
+ * Settings of a webhook. Omitted fields keep their value, and null clears one.
+ */
+export type WebhookPut = {
+    /**
+     * Requires a valid signature on every delivery. Null turns the check off.
+     */
+    verify?: {
+        /**
+         * The signature scheme of the sender.
+         */
+        scheme: 'github' | 'stripe' | 'standard-webhooks';
+        /**
+         * The signing secret, exactly as the sender shows it. No response contains it.
+         */
+        secret: string;
+    } | null;
+    /**
+     * JSON Pointer that selects the record key from a JSON body. If the field is missing, the record has no key.
+     */
+    keyPointer?: string | null;
+    /**
+     * JSON Pointer that selects the record tag from a JSON body. If the field exists, it takes precedence over `tagHeader`.
+     */
+    tagPointer?: string | null;
+    /**
+     * Request header whose value becomes the record tag.
+     */
+    tagHeader?: string | null;
+    /**
+     * Request header that identifies a delivery, so that a retry stores no second record. Without it, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, only signed data identifies a delivery.
+     */
+    idHeader?: string | null;
+    /**
+     * Request headers to store as record headers. Headers that carry credentials are not allowed.
+     */
+    keepHeaders?: Array<string>;
+};
+
+export type WebhookRotate = {
+    /**
+     * How long the previous URL stays valid, in milliseconds. 0 invalidates it immediately.
+     */
+    overlapMs?: number;
+};
+
+export type WebhookDeleted = {
+    /**
+     * Topic to which the webhook appends.
+     */
+    topic: string;
+    /**
+     * Name of the webhook.
+     */
+    name: string;
+};
+
 export type TransactionBegun = {
     /**
      * Id of the transaction, for use in paths and in `?transaction=`. The client that began the transaction needs it to produce and commit.
@@ -2300,7 +2420,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -2364,7 +2484,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'under-replicated' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'peer-down' | 'clock-off' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'push-endpoint-down' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -3946,6 +4066,21 @@ export type RecordIn = {
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
     scheduleId?: string;
+};
+
+export type WebhookDelivery = {
+    /**
+     * Partition of the record.
+     */
+    partition: number;
+    /**
+     * Offset of the record.
+     */
+    offset: number;
+    /**
+     * True if an earlier request had already stored this delivery.
+     */
+    duplicate: boolean;
 };
 
 export type ProducedTopics = {
@@ -8072,6 +8207,372 @@ export type RunScheduleResponses = {
 };
 
 export type RunScheduleResponse = RunScheduleResponses[keyof RunScheduleResponses];
+
+export type ListWebhooksData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/webhooks';
+};
+
+export type ListWebhooksErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListWebhooksError = ListWebhooksErrors[keyof ListWebhooksErrors];
+
+export type ListWebhooksResponses = {
+    /**
+     * The webhooks, without their URLs and secrets.
+     */
+    200: WebhookList;
+};
+
+export type ListWebhooksResponse = ListWebhooksResponses[keyof ListWebhooksResponses];
+
+export type DeleteWebhookData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the inbound webhook.
+         */
+        webhook: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/webhooks/{webhook}';
+};
+
+export type DeleteWebhookErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-webhook`: Webhook not found.
+     */
+    404: Problem;
+    /**
+     * `operation-conflict`: Operation conflicts with the cluster state.
+     */
+    409: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type DeleteWebhookError = DeleteWebhookErrors[keyof DeleteWebhookErrors];
+
+export type DeleteWebhookResponses = {
+    /**
+     * The webhook was deleted, and no broker accepts its URL.
+     */
+    200: WebhookDeleted;
+};
+
+export type DeleteWebhookResponse = DeleteWebhookResponses[keyof DeleteWebhookResponses];
+
+export type GetWebhookData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the inbound webhook.
+         */
+        webhook: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/webhooks/{webhook}';
+};
+
+export type GetWebhookErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-webhook`: Webhook not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type GetWebhookError = GetWebhookErrors[keyof GetWebhookErrors];
+
+export type GetWebhookResponses = {
+    /**
+     * The webhook, without its URL and secret.
+     */
+    200: Webhook;
+};
+
+export type GetWebhookResponse = GetWebhookResponses[keyof GetWebhookResponses];
+
+export type PutWebhookData = {
+    body?: WebhookPut;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the inbound webhook.
+         */
+        webhook: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/webhooks/{webhook}';
+};
+
+export type PutWebhookErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `operation-conflict`: Operation conflicts with the cluster state.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type PutWebhookError = PutWebhookErrors[keyof PutWebhookErrors];
+
+export type PutWebhookResponses = {
+    /**
+     * The webhook was updated. Its URL is unchanged and is not returned.
+     */
+    200: Webhook;
+    /**
+     * The new webhook, including its URL.
+     */
+    201: Webhook;
+};
+
+export type PutWebhookResponse = PutWebhookResponses[keyof PutWebhookResponses];
+
+export type RotateWebhookData = {
+    body?: WebhookRotate;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the inbound webhook.
+         */
+        webhook: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/webhooks/{webhook}/rotate';
+};
+
+export type RotateWebhookErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-webhook`: Webhook not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `operation-conflict`: Operation conflicts with the cluster state.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type RotateWebhookError = RotateWebhookErrors[keyof RotateWebhookErrors];
+
+export type RotateWebhookResponses = {
+    /**
+     * The webhook, including its new URL.
+     */
+    200: Webhook;
+};
+
+export type RotateWebhookResponse = RotateWebhookResponses[keyof RotateWebhookResponses];
 
 export type ListTransactionsData = {
     body?: never;
@@ -12253,6 +12754,88 @@ export type ProduceBatchesResponses = {
 };
 
 export type ProduceBatchesResponse = ProduceBatchesResponses[keyof ProduceBatchesResponses];
+
+export type DeliverWebhookData = {
+    body: unknown;
+    path: {
+        /**
+         * Secret part of the URL that was returned when the webhook was created or rotated.
+         */
+        secret: string;
+    };
+    query?: never;
+    url: '/hooks/{secret}';
+};
+
+export type DeliverWebhookErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `signature-invalid`: Invalid webhook signature. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-webhook`: Webhook not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `partition-retiring`: Partition is being retired. `fenced`: The producer or group member has been fenced. `already-delivered`: Scheduled record was already delivered. `already-cancelled`: Scheduled record was already cancelled. `gap`: Out-of-order sequence number. `unknown-producer`: Unknown producer id. `delivery-replayed`: Webhook delivery was replayed.
+     */
+    409: Problem;
+    /**
+     * `offset-mismatch`: Expected offset does not match.
+     */
+    412: Problem;
+    /**
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `damaged`: Stored data is corrupt. `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-enough-replicas`: Not enough in-sync replicas. `not-coordinator`: Broker is not the coordinator. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type DeliverWebhookError = DeliverWebhookErrors[keyof DeliverWebhookErrors];
+
+export type DeliverWebhookResponses = {
+    /**
+     * The event is stored.
+     */
+    200: WebhookDelivery;
+};
+
+export type DeliverWebhookResponse = DeliverWebhookResponses[keyof DeliverWebhookResponses];
 
 export type FetchTopicsData = {
     body?: never;

@@ -267,6 +267,14 @@ groups:
           summary: 'The endpoint to which a queue pushes has failed for several records in a row. The broker sends one probe at a time, at intervals of up to a minute. The other records wait in the topic and keep their attempts, but the retention of the topic still applies to them.'
           action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the URL and the last failure. Repair the endpoint or correct the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.'
           runbook: /docs/runbooks/push-endpoint-down
+      - alert: NaruWebhookRejecting
+        expr: 'naru_webhooks_rejecting > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'An inbound webhook has rejected several deliveries in a row, although they had the correct URL. Their events were not stored, and some senders, such as GitHub, do not retry.'
+          action: 'Run `naru webhook list TOPIC` to see the settings. If the error is signature-invalid, set the same signing secret on the sender and on the webhook, and check the clock of the broker. Then redeliver the failed events from the sender. If the requests do not come from your sender, rotate the URL. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/webhook-rejecting
       - alert: NaruTransactionHangs
         expr: 'max by (cluster_id) (naru_transactions_oldest_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 300'
         for: 1m

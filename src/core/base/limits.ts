@@ -227,6 +227,13 @@ export const QUEUE_PUSH_GRACE_MS_MAX = 604_800_000
 
 // --- Delayed records and schedules ---
 
+/** Inbound webhooks in a cluster. */
+export const WEBHOOKS_MAX = 10_000
+/** Inbound webhooks of one topic. */
+export const WEBHOOKS_PER_TOPIC_MAX = 100
+/** Request headers that an inbound webhook can list in `keepHeaders`. */
+export const WEBHOOK_KEPT_HEADERS_MAX = 16
+
 /** Longest delay of a record. */
 export const SCHEDULE_MS_MAX = 31_536_000_000
 /** Number of delayed records in one request. They are stored atomically, in one batch. */

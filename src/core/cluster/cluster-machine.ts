@@ -47,6 +47,7 @@ import {
   applyReplicaAssignment,
   type TopicDefaults,
 } from './topics/topics.ts'
+import { decideWebhookCommand } from './webhooks.ts'
 
 export interface ClusterMachineOptions {
   /** The id of the local broker. */
@@ -144,6 +145,10 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'remove-key':
       case 'set-access':
         return decideAccessCommand(image.access, image.featureLevel, command, now)
+      case 'put-webhook':
+      case 'rotate-webhook':
+      case 'remove-webhook':
+        return decideWebhookCommand(image, command, now)
       case 'look':
         return { records: [], reply: { kind: 'done' } }
       default:
@@ -227,6 +232,10 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'key-removed':
       case 'access-set':
         state.changeAccess(record)
+        return NO_TIMERS
+      case 'webhook-put':
+      case 'webhook-removed':
+        state.changeWebhook(record)
         return NO_TIMERS
       case 'feature-level-raised':
         state.raiseLevel(record.level)

@@ -31,6 +31,8 @@ import {
   unknownRecordFields,
 } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
+import { WebhookImage } from './webhooks/webhook-image.ts'
+import type { WebhookRecord } from './webhooks/webhook-records.ts'
 
 /**
  * Limits on how long and how many topic deletions the metadata remembers. If a broker finds the folder of a topic whose
@@ -57,6 +59,7 @@ export class ClusterState {
   #nextEpoch = 1
   #featureLevel = 0
   #access: AccessImage = OPEN_ACCESS_IMAGE
+  #webhooks = WebhookImage.empty
   #image: ClusterImage | null = null
 
   /** `work` counts map operations, so that tests can measure the cost of a change. */
@@ -83,6 +86,7 @@ export class ClusterState {
       nextEpoch: this.#nextEpoch,
       featureLevel: this.#featureLevel,
       access: this.#access,
+      webhooks: this.#webhooks,
     })
     return this.#image
   }
@@ -116,6 +120,7 @@ export class ClusterState {
   deleteTopic({ id, name, deletedAt }: TopicDeletedRecord): void {
     this.#invalidateImage()
     this.#topics = this.#topics.without(id)
+    this.#webhooks = this.#webhooks.withoutTopic(id)
     if (this.#topicByName.get(name)?.id === id) this.#topicByName = this.#topicByName.without(name)
     if (this.#deletions.has(id)) return
     const deletion = { id, name, deletedAt }
@@ -260,6 +265,11 @@ export class ClusterState {
   changeAccess(record: AccessRecord): void {
     this.#invalidateImage()
     this.#access = applyAccessRecord(this.#access, record)
+  }
+
+  changeWebhook(record: WebhookRecord): void {
+    this.#invalidateImage()
+    this.#webhooks = this.#webhooks.apply(record)
   }
 
   // --- helpers -------------------------------------------------------------------------------------------------------

@@ -8,6 +8,7 @@ import type { BrokerDrainStepCommand, OperatorCommand, OperatorReply } from './o
 import type { TopicPartitionId, PartitionRetiringRecord, TopicCreatedRecord } from './records.ts'
 import type { InternalTopic } from './internal-names.ts'
 import type { InvalidField } from './topic-config-check.ts'
+import type { WebhookCommand, WebhookReply } from './webhooks.ts'
 
 /** Topic settings as sent by a client, before validation. */
 export type UnvalidatedTopicConfig = Readonly<Record<string, unknown>>
@@ -236,7 +237,8 @@ export type BrokerCommand =
   | AlterPartitionCommand
   | ReadBarrierCommand
 
-export type ClusterCommand = TopicCommand | BrokerCommand | OperatorCommand | AccessCommand | RemovePartitionCommand
+export type ClusterCommand =
+  TopicCommand | BrokerCommand | OperatorCommand | AccessCommand | WebhookCommand | RemovePartitionCommand
 
 export interface TopicSettingMismatch {
   pointer: string
@@ -293,7 +295,7 @@ export type BrokerReply =
   | { kind: 'not-eligible'; nodeIds: readonly number[] }
   | { kind: 'done' }
 
-export type ClusterReply = TopicReply | BrokerReply | OperatorReply | AccessReply
+export type ClusterReply = TopicReply | BrokerReply | OperatorReply | AccessReply | WebhookReply
 
 export type TopicReply =
   | { kind: 'created'; topic: TopicImage }

@@ -14,6 +14,7 @@ import type { BrokerFeatureLevel, BrokerReply, ClusterCommand, RaiseFeatureLevel
 import type { ClusterImage } from './image.ts'
 import { ACCESS_CONTROL_FEATURE_LEVEL } from './access/access-records.ts'
 import { type ClusterRecord, NEWEST_FEATURE_LEVEL, RECOVERY_FEATURE_LEVEL } from './records.ts'
+import { WEBHOOKS_FEATURE_LEVEL } from './webhooks/webhook-records.ts'
 
 /**
  * The minimum feature level of each record kind. Unlisted kinds have level 0, including the record that raises the
@@ -30,6 +31,8 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'key-put': ACCESS_CONTROL_FEATURE_LEVEL,
   'key-removed': ACCESS_CONTROL_FEATURE_LEVEL,
   'access-set': ACCESS_CONTROL_FEATURE_LEVEL,
+  'webhook-put': WEBHOOKS_FEATURE_LEVEL,
+  'webhook-removed': WEBHOOKS_FEATURE_LEVEL,
 }
 
 /** The level a cluster must have reached for this record to be written. */

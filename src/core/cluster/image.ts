@@ -7,6 +7,7 @@ import { prefixOfProducerId } from './producer-id-prefix.ts'
 import { INTERNAL_TOPICS } from './internal-names.ts'
 import type { UnknownRecordFields } from './records.ts'
 import type { TopicConfigPatch } from './topic-config.ts'
+import { WebhookImage } from './webhooks/webhook-image.ts'
 
 export interface PartitionImage {
   readonly partition: number
@@ -124,6 +125,7 @@ export interface ClusterImageFields {
   nextEpoch: number
   featureLevel: number
   access: AccessImage
+  webhooks: WebhookImage
 }
 
 export class ClusterImage {
@@ -166,6 +168,10 @@ export class ClusterImage {
   /** The access control state. Images share this object until it changes. */
   get access(): AccessImage {
     return this.#parts.access
+  }
+
+  get webhooks(): WebhookImage {
+    return this.#parts.webhooks
   }
 
   broker(nodeId: number): BrokerImage | null {
@@ -251,4 +257,5 @@ export const EMPTY_CLUSTER_IMAGE = new ClusterImage({
   nextEpoch: 1,
   featureLevel: 0,
   access: OPEN_ACCESS_IMAGE,
+  webhooks: WebhookImage.empty,
 })

@@ -123,3 +123,19 @@ export {
 export type { TopicDefaults } from './topics/topics.ts'
 export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'
 export { type BrokerLocation, hostOfBroker } from './placement/placement.ts'
+export {
+  type Webhook,
+  WEBHOOK_SCHEMA,
+  WEBHOOK_SCHEMES,
+  WEBHOOK_SETTINGS_SCHEMA,
+  WEBHOOK_TEXT_CHARS_MAX,
+  WEBHOOKS_FEATURE_LEVEL,
+  type WebhookScheme,
+  type WebhookSettings,
+} from './webhooks/webhook-records.ts'
+export {
+  WEBHOOK_REFUSAL_REASONS,
+  type WebhookCommand,
+  type WebhookRefusalReason,
+  type WebhookReply,
+} from './webhooks.ts'

@@ -10,6 +10,7 @@ import { type InferByKind, schema, type TopicId } from '../base/index.ts'
 import { UnreadableRecordError } from '../machine/index.ts'
 import { isStoredTopicConfig } from './topic-config-check.ts'
 import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
+import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
 
 const {
   findInvalidFieldByKind,
@@ -264,6 +265,7 @@ const RECORD_SCHEMAS = {
   /** Raises the feature level. Records that require `level` may follow it. */
   'feature-level-raised': { level: isPositiveInteger, raisedAt: isCount },
   ...ACCESS_RECORD_SCHEMAS,
+  ...WEBHOOK_RECORD_SCHEMAS,
 }
 
 export type ClusterRecord = InferByKind<typeof RECORD_SCHEMAS>

@@ -16,6 +16,9 @@ import {
   isPrincipal,
   isStoredTopicConfig,
   KEY_ROTATION_OVERLAP_MS_MAX,
+  WEBHOOK_REFUSAL_REASONS,
+  WEBHOOK_SCHEMA,
+  WEBHOOK_SETTINGS_SCHEMA,
 } from '../cluster/index.ts'
 import type { ControllerResponse, ControllerCommand } from './commands.ts'
 
@@ -182,6 +185,27 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
     anonymous: optional(isGrantList),
     isFirst: optional(isBoolean),
   },
+  'put-webhook': {
+    topic: isResourceName,
+    name: isResourceName,
+    by: isPrincipal,
+    hash: isKeyHash,
+    settings: objectWith({
+      verify: optional(WEBHOOK_SETTINGS_SCHEMA.verify),
+      keyPointer: optional(WEBHOOK_SETTINGS_SCHEMA.keyPointer),
+      tagPointer: optional(WEBHOOK_SETTINGS_SCHEMA.tagPointer),
+      tagHeader: optional(WEBHOOK_SETTINGS_SCHEMA.tagHeader),
+      idHeader: optional(WEBHOOK_SETTINGS_SCHEMA.idHeader),
+      keepHeaders: optional(WEBHOOK_SETTINGS_SCHEMA.keepHeaders),
+    }),
+  },
+  'rotate-webhook': {
+    topic: isResourceName,
+    name: isResourceName,
+    hash: isKeyHash,
+    overlapMs: integerBetween(0, KEY_ROTATION_OVERLAP_MS_MAX),
+  },
+  'remove-webhook': { topic: isResourceName, name: isResourceName },
   look: {},
   'add-voter': { nodeId: isNodeId },
   'remove-voter': { nodeId: isNodeId },
@@ -288,6 +312,8 @@ const REPLIES: { readonly [Kind in Extract<ControllerResponse, { kind: 'decided'
   'access-refused': {
     why: oneOf('not-allowed', 'unknown-key', 'bad-grants', 'too-many-keys', 'would-lock-out', 'level-too-low'),
   },
+  webhook: { webhook: objectWith(WEBHOOK_SCHEMA) },
+  'webhook-refused': { why: oneOf(...WEBHOOK_REFUSAL_REASONS) },
   done: {},
   voters: { voters: listOf(isNodeId, 64) },
   'voters-refused': {

@@ -23,6 +23,8 @@ import type {
   OperatorReply,
   TopicCommand,
   TopicReply,
+  WebhookCommand,
+  WebhookReply,
 } from '../cluster/index.ts'
 import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork, type Random } from '../ports/index.ts'
 import { forwardMessageCodec } from './forward-codec.ts'
@@ -89,6 +91,9 @@ const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> =
   'rotate-key': true,
   'remove-key': true,
   'set-access': true,
+  'put-webhook': true,
+  'rotate-webhook': true,
+  'remove-webhook': true,
   look: true,
 }
 
@@ -117,6 +122,7 @@ export class CommandForwarder implements PeerListener {
   submit(command: QuorumCommand): Promise<QuorumReply | MetadataRefusal>
   submit(command: OperatorCommand): Promise<OperatorReply | MetadataRefusal>
   submit(command: AccessCommand): Promise<AccessReply | MetadataRefusal>
+  submit(command: WebhookCommand): Promise<WebhookReply | MetadataRefusal>
   submit(command: UpgradeFeatureLevelCommand): Promise<FeatureLevelUpgradeReply | MetadataRefusal>
   async submit(command: ControllerCommand): Promise<ControllerReply | MetadataRefusal> {
     const { timers } = this.#deps

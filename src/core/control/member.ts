@@ -1,7 +1,15 @@
 // The local broker's membership in the cluster: command forwarding, registration, heartbeats and voter changes. A
 // standalone broker is its own controller.
 
-import type { AccessCommand, AccessReply, OperatorCommand, OperatorReply, TopicPartitionId } from '../cluster/index.ts'
+import type {
+  AccessCommand,
+  AccessReply,
+  OperatorCommand,
+  OperatorReply,
+  TopicPartitionId,
+  WebhookCommand,
+  WebhookReply,
+} from '../cluster/index.ts'
 import type { EventLogger, PeerNetwork, Random } from '../ports/index.ts'
 import { StartupRefusedError } from '../quorum/index.ts'
 import type { DataFolderIdentity } from '../volume/index.ts'
@@ -122,6 +130,10 @@ export class ClusterMember {
 
   /** Submits a change to API keys or the access mode to the controller. */
   changeAccess(command: AccessCommand): Promise<AccessReply | MetadataRefusal> {
+    return this.forwarding.submit(command)
+  }
+
+  changeWebhook(command: WebhookCommand): Promise<WebhookReply | MetadataRefusal> {
     return this.forwarding.submit(command)
   }
 

@@ -295,6 +295,18 @@ export const HEALTH_FINDING_CATALOGUE = {
       'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.',
     prevent: 'Run several instances of the endpoint, and keep the retention of the topic longer than an outage.',
   },
+  'webhook-rejecting': {
+    severity: 'warning',
+    scope: 'topic',
+    means:
+      'An inbound webhook has rejected several deliveries in a row, although they had the correct URL. Their events ' +
+      'were not stored, and some senders, such as GitHub, do not retry.',
+    doNext:
+      'Run `naru webhook list TOPIC` to see the settings. If the error is signature-invalid, set the same signing ' +
+      'secret on the sender and on the webhook, and check the clock of the broker. Then redeliver the failed events ' +
+      'from the sender. If the requests do not come from your sender, rotate the URL.',
+    prevent: 'Send a test event after each change to the webhook, its signing secret or its topic.',
+  },
   'queue-records-lost': {
     severity: 'warning',
     scope: 'queue',

@@ -11,6 +11,7 @@ import { collectClusterFindings } from './cluster-findings.ts'
 import type { HealthFinding } from './finding.ts'
 import { HotPartitionDetector } from './hot-partitions.ts'
 import { collectQuorumFindings } from './quorum-findings.ts'
+import { WebhookMonitor } from './webhook-monitor.ts'
 
 export interface TrackedHealthFinding extends HealthFinding {
   readonly sinceMs: number
@@ -31,6 +32,7 @@ export class HealthMonitor {
   readonly #broker: Broker
   /** Returns the current measurements of the process and host. */
   readonly host: () => HostMeasurements
+  readonly webhooks: WebhookMonitor
   readonly #known = new Map<string, { readonly sinceMs: number; seenMs: number }>()
   #cluster: ClusterFindingsCache | null = null
   readonly #hot: HotPartitionDetector
@@ -39,6 +41,7 @@ export class HealthMonitor {
     this.#broker = broker
     this.#hot = new HotPartitionDetector(broker)
     this.host = host
+    this.webhooks = new WebhookMonitor(broker)
   }
 
   /** Number of hot partitions among those that this broker leads. */
@@ -66,7 +69,12 @@ export class HealthMonitor {
     await this.#hot.check()
     const ofBroker = await collectBrokerFindings(this.#broker, this.host())
     const cluster = this.#track(await this.#clusterFindings())
-    const own = this.#track([...ofBroker, ...(await collectCoordinatorFindings(this.#broker)), ...this.#hot.findings])
+    const own = this.#track([
+      ...ofBroker,
+      ...(await collectCoordinatorFindings(this.#broker)),
+      ...this.#hot.findings,
+      ...this.webhooks.findings(),
+    ])
     const nowMs = this.#broker.monotonicMs()
     for (const [key, { seenMs }] of this.#known) if (nowMs - seenMs > RESOLVED_AFTER_MS) this.#known.delete(key)
     return { own, cluster }

@@ -3,3 +3,4 @@ export { type HealthFindingCode, type HealthFindingDefinition, HEALTH_FINDING_CA
 export type { HealthFinding } from './finding.ts'
 export { HealthMonitor } from './health.ts'
 export { type MetricAlertCode, METRIC_ALERT_CATALOGUE } from './trends.ts'
+export { WEBHOOK_OUTCOMES, type WebhookMonitor, type WebhookOutcome } from './webhook-monitor.ts'

@@ -21,6 +21,8 @@ export interface RouteParams {
   readonly broker: number
   /** The id of an API key. */
   readonly key: string
+  /** The name of an inbound webhook. */
+  readonly webhook: string
 }
 
 /**

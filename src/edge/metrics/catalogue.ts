@@ -82,6 +82,11 @@ export const METRIC_CATALOGUE = {
     'status',
   ),
   naru_http_refusals_total: counter('Rejected HTTP requests, by error code.', 'code'),
+  naru_webhook_deliveries_total: counter(
+    'Requests to inbound webhooks, by outcome: stored, duplicate, unverified, rejected, failed or unknown-url.',
+    'outcome',
+  ),
+  naru_webhooks_rejecting: gauge('Inbound webhooks that have rejected several deliveries in a row on this broker.'),
   naru_audit_lost_total: counter('Lines that could not be written to the audit log.'),
   naru_traces_lost_total: counter('Trace spans dropped because the export failed or the export buffer was full.'),
   naru_http_in_flight: gauge('HTTP requests in progress.'),

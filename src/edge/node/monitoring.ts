@@ -2,7 +2,7 @@
 // settings.
 
 import type { Broker } from '../../core/broker/index.ts'
-import { HealthMonitor } from '../../core/health/index.ts'
+import { HealthMonitor, WEBHOOK_OUTCOMES } from '../../core/health/index.ts'
 import { targetVoterCount } from '../../core/control/index.ts'
 import type { Config } from '../config.ts'
 import type { ProcessMonitor } from '../http/index.ts'
@@ -30,6 +30,11 @@ export function startMonitoring(
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
   metrics.gauge('naru_rack_loss_risks', () => health.rackLossRisks)
+  metrics.gauge('naru_webhooks_rejecting', () => health.webhooks.rejectingCount)
+  const deliveries = new Map(
+    WEBHOOK_OUTCOMES.map((outcome) => [outcome, metrics.counter('naru_webhook_deliveries_total', { outcome })]),
+  )
+  health.webhooks.onDelivery = (outcome) => deliveries.get(outcome)!.add(1)
   const endStats = stats.start()
   const timer = setInterval(() => {
     void health.evaluate()

@@ -29,6 +29,7 @@ const NAME_EXAMPLES: Readonly<Record<string, string>> = {
   member: 'worker-1',
   key: 'abcdefghijkl',
   schedule: 'morning',
+  webhook: 'github',
 }
 
 /** Name of the security scheme in the document. */
@@ -139,6 +140,7 @@ function parameters(
 
 function pathParameterSchema(name: string): z.ZodType {
   const example = NAME_EXAMPLES[name]
+  if (name === 'secret') return z.string().min(1).openapi({ example: 'naruhook_Qm8' })
   if (name === 'receipt') return ReceiptSchema
   if (name === 'scheduled') return ScheduledRecordIdSchema
   if (name === 'transaction') return TransactionIdSchema

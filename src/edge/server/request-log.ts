@@ -4,6 +4,7 @@
 // `<broker>-<start>-<number>`. Other successful requests get none, to avoid the overhead.
 
 import type { EventLogger } from '../../core/ports/index.ts'
+import { redactWebhookUrl } from '../api/webhooks/index.ts'
 import type { Config } from '../config.ts'
 import type { HttpRequestContext } from '../http/index.ts'
 import type { RouteMatch } from './route.ts'
@@ -62,7 +63,7 @@ export class RequestLog {
     this.#events.info('request', {
       requestId,
       operation: found?.route.operation?.id ?? call.request.method,
-      path: call.path.slice(0, 256),
+      path: redactWebhookUrl(call.path).slice(0, 256),
       status,
       code,
       ms: Number.isNaN(seconds) ? null : Math.round(seconds * 1e6) / 1_000,

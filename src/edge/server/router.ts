@@ -27,6 +27,7 @@ const EMPTY_ADDRESS: RouteParams = {
   schedule: '',
   broker: 0,
   key: '',
+  webhook: '',
 }
 
 export class Router {
@@ -93,6 +94,7 @@ function parsePathParams(
       case 'scheduled':
       case 'schedule':
       case 'key':
+      case 'webhook':
         address[name] = text
         break
       case 'partition':

@@ -33,6 +33,7 @@ import { monitoringOperations } from './operations.ts'
 import { queueOperations, peekQueue, receiveFromQueue } from '../api/queues/index.ts'
 import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
 import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
+import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
 import { generateAsyncApiDocument } from './document/asyncapi.ts'
 import { type DataOperationId, dataOperations } from './document/data-operations.ts'
 import { generateClientOpenApiDocument } from './document/client-document.ts'
@@ -78,6 +79,12 @@ const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
   },
   produceBatches: { leader: 'partition', needs: WRITES, label: 'produceBatches', handle: withDataPath(produceBatches) },
   produceTopics: { leader: 'any', needs: WRITES_SEVERAL, label: 'produceTopics', handle: handleAtomicProduce },
+  deliverWebhook: {
+    leader: 'any',
+    needs: 'open',
+    label: 'produce',
+    handle: ({ data, control }, _address, call) => receiveWebhookDelivery(data, control.monitor.health.webhooks, call),
+  },
   fetch: { leader: 'topic', needs: READS_TOPIC, label: 'fetch', handle: recordsOrEvents },
   fetchPartition: { leader: 'partition', needs: READS_TOPIC, label: 'fetchPartition', handle: recordsOrEvents },
   fetchTopics: { leader: 'topics', needs: READS_TOPICS, label: 'fetchTopics', handle: recordsOrEvents },
@@ -120,6 +127,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...queueOperations,
   ...scheduledRecordOperations,
   ...cronOperations,
+  ...webhookOperations,
   ...transactionOperations,
   ...monitoringOperations,
   ...healthOperations,

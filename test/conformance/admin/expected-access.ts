@@ -132,6 +132,14 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/transactions/{transaction}/commit': 'write any-topic',
   'POST /v1/transactions/{transaction}/abort': 'somebody',
 
+  'GET /v1/topics/{topic}/webhooks': 'describe topic',
+  'GET /v1/topics/{topic}/webhooks/{webhook}': 'describe topic',
+  'PUT /v1/topics/{topic}/webhooks/{webhook}': 'alter topic + write topic',
+  'POST /v1/topics/{topic}/webhooks/{webhook}/rotate': 'alter topic + write topic',
+  'DELETE /v1/topics/{topic}/webhooks/{webhook}': 'alter topic',
+  // The URL itself is the credential.
+  'POST /hooks/{secret}': 'open',
+
   'POST /v1/access/check': 'somebody',
   'POST /v1/tickets': 'read any-topic',
   'GET /v1/access': 'access cluster',

@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
+import { basename } from 'node:path'
 import { z } from 'zod'
 import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import {
@@ -283,6 +284,8 @@ class Session {
     if (typeof documented !== 'object' || typeof actual !== 'object' || documented === null || actual === null) return
     for (const [name, value] of Object.entries(documented)) {
       const issued = (actual as Record<string, unknown>)[name]
+      if (name === 'url' && String(value).startsWith('/hooks/'))
+        this.#issued.set(basename(String(value)), basename(String(issued)))
       const isId =
         ['id', 'receipt', 'transaction'].includes(name) && typeof value === 'string' && typeof issued === 'string'
       if (!isId) this.#rememberIssued(value, issued)

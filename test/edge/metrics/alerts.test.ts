@@ -108,6 +108,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'queue-records-lost': singleSeriesScenario('naru_queue_lost_total{instance="a", topic="t", queue="q"}', '0+1x60'),
   'queue-dead': singleSeriesScenario('naru_queue_records{instance="a", topic="t", queue="q", state="dead"}', '1x60'),
   'push-endpoint-down': singleSeriesScenario('naru_queue_push_down{instance="a", topic="t", queue="q"}', '1x60'),
+  'webhook-rejecting': singleSeriesScenario('naru_webhooks_rejecting{instance="a"}', '1x60'),
   'transaction-hangs': singleSeriesScenario('naru_transactions_oldest_seconds{instance="a"}', '0+60x60'),
   'schedule-late': slowHistogramScenario('naru_schedule_lateness_seconds', '', '60'),
 }

@@ -289,7 +289,7 @@ async function putAccess(path: ControlPathDeps, { caller, body }: ControlRequest
   const command = { kind: 'set-access', by: caller.principal, ...omitUndefined({ mode, anonymous: grants }) } as const
   const reply = await broker.member.changeAccess(command)
   if (reply.kind !== 'access') return accessErrorResponse(reply)
-  return (await awaitPropagation(path, caller)) ?? jsonResponse(accessView(reply.mode, reply.anonymous))
+  return (await awaitAccessPropagation(path, caller)) ?? jsonResponse(accessView(reply.mode, reply.anonymous))
 }
 
 function listKeys(
@@ -363,7 +363,7 @@ async function submitKeyCommand(
   if (reply.kind !== 'key' && reply.kind !== 'key-gone') return accessErrorResponse(reply)
   // If the response carries a new secret, return it without waiting for the other brokers to apply the change. They
   // accept the secret immediately, because a broker refreshes its metadata before it rejects a key.
-  const late = text === null ? await awaitPropagation(path, caller) : null
+  const late = text === null ? await awaitAccessPropagation(path, caller) : null
   if (late !== null) return late
   if (reply.kind === 'key-gone') return jsonResponse({ id: reply.id })
   if (text === null) return jsonResponse(keyView(reply.key))
@@ -375,7 +375,10 @@ async function submitKeyCommand(
  * once it is acknowledged. Each broker receives a request that it serves only after applying all earlier changes.
  * Returns null if all brokers confirm in time, otherwise an error response.
  */
-async function awaitPropagation(path: ControlPathDeps, caller: AuthenticatedCaller): Promise<Response | null> {
+export async function awaitAccessPropagation(
+  path: ControlPathDeps,
+  caller: AuthenticatedCaller,
+): Promise<Response | null> {
   const { broker, nodeId } = path
   const others = [...broker.image.liveBrokers()].filter((other) => other.nodeId !== nodeId)
   const hasApplied = async ({ address }: { readonly address: string }): Promise<boolean> => {

@@ -1,4 +1,4 @@
-export { accessOperations } from './access.ts'
+export { accessOperations, awaitAccessPropagation } from './access.ts'
 export { clusterOperations, voterChangeProblem } from './cluster.ts'
 export { healthOperations } from './health.ts'
 export { producerOperations } from './producers.ts'

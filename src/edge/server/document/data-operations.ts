@@ -18,6 +18,7 @@ import {
 import { ServerSentEventSchema } from '../../push/index.ts'
 import { GroupPollResponseSchema } from '../../api/groups/index.ts'
 import { UnacknowledgedRecordsSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
+import { WebhookDeliverySchema } from '../../api/webhooks/index.ts'
 import { AtomicProduceResponseSchema, AtomicProduceRequestSchema } from '../../api/transactions/index.ts'
 import {
   produceAckParameters,
@@ -42,6 +43,7 @@ export type DataOperationId =
   | 'produceToPartition'
   | 'produceBatches'
   | 'produceTopics'
+  | 'deliverWebhook'
   | 'fetch'
   | 'fetchPartition'
   | 'fetchTopics'
@@ -238,6 +240,20 @@ export const dataOperations: readonly DataOperation[] = [
       202: acceptedResponse,
     },
     problems: [...produceProblems, 'bad-batch'],
+  },
+  {
+    id: 'deliverWebhook',
+    method: 'POST',
+    path: '/hooks/{secret}',
+    tag: 'webhooks',
+    summary: 'Deliver an event to an inbound webhook',
+    query: [],
+    headers: [],
+    bodies: { 'application/json': z.unknown(), 'application/octet-stream': Binary },
+    answers: {
+      200: { about: 'The event is stored.', content: { 'application/json': WebhookDeliverySchema } },
+    },
+    problems: [...produceProblems, 'unknown-webhook', 'signature-invalid', 'delivery-replayed'],
   },
   {
     id: 'produceTopics',

@@ -46,7 +46,7 @@ const PRODUCE_ROUTES: ReadonlySet<RouteLabel> = new Set([
   'produceTopics',
 ])
 const LONG_RUNNING_QUERY_PATTERN = /(?:^|&)(?:wait|follow|split)=/
-const RESOURCE_FIELDS = ['topic', 'partition', 'group', 'member', 'queue', 'broker', 'key'] as const
+const RESOURCE_FIELDS = ['topic', 'partition', 'group', 'member', 'queue', 'broker', 'key', 'webhook'] as const
 
 export class AdmissionController {
   readonly #deps: Required<AdmissionDeps>

@@ -2,6 +2,7 @@
 // untrusted web page. They apply to clients, WebSockets and other brokers, and also while the broker is starting.
 // Authentication is in edge/auth.
 
+import { WEBHOOK_PATH_PREFIX } from '../../api/webhooks/index.ts'
 import { Problem } from '../../wire/index.ts'
 import { urlPathStartIndex } from '../router.ts'
 import type { RequestHeaderMap } from '../../http/index.ts'
@@ -42,7 +43,7 @@ export class HostOriginGuard {
     const { host, origin } = headers
     const result = this.#hosts.classify(host)
     if (result === 'malformed') return hostProblem(host!, result)
-    if (result === 'foreign' && !isProbe(request.url) && !this.#needsCredential(headers))
+    if (result === 'foreign' && !isProbe(request.url) && !isWebhookUrl(request.url) && !this.#needsCredential(headers))
       return hostProblem(host!, result)
     if (origin !== undefined) return this.#isOriginAllowed(request, headers, origin) ? null : forbiddenOriginProblem()
     const site = headers['sec-fetch-site']
@@ -108,6 +109,11 @@ function forbiddenOriginProblem(): Problem {
 
 function isProbe(url: string): boolean {
   return PROBE_PATH.test(url.slice(urlPathStartIndex(url)))
+}
+
+/** The URL of a webhook is a credential that a DNS rebinding page does not have, so any Host is safe. */
+function isWebhookUrl(url: string): boolean {
+  return url.startsWith(WEBHOOK_PATH_PREFIX, urlPathStartIndex(url))
 }
 
 function isWebSocketUrl(url: string): boolean {

@@ -42,6 +42,15 @@ export const problemCodes = {
       'The API key, token or ticket (a short-lived credential for browsers) is malformed, unknown or revoked.',
     remedy: 'Check that the credential was copied completely and belongs to this cluster.',
   },
+  'signature-invalid': {
+    status: 401,
+    title: 'Invalid webhook signature',
+    retryable: false,
+    explanation:
+      'The signature of a webhook delivery is missing, does not match the body, or has a timestamp that is too old or too new.',
+    remedy:
+      'Set the same signing secret on the sender and on the webhook. Check both clocks, and that no proxy changes the body.',
+  },
   'token-expired': {
     status: 401,
     title: 'Credentials have expired',
@@ -145,6 +154,14 @@ export const problemCodes = {
     retryable: false,
     explanation: 'No API key has this id.',
     remedy: 'List the keys with `GET /v1/keys`.',
+  },
+  'unknown-webhook': {
+    status: 404,
+    title: 'Webhook not found',
+    retryable: false,
+    explanation:
+      'No inbound webhook has this name or URL. The webhook or its topic may have been deleted, or its URL rotated.',
+    remedy: 'List the webhooks with `GET /v1/topics/{topic}/webhooks`. If the URL is lost, rotate it.',
   },
   'unknown-broker': {
     status: 404,
@@ -521,6 +538,14 @@ export const problemCodes = {
     remedy:
       'Correct the code that encodes the batch. In the error, the `batch` field identifies the invalid batch and ' +
       '`fault` names the check that failed.',
+  },
+  'delivery-replayed': {
+    status: 409,
+    title: 'Webhook delivery was replayed',
+    retryable: false,
+    explanation:
+      'The signed body of this GitHub delivery is already stored, but the first request had another delivery id or content type.',
+    remedy: 'If the request did not come from GitHub, someone else has the URL of the webhook. Rotate the URL.',
   },
   'key-conflict': {
     status: 422,

@@ -293,6 +293,22 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Deletes an API key. After a successful response, no live broker accepts the key or any ticket ' +
       '(short-lived browser credential) created with the key.',
 
+    // Webhooks
+    listWebhooks:
+      'Returns the inbound webhooks of a topic with their settings. URLs and signing secrets are never included.',
+    putWebhook:
+      'Creates a URL that can only append to this topic, for senders that cannot send an API key. The URL is in the ' +
+      '`url` field of this response only. If the webhook exists, the request changes the given settings and keeps the URL.',
+    getWebhook: 'Returns the settings of one inbound webhook. Its URL and signing secret are never included.',
+    rotateWebhook:
+      'Generates a new URL for a webhook and returns it once. Set `overlapMs` to keep the previous URL valid while ' +
+      'you update the sender.',
+    deleteWebhook: 'Deletes a webhook and revokes its URL. The records that it has stored remain in the topic.',
+    deliverWebhook:
+      'Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid ' +
+      'signature if the webhook has `verify` set. A repeated delivery returns the position of the first record and ' +
+      'stores nothing. The query string is ignored.',
+
     // Monitoring
     getHealth:
       'Liveness probe. It returns 200 whenever the process can serve HTTP, including during startup, and requires' +

@@ -87,6 +87,10 @@ export function openApiTags(): Tag[] {
       description: 'Manage delayed records and recurring schedules. See [Schedules](/docs/manual/schedules).',
     },
     {
+      name: 'webhooks',
+      description: 'Receive events from services that post to a URL. See [Inbound webhooks](/docs/manual/webhooks).',
+    },
+    {
       name: 'transactions',
       description: 'Write records and commit offsets atomically. See [Transactions](/docs/manual/transactions).',
     },

@@ -15,6 +15,8 @@ export function pathParameterDescriptions(): Readonly<Record<string, string | un
     transaction: 'Id of the transaction, from `POST /v1/transactions`.',
     broker: 'Node id of the broker.',
     key: 'Public id of the API key.',
+    webhook: 'Name of the inbound webhook.',
+    secret: 'Secret part of the URL that was returned when the webhook was created or rotated.',
   }
 }
 

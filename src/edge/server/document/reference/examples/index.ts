@@ -11,6 +11,7 @@ import { recordExamples } from './records.ts'
 import { scheduleExamples } from './schedules.ts'
 import { topicChangeExamples, topicCreationExamples, topicDescriptionExamples } from './topics.ts'
 import { atomicProduceExamples, transactionExamples } from './transactions.ts'
+import { webhookExamples } from './webhooks.ts'
 
 export { clusterExamples } from './cluster.ts'
 export { BINARY_EXAMPLE, type OperationExample } from './operation-example.ts'
@@ -27,6 +28,7 @@ export function standaloneExamples(): Examples {
     ...atomicProduceExamples(),
     ...queueExamples(),
     ...scheduleExamples(),
+    ...webhookExamples(),
     ...topicChangeExamples(),
     ...accessExamples(),
     ...monitoringExamples(),

@@ -1,0 +1,91 @@
+// Controller decisions for inbound webhooks. The receiving broker has authorized the caller and generated the URL, and
+// sends only the hash of the URL's secret.
+
+import { isInternalName, limits } from '../base/index.ts'
+import type { StateMachineDecision } from '../machine/index.ts'
+import type { ClusterImage } from './image.ts'
+import type { ClusterRecord } from './records.ts'
+import { type Webhook, WEBHOOKS_FEATURE_LEVEL, type WebhookSettings } from './webhooks/webhook-records.ts'
+
+interface WebhookAddress {
+  topic: string
+  name: string
+}
+
+/** Creates a webhook, or changes the given settings of an existing one, which keeps its URL. */
+export interface PutWebhookCommand extends WebhookAddress {
+  kind: 'put-webhook'
+  by: string
+  hash: string
+  settings: Partial<WebhookSettings>
+}
+
+/** Replaces the URL of a webhook. The previous URL stays valid for `overlapMs`. */
+export interface RotateWebhookCommand extends WebhookAddress {
+  kind: 'rotate-webhook'
+  hash: string
+  overlapMs: number
+}
+
+export interface RemoveWebhookCommand extends WebhookAddress {
+  kind: 'remove-webhook'
+}
+
+export type WebhookCommand = PutWebhookCommand | RotateWebhookCommand | RemoveWebhookCommand
+
+export const WEBHOOK_REFUSAL_REASONS = [
+  'level-too-low',
+  'unknown-topic',
+  'internal-topic',
+  'unknown-webhook',
+  'too-many-webhooks',
+] as const
+export type WebhookRefusalReason = (typeof WEBHOOK_REFUSAL_REASONS)[number]
+
+export type WebhookReply =
+  { kind: 'webhook'; webhook: Webhook } | { kind: 'webhook-refused'; why: WebhookRefusalReason }
+
+type WebhookDecision = StateMachineDecision<ClusterRecord, WebhookReply>
+
+const DEFAULT_SETTINGS: WebhookSettings = {
+  verify: null,
+  keyPointer: null,
+  tagPointer: null,
+  tagHeader: null,
+  idHeader: null,
+  keepHeaders: [],
+}
+
+export function decideWebhookCommand(image: ClusterImage, command: WebhookCommand, now: number): WebhookDecision {
+  if (image.featureLevel < WEBHOOKS_FEATURE_LEVEL) return refuse('level-too-low')
+  if (isInternalName(command.topic)) return refuse('internal-topic')
+  const topic = image.topicNamed(command.topic)
+  if (topic === null) return refuse('unknown-topic')
+  const { webhooks } = image
+  const { name } = command
+  const known = webhooks.named(topic.id, name)
+  if (command.kind === 'put-webhook') {
+    const settings = { ...(known?.settings ?? DEFAULT_SETTINGS), ...command.settings }
+    if (known !== null) return put({ ...known, settings })
+    if (webhooks.count >= limits.WEBHOOKS_MAX || webhooks.ofTopic(topic.id).length >= limits.WEBHOOKS_PER_TOPIC_MAX)
+      return refuse('too-many-webhooks')
+    const urls = [{ hash: command.hash, until: null }]
+    return put({ topicId: topic.id, name, urls, settings, createdAt: now, createdBy: command.by })
+  }
+  if (known === null) return refuse('unknown-webhook')
+  const reply: WebhookReply = { kind: 'webhook', webhook: known }
+  if (command.kind === 'remove-webhook')
+    return { records: [{ kind: 'webhook-removed', topicId: topic.id, name }], reply }
+  const [current] = known.urls
+  if (current.hash === command.hash) return { records: [], reply }
+  const previous = command.overlapMs > 0 ? [{ hash: current.hash, until: now + command.overlapMs }] : []
+  return put({ ...known, urls: [{ hash: command.hash, until: null }, ...previous] })
+}
+
+function put(webhook: Webhook): WebhookDecision {
+  return { records: [{ kind: 'webhook-put', ...webhook }], reply: { kind: 'webhook', webhook } }
+}
+
+function refuse(why: WebhookRefusalReason): WebhookDecision {
+  return { records: [], reply: { kind: 'webhook-refused', why } }
+}

@@ -1,0 +1,160 @@
+// POST /hooks/{secret}: receives one delivery of an inbound webhook and appends it as one record. The URL is the only
+// credential, and the query string is ignored. Deliveries are deduplicated by the mechanism behind `Idempotency-Key`.
+
+import { limits } from '../../../core/base/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import type { Webhook } from '../../../core/cluster/index.ts'
+import type { PartitionProduceResult } from '../../../core/contracts/index.ts'
+import type { WebhookMonitor, WebhookOutcome } from '../../../core/health/index.ts'
+import { ProduceSession } from '../../../core/produce/index.ts'
+import { AuthenticatedCaller } from '../../auth/index.ts'
+import {
+  type DataPathDeps,
+  type HttpRequestContext,
+  jsonResponse,
+  parseContentLength,
+  problemResponse,
+} from '../../http/index.ts'
+import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../wire/index.ts'
+import { readDeliveryRecord, type WebhookDelivery } from './delivery-record.ts'
+import { SIGNATURE_VERIFIERS } from './signatures.ts'
+import { hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
+
+/** Maximum difference between a signed timestamp and the broker's clock. */
+const TIMESTAMP_TOLERANCE_MS = 5 * 60_000
+/** Form encoding can triple the size of a record. */
+const BODY_BYTES_MAX = 3 * limits.RECORD_BYTES_MAX
+
+interface StoredDelivery {
+  readonly partition: number
+  readonly offset: number
+  readonly duplicate: boolean
+}
+
+export async function receiveWebhookDelivery(
+  path: DataPathDeps,
+  monitor: WebhookMonitor,
+  call: HttpRequestContext,
+): Promise<Response> {
+  const { broker, bodies } = path
+  const { request, headers } = call
+  const urlSecret = call.path.slice(WEBHOOK_PATH_PREFIX.length)
+  const hash = hashUrlSecret(urlSecret)
+  const reject = (webhook: Webhook | null, problem: Problem): Problem => {
+    monitor.record(webhook, classifyProblem(problem), problem.code)
+    return problem
+  }
+  // Another broker may have just created the URL.
+  if (!broker.isStandalone && findWebhook(broker, hash) instanceof Problem) await path.authenticator.awaitLatestAccess()
+  const declared = parseContentLength(headers['content-length'])
+  const addressed = findWebhook(broker, hash)
+  if (addressed instanceof Problem) return bodies.refuse(request, declared, reject(null, addressed))
+  call.caller = AuthenticatedCaller.fixed(principalOf(addressed), [], false)
+  const share = path.bodyMemory.reserve()
+  try {
+    const body = await bodies.readContent(request, headers, Math.min(bodies.requestBytesMax, BODY_BYTES_MAX), share)
+    if (body instanceof Problem) return await bodies.refuse(request, declared, reject(addressed, body))
+    // The webhook may have been changed or deleted during the upload.
+    const webhook = findWebhook(broker, hash)
+    if (webhook instanceof Problem) return problemResponse(reject(null, webhook))
+    const stored = await storeDelivery(broker, webhook, { settings: webhook.settings, urlSecret, headers, body })
+    if (stored instanceof Problem) return problemResponse(reject(webhook, stored))
+    monitor.record(webhook, stored.duplicate ? 'duplicate' : 'stored')
+    return jsonResponse(stored)
+  } finally {
+    share.end()
+  }
+}
+
+function findWebhook(broker: Broker, hash: string): Webhook | Problem {
+  if (!broker.member.hasLease) {
+    return new Problem(
+      'no-leader',
+      'The broker has lost contact with the cluster and cannot verify the URL. Retry shortly.',
+    )
+  }
+  const webhook = broker.image.webhooks.findByUrlHash(hash, broker.nowMs())
+  return webhook !== null && broker.image.topicById(webhook.topicId) !== null
+    ? webhook
+    : new Problem('unknown-webhook', 'No webhook has this URL. It may have been rotated or deleted.')
+}
+
+function principalOf({ name }: Webhook): string {
+  return `webhook:${name}`
+}
+
+async function storeDelivery(
+  broker: Broker,
+  webhook: Webhook,
+  delivery: WebhookDelivery,
+): Promise<StoredDelivery | Problem> {
+  const topic = broker.image.topicById(webhook.topicId)!.name
+  const id = identifyDelivery(broker, topic, delivery)
+  if (id instanceof Problem) return id
+  const isGitHub = delivery.settings.verify?.scheme === 'github'
+  // A redelivery by GitHub repeats the delivery id. The same signed body under another id is a conflict.
+  const meaning = isGitHub ? (delivery.headers['x-github-delivery'] ?? '') : ''
+  const session = await broker.openProduce({
+    topic,
+    partition: null,
+    acks: 'all',
+    timeoutMs: null,
+    streaming: false,
+    expectOffset: null,
+    producer: null,
+    idempotency: id === null ? null : hashIdempotencyKey({ topic }, principalOf(webhook), id, meaning, broker.codec),
+    mayCreate: () => false,
+  })
+  if (!(session instanceof ProduceSession)) return refusalToProblem(session)
+  let error: ReturnType<typeof readDeliveryRecord> | undefined
+  try {
+    error = readDeliveryRecord(delivery, session, broker.codec)
+  } finally {
+    // Abandon the session on an exception too, because retries of this delivery wait for it to end.
+    if (error !== null) session.abandon()
+  }
+  if (error !== null) return bodyErrorToProblem(error)
+  const { refusal, partitions, replayed } = await session.finish()
+  if (refusal === null) return toStoredDelivery(partitions[0], replayed)
+  if (refusal.kind !== 'key-conflict') return refusalToProblem(refusal)
+  // Senders may change fields such as an attempt counter between the attempts of one delivery.
+  if (!isGitHub) return toStoredDelivery(refusal.first[0], true)
+  return new Problem('delivery-replayed', 'This signed body was already stored by a request with different headers')
+}
+
+/** Checks the signature, if the webhook requires one. Returns the id by which the delivery is deduplicated, or null. */
+function identifyDelivery(
+  broker: Broker,
+  topic: string,
+  { settings, headers, body }: WebhookDelivery,
+): string | null | Problem {
+  const { verify, idHeader } = settings
+  if (verify === null) {
+    const names = idHeader === null ? ['x-github-delivery', 'webhook-id'] : [idHeader]
+    const name = names.find((candidate) => Object.hasOwn(headers, candidate))
+    return name === undefined ? null : headers[name] || null
+  }
+  const verified = SIGNATURE_VERIFIERS[verify.scheme](verify.secret, headers, body)
+  if (verified instanceof Problem) return verified
+  if (verified.signedAtMs === null) return verified.id
+  // A signature must expire before the topic forgets the delivery, or a replay could store it again.
+  const route = broker.routeOf(topic)
+  const toleranceMs = Math.min(TIMESTAMP_TOLERANCE_MS, 'kind' in route ? Infinity : route.config.idempotencyMs / 2)
+  const skewMs = Math.abs(broker.nowMs() - verified.signedAtMs)
+  if (skewMs <= toleranceMs) return verified.id
+  return new Problem(
+    'signature-invalid',
+    `The signed timestamp differs from the broker's clock by ${Math.round(skewMs / 1_000)} s, but at most ` +
+      `${toleranceMs / 1_000} s are allowed. The request is a replay, or one of the clocks is wrong.`,
+  )
+}
+
+function toStoredDelivery({ partition, baseOffset }: PartitionProduceResult, duplicate: boolean): StoredDelivery {
+  return { partition, offset: baseOffset, duplicate }
+}
+
+function classifyProblem({ code, status }: Problem): WebhookOutcome {
+  if (code === 'unknown-webhook') return 'unknown-url'
+  if (code === 'signature-invalid') return 'unverified'
+  return status >= 429 ? 'failed' : 'rejected'
+}

@@ -1,0 +1,106 @@
+// API schemas for inbound webhooks.
+
+import { z } from '@hono/zod-openapi'
+import { limits } from '../../../core/base/index.ts'
+import { KEY_ROTATION_OVERLAP_MS_MAX, WEBHOOK_SCHEMES, WEBHOOK_TEXT_CHARS_MAX } from '../../../core/cluster/index.ts'
+
+const Scheme = z.enum(WEBHOOK_SCHEMES).describe('The signature scheme of the sender.')
+const HeaderName = z.string().regex(/^[A-Za-z0-9_-]{1,64}$/, 'must be an HTTP header name')
+const Pointer = z
+  .string()
+  .max(WEBHOOK_TEXT_CHARS_MAX)
+  .regex(/^(?:\/(?:[^/~]|~[01])*){1,32}$/, 'must be a JSON Pointer, such as /repository/full_name')
+
+const SETTING_FIELDS = {
+  keyPointer: Pointer.nullable().describe(
+    'JSON Pointer that selects the record key from a JSON body. If the field is missing, the record has no key.',
+  ),
+  tagPointer: Pointer.nullable().describe(
+    'JSON Pointer that selects the record tag from a JSON body. If the field exists, it takes precedence over `tagHeader`.',
+  ),
+  tagHeader: HeaderName.nullable().describe('Request header whose value becomes the record tag.'),
+  idHeader: HeaderName.nullable().describe(
+    'Request header that identifies a delivery, so that a retry stores no second record. Without it, the broker uses ' +
+      '`X-GitHub-Delivery` or `webhook-id`. If `verify` is set, only signed data identifies a delivery.',
+  ),
+  keepHeaders: z
+    .array(HeaderName)
+    .max(limits.WEBHOOK_KEPT_HEADERS_MAX)
+    .describe('Request headers to store as record headers. Headers that carry credentials are not allowed.'),
+}
+
+export const PutWebhookRequestSchema = z
+  .strictObject({
+    verify: z
+      .strictObject({
+        scheme: Scheme,
+        secret: z
+          .string()
+          .min(1)
+          .max(WEBHOOK_TEXT_CHARS_MAX)
+          .describe('The signing secret, exactly as the sender shows it. No response contains it.'),
+      })
+      .nullable()
+      .describe('Requires a valid signature on every delivery. Null turns the check off.'),
+    ...SETTING_FIELDS,
+  })
+  .partial()
+  .openapi('WebhookPut', {
+    description: 'Settings of a webhook. Omitted fields keep their value, and null clears one.',
+  })
+
+export const RotateWebhookRequestSchema = z
+  .strictObject({
+    overlapMs: z
+      .int()
+      .min(0)
+      .max(KEY_ROTATION_OVERLAP_MS_MAX)
+      .default(0)
+      .optional()
+      .describe('How long the previous URL stays valid, in milliseconds. 0 invalidates it immediately.'),
+  })
+  .openapi('WebhookRotate')
+
+const Topic = z.string().describe('Topic to which the webhook appends.')
+const Name = z.string().describe('Name of the webhook.')
+
+export const WebhookSchema = z
+  .object({
+    topic: Topic,
+    name: Name,
+    url: z
+      .string()
+      .optional()
+      .describe(
+        'Path to which the sender posts. It is a credential, and is returned only when the webhook is created or ' +
+          'its URL is rotated.',
+      ),
+    verify: z.object({ scheme: Scheme }).nullable().describe('The signature check, or null if there is none.'),
+    ...SETTING_FIELDS,
+    createdAt: z.int().describe('Time when the webhook was created, in Unix milliseconds.'),
+    createdBy: z.string().describe('Principal that created the webhook.'),
+    previousUrlExpiresAt: z
+      .int()
+      .nullable()
+      .describe(
+        'Time until which the previous URL is valid, in Unix milliseconds. Null if only the current URL is valid.',
+      ),
+  })
+  .openapi('Webhook')
+
+export const WebhookListSchema = z
+  .object({ webhooks: z.array(WebhookSchema).describe('The webhooks of the topic, ordered by name.') })
+  .openapi('WebhookList')
+
+export const WebhookDeletedSchema = z.object({ topic: Topic, name: Name }).openapi('WebhookDeleted')
+
+export const WebhookDeliverySchema = z
+  .object({
+    partition: z.int().describe('Partition of the record.'),
+    offset: z.int().describe('Offset of the record.'),
+    duplicate: z.boolean().describe('True if an earlier request had already stored this delivery.'),
+  })
+  .openapi('WebhookDelivery')
+
+export type WebhookView = z.infer<typeof WebhookSchema>
+export type PutWebhookRequest = z.infer<typeof PutWebhookRequestSchema>
