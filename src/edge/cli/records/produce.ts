@@ -1,6 +1,6 @@
-// `naru produce TOPIC [FILES]`: converts the input into records and sends them in batches as they arrive. It
-// retries while the broker is unavailable and stores each line once. The first line or batch that cannot be stored ends
-// the command.
+// `naru produce TOPIC [FILES]`: converts the input into records and sends them in batches as they arrive. It retries
+// while the broker is unavailable and stores each line once. The first line or batch that cannot be stored ends the
+// command.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'

@@ -228,7 +228,7 @@ interface ChunkReader {
   cancel(): Promise<void>
 }
 
-export class StreamedUpload implements Upload {
+class StreamedUpload implements Upload {
   readonly #reader: ChunkReader
   readonly #deadlines: DeadlineList
   readonly #open: OpenUploads

@@ -5,7 +5,7 @@ import { createBodyError } from '../problems/body-error.ts'
 import { bodyErrorToProblem } from '../refusal.ts'
 import { DecodingError } from './chunk-decoder.ts'
 
-export const CSV_DELIMITERS = { comma: ',', semicolon: ';', tab: '\t', pipe: '|' } as const
+const CSV_DELIMITERS = { comma: ',', semicolon: ';', tab: '\t', pipe: '|' } as const
 export type CsvDelimiterName = keyof typeof CSV_DELIMITERS
 export const CSV_DELIMITER_NAMES = Object.keys(CSV_DELIMITERS) as readonly CsvDelimiterName[]
 export const CSV_HEADER_LINE_MAX = 1_000

@@ -247,7 +247,7 @@ function valueOptions({ parameters, keyPointer, tagPointer, format }: ParsedProd
   return { parameters, pointers: { key: keyPointer, tag: tagPointer }, splitPointer: format.splitPointer }
 }
 
-/** Adds advice to the error for a JSON body that does not start with a valid record, and may be the sender's own data. */
+/** Suggests `format=value` if the body does not start with a valid record, because it may be the sender's own data. */
 function suggestValueFormat(error: BodyValidationError): BodyValidationError {
   if (error.code !== 'invalid' || error.record > 0) return error
   const end = /[.?]$/.test(error.message) ? '' : '.'
