@@ -41,7 +41,8 @@ async function compareWithFetchLoop({ broker, pace }: BenchContext, concurrency:
 
   const topic = await createBenchTopic({ broker, beside: null })
   const queue = `/v1/topics/${topic}/queues/q`
-  await broker.call('PUT', queue, { paused: true, push: { url, concurrency } })
+  await broker.call('PUT', queue, { push: { url, concurrency } })
+  await broker.call('POST', `${queue}/pause`)
   const batch = buildBatchOfSize(BATCH_BYTES, RAW_RECORD_BYTES)
   const recordsNeeded = (pace.warmSeconds + pace.seconds * pace.rounds) * STORED_PER_S
   for (let stored = 0; stored < recordsNeeded; stored += recordCountOf(batch, 0)) {
@@ -60,9 +61,9 @@ async function compareWithFetchLoop({ broker, pace }: BenchContext, concurrency:
   const fetchSlices: BenchMeasurement[] = []
   for (let round = -1; round < pace.rounds; round++) {
     const seconds = round < 0 ? pace.warmSeconds : pace.seconds
-    await broker.call('PUT', queue, { paused: false })
+    await broker.call('POST', `${queue}/resume`)
     const pushed = await measure(broker.pid, () => Bun.sleep(seconds * 1_000))
-    await broker.call('PUT', queue, { paused: true })
+    await broker.call('POST', `${queue}/pause`)
     const fetched = await measure(loop.pid, async () => {
       await loop.stdin.write(`${seconds}\n`)
       await loop.stdin.flush()
