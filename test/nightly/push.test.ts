@@ -43,6 +43,15 @@ class OrderEndpoint {
 const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
   pollUntilTrue(Date.now() + STEP_TIMEOUT_MS, async () => isTrue(), 20)
 
+async function produceAll(cluster: ClusterProcesses): Promise<void> {
+  const producer = new Producer({ brokers: cluster.up.map((id) => cluster.urlOf(id)) })
+  for (let first = 0; first < RECORD_COUNT; first += KEY_COUNT)
+    await Promise.all(
+      Array.from({ length: KEY_COUNT }, (_, i) => producer.send('orders', { key: `k${i}`, value: first + i })),
+    )
+  await producer.close()
+}
+
 async function findCoordinator(cluster: ClusterProcesses): Promise<number> {
   const [first] = cluster.up
   let leader: string | null = null
@@ -72,10 +81,7 @@ test(
         if (!hasValidSignature(request, secret)) invalidCount++
         return endpoint.respond(request)
       }
-      const producer = new Producer({ brokers: cluster.up.map((id) => cluster.urlOf(id)) })
-      const produced = Promise.all(
-        Array.from({ length: RECORD_COUNT }, (_, n) => producer.send('orders', { key: `k${n % KEY_COUNT}`, value: n })),
-      )
+      await produceAll(cluster)
 
       const restart = async (id: number): Promise<void> => {
         await cluster.kill(id)
@@ -106,8 +112,6 @@ test(
       }
       endpoint.mode = 'healthy'
       await call('PUT', QUEUE_PATH, { ratePerS: null })
-      await produced
-      await producer.close()
 
       let dead = new Set<number>()
       await waitUntil(async () => {
