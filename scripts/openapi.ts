@@ -19,6 +19,6 @@ for (const [name, emitted] of Object.entries(EMITTED)) {
     .text()
     .catch(() => '')
   if (committed === emitted) continue
-  console.error(`openapi/${name} is not what the shapes say: run \`bun scripts/openapi.ts\` and review the difference`)
+  console.error(`openapi/${name} is out of date: run \`bun scripts/openapi.ts\` and review the difference`)
   process.exitCode = 1
 }

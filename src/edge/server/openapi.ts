@@ -68,7 +68,7 @@ export function generateOpenApiDocument(routes: readonly Route[]): string {
     tags: openApiTags(),
   })
   annotateOpenApiPaths(document.paths as DocumentedPaths)
-  return `${JSON.stringify(document, null, 2)}\n`
+  return `${JSON.stringify(document, null, '\t')}\n`
 }
 
 function controlRoute(operation: ControlOperation): RouteConfig {
