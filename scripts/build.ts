@@ -9,6 +9,7 @@ import { $ } from 'bun'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buildClient } from './client-package.ts'
+import { signAdHoc } from './mach-o-signature.ts'
 
 const ROOT = join(import.meta.dir, '..')
 
@@ -30,15 +31,6 @@ export type Platform = (typeof PLATFORMS)[number]
 async function describeCommit(folder: string): Promise<string> {
   const described = await $`git describe --always --dirty --abbrev=10`.cwd(folder).quiet().nothrow()
   return described.exitCode === 0 ? described.text().trim() : ''
-}
-
-/**
- * Replaces the code signature of a darwin-x64 executable with an ad hoc one. Bun signs its arm64 executables again after
- * it embeds the code, but leaves the runtime's signature on x64, where it no longer matches the file.
- */
-async function signAdHoc(executable: string): Promise<void> {
-  if (process.platform === 'darwin') await $`codesign --force --sign - ${executable}`.quiet()
-  else await $`sigtool --file ${executable} --identifier naru inject`
 }
 
 /** Builds the executable for `platform`, or for the current one, and returns its path. */

@@ -39,7 +39,10 @@ function checkPrograms(platforms: readonly Platform[]): void {
 async function buildPlatformFiles(platforms: readonly Platform[], staging: string): Promise<void> {
   const completions = join(staging, 'completions')
   for (const [shell, file] of Object.entries(COMPLETION_FILES))
-    await Bun.write(join(completions, file), await $`bun src/main.ts completion ${shell}`.cwd(ROOT).text())
+    await Bun.write(
+      join(completions, file),
+      await $`bun ${join(ROOT, 'src/main.ts')} completion ${shell}`.cwd(ROOT).text(),
+    )
   for (const platform of platforms) {
     const inputs = {
       platform,
@@ -64,7 +67,7 @@ async function buildCommonFiles(): Promise<void> {
     .cwd(ROOT)
     .quiet()
   await $`mv dist/naru-${version}.tgz ${RELEASE_DIR}/naru-chart-${version}.tgz`.cwd(ROOT)
-  await $`bun scripts/sbom.ts`.cwd(ROOT)
+  await $`bun ${join(ROOT, 'scripts/sbom.ts')}`
   cpSync(join(ROOT, 'dist/naru.cdx.json'), join(RELEASE_DIR, `naru-${version}.cdx.json`))
 }
 
