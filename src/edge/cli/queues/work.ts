@@ -42,7 +42,7 @@ export function addWorkCommand(program: Command): void {
     .requiredOption(
       '--queue <queue>',
       'queue name, or TOPIC/QUEUE for a queue of another topic; repeat for several, highest priority first',
-      (queue: string, earlier: string[] = []) => [...earlier, queue],
+      (queue: string, earlier: string[] | undefined) => [...(earlier ?? []), queue],
     )
     .option('--concurrency <number>', 'number of commands to run in parallel', parseConcurrency, 1)
     .option('--lease <duration>', "lease duration (default: the queue's setting)", (text) =>
@@ -133,12 +133,12 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
 function closeOnSignals(worker: Worker, timeoutMs: number, hasRunningJobs: () => boolean): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>()
   let firstSignalAtMs: number | null = null
-  const onSignal = (): void => {
+  const onSignal = (signal: NodeJS.Signals): void => {
     if (firstSignalAtMs === null) {
       firstSignalAtMs = performance.now()
       resolve()
       void worker.close({ timeoutMs })
-      if (isatty(STANDARD_ERROR) && hasRunningJobs())
+      if (signal === 'SIGINT' && isatty(STANDARD_ERROR) && hasRunningJobs())
         warn('waiting for running commands. Press Ctrl-C again to kill them.')
     } else if (performance.now() - firstSignalAtMs > DUPLICATE_SIGNAL_MS) {
       void worker.close({ timeoutMs: 0 })
