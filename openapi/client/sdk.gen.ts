@@ -1210,7 +1210,14 @@ export const poll = <ThrowOnError extends boolean = false>(options: Options<Poll
  *
  * Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long polling. To save a request, pass the receipts of finished records in the body. The broker acknowledges them before it leases new records, and the response is always JSON.
  */
-export const receive = <ThrowOnError extends boolean = false>(options: Options<ReceiveData, ThrowOnError>): RequestResult<ReceiveResponses, ReceiveErrors, ThrowOnError> => (options.client ?? client).post<ReceiveResponses, ReceiveErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/receive', ...options });
+export const receive = <ThrowOnError extends boolean = false>(options: Options<ReceiveData, ThrowOnError>): RequestResult<ReceiveResponses, ReceiveErrors, ThrowOnError> => (options.client ?? client).post<ReceiveResponses, ReceiveErrors, ThrowOnError>({
+    url: '/v1/topics/{topic}/queues/{queue}/receive',
+    ...options,
+    headers: {
+        'Content-Type': 'application/json',
+        ...options.headers
+    }
+});
 
 /**
  * Inspect the dead or unacknowledged records of a queue

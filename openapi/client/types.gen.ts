@@ -13585,7 +13585,7 @@ export type PollResponses = {
 export type PollResponse = PollResponses[keyof PollResponses];
 
 export type ReceiveData = {
-    body?: never;
+    body?: QueueAck;
     path: {
         /**
          * Name of the topic.
@@ -13643,7 +13643,19 @@ export type ReceiveErrors = {
      */
     406: Problem;
     /**
-     * `unsupported`: Feature not supported.
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */
     422: Problem;
     /**

@@ -100,7 +100,7 @@ function controlRoute(operation: ControlOperation): RouteConfig {
 }
 
 function dataRoute(operation: DataOperation): RouteConfig {
-  const { id, method, path, tag, summary, query, headers, bodies, answers } = operation
+  const { id, method, path, tag, summary, query, headers, bodies, isBodyOptional = false, answers } = operation
   const responses: Responses = {}
   for (const [status, { about, content }] of Object.entries(answers)) {
     responses[status] = { description: about, content: contentOf(content) }
@@ -113,7 +113,7 @@ function dataRoute(operation: DataOperation): RouteConfig {
     summary,
     request: {
       ...parameters(path, query, headers),
-      ...(bodies === undefined ? null : { body: { required: true, content: contentOf(bodies) } }),
+      ...(bodies === undefined ? null : { body: { required: !isBodyOptional, content: contentOf(bodies) } }),
     },
     responses,
   }

@@ -17,7 +17,11 @@ import {
 } from '../../wire/index.ts'
 import { ServerSentEventSchema } from '../../push/index.ts'
 import { GroupPollResponseSchema } from '../../api/groups/index.ts'
-import { UnacknowledgedRecordsSchema, QueueReceiveResponseSchema } from '../../api/queues/index.ts'
+import {
+  QueueAckRequestSchema,
+  UnacknowledgedRecordsSchema,
+  QueueReceiveResponseSchema,
+} from '../../api/queues/index.ts'
 import { WebhookDeliverySchema } from '../../api/webhooks/index.ts'
 import { AtomicProduceResponseSchema, AtomicProduceRequestSchema } from '../../api/transactions/index.ts'
 import {
@@ -66,6 +70,7 @@ export interface DataOperation {
   readonly headers: readonly QueryParameter[]
   /** Request body schemas by media type. */
   readonly bodies?: Readonly<Record<string, z.ZodType>>
+  readonly isBodyOptional?: boolean
   readonly answers: Readonly<Record<number, { about: string; content: Readonly<Record<string, z.ZodType>> }>>
   readonly problems: readonly ProblemCode[]
 }
@@ -434,6 +439,8 @@ export const dataOperations: readonly DataOperation[] = [
     summary: 'Receive records from a queue',
     query: queueReceiveParameters,
     headers: [],
+    bodies: { 'application/json': QueueAckRequestSchema },
+    isBodyOptional: true,
     answers: {
       200: {
         about:
@@ -443,7 +450,7 @@ export const dataOperations: readonly DataOperation[] = [
         content: { 'application/json': QueueReceiveResponseSchema, 'application/x-ndjson': Line },
       },
     },
-    problems: [...queueProblems, 'not-acceptable', 'busy', 'disk-low', 'outcome-unknown'],
+    problems: [...queueProblems, 'invalid', 'not-acceptable', 'busy', 'disk-low', 'outcome-unknown'],
   },
   {
     id: 'getQueueRecords',

@@ -38,6 +38,7 @@ export function queueExamples(): Examples {
     resumeQueue: { parameters, status: 200, response: exampleQueue('new') },
     receive: {
       parameters: { topic: 'emails', queue: 'send', wait: '5s' },
+      body: { receipts: ['1.7.k3w5ybqnuxz2m7hawgov2n.p5dmc2ra'] },
       status: 200,
       response: {
         records: [
@@ -54,6 +55,7 @@ export function queueExamples(): Examples {
         ],
         ready: 1,
         waiting: 0,
+        lost: [],
       },
     },
     rotatePushSecret: {
