@@ -395,6 +395,7 @@ BEYOND_OPENAPI = [
     'must be later than the time in "from"',
     "a header name must not be empty",
     "must be a base64 signing secret",
+    "the ticket would be too long for a URL",
     "must not start or end with whitespace",
     "is reserved or may carry a credential",
     # Reported for a cursor that lists a partition or a topic twice.

@@ -227,6 +227,11 @@ export const QUEUE_PUSH_GRACE_MS_MAX = 604_800_000
 
 // --- Delayed records and schedules ---
 
+/** Record keys in the filter of a fetch or subscription, or in a ticket. */
+export const FILTER_KEYS_MAX = 64
+/** Length of a ticket that writes or is limited to keys or tags. It must fit in a URL. */
+export const TICKET_CHARS_MAX = 4_096
+
 /** Inbound webhooks in a cluster. */
 export const WEBHOOKS_MAX = 10_000
 /** Inbound webhooks of one topic. */

@@ -49,6 +49,9 @@ export const PUSH_FEATURE_LEVEL = 6
 /** The feature level at which any broker serves a WebSocket that joins a group or receives from a queue. */
 export const SUBSCRIBER_ROUTING_FEATURE_LEVEL = 6
 
+/** The feature level that enables the topic setting `writerHeader` and scoped tickets. */
+export const PRIVATE_FEEDS_FEATURE_LEVEL = 6
+
 /** The feature level that enables transactions, whose batches, markers and snapshots older versions cannot read. */
 export const TRANSACTIONS_FEATURE_LEVEL = 3
 

@@ -22,6 +22,7 @@ export interface TopicConfig {
   archiveRetentionMs: number
   archiveRetentionBytes: number
   archiveCaching: 'none' | 'public'
+  writerHeader: 'off' | 'on'
 }
 
 export type TopicConfigKey = keyof TopicConfig
@@ -178,7 +179,7 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about:
       'Compression of the batches that the broker builds from JSON or raw records. With the value "producer" ' +
       'or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored ' +
-      'as sent.',
+      'as sent, unless writerHeader is "on".',
   },
   idempotencyMs: {
     kind: 'integer',
@@ -229,6 +230,14 @@ export const TOPIC_SETTINGS: TopicSettings = {
     about:
       'HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and ' +
       'serve them to any client, without checking its permissions.',
+  },
+  writerHeader: {
+    kind: 'choice',
+    default: 'off',
+    choices: ['off', 'on'],
+    about:
+      'With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and ' +
+      'replaces any value that the client sent.',
   },
 }
 

@@ -41,6 +41,8 @@ export type ProduceRefusal =
   | { kind: 'record-too-large'; bytes: number; bytesMax: number; record: number }
   /** The topic is compacted, and a record without a key could never be superseded. */
   | { kind: 'key-required'; topic: string; record: number }
+  /** The client's ticket does not allow the key or the tags of the record. */
+  | { kind: 'outside-ticket'; field: 'key' | 'tags'; record: number }
   /** The record has a TTL, but the topic is compacted or the cluster's feature level does not support TTLs. */
   | { kind: 'ttl-unsupported'; topic: string; record: number; reason: 'compacted' | 'feature-level' }
   | { kind: 'bad-batch'; fault: BatchValidationError; batch: number }

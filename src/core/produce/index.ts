@@ -12,3 +12,4 @@ export type {
   IdempotencyKeyInfo,
 } from './request.ts'
 export { ProduceSession } from './session.ts'
+export { WriterPolicy } from './writer-policy.ts'

@@ -31,6 +31,8 @@ import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLock
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
+import { addWriterToBatches } from './writer-batches.ts'
+import { writerNameOf } from './writer-policy.ts'
 
 interface ProducePathContext {
   readonly codec: Codec
@@ -133,13 +135,15 @@ export class ProduceService implements ProduceSessionDependencies {
     const { transaction = null } = request
     const writer =
       transaction === null ? found : new TransactionalPartitionWriter(this, route.topic.id, found, transaction)
-    return (
+    const refusal =
       route.acksRefusal(request.acks, request.partition) ??
       (await validateBatches(bytes, this, route, transaction, () => this.#yieldToEventLoop())) ??
       (transaction === null ? await this.#validateProducers(request, bytes) : null) ??
-      this.appendRefusal(writer) ??
-      appendBatches(this, route, writer, request, bytes)
-    )
+      this.appendRefusal(writer)
+    if (refusal !== null) return refusal
+    if (route.config.writerHeader === 'off') return appendBatches(this, route, writer, request, bytes)
+    const rebuilt = await addWriterToBatches(bytes, writerNameOf(request), this.codec, () => this.#yieldToEventLoop())
+    return rebuilt instanceof Uint8Array ? appendBatches(this, route, writer, request, rebuilt) : rebuilt
   }
 
   #yieldToEventLoop(): Promise<void> {

@@ -38,6 +38,8 @@ export interface ProduceRequest {
    * because the broker adds headers.
    */
   readonly isCopy?: boolean
+  /** The client that produces the records. Absent if the broker copies them. */
+  readonly author?: RecordAuthor
   /** Whether the caller is allowed to create the topic automatically if it does not exist. */
   mayCreate(): boolean
   /**
@@ -47,6 +49,13 @@ export interface ProduceRequest {
   producerRefusal?: (producerId: number, producerEpoch: number) => 'producer-unknown' | 'foreign-producer' | null
   /** True if the forwarding broker has already created the topic for this request. */
   isTopicNew?: boolean
+}
+
+export interface RecordAuthor {
+  /** The value of the `naru-writer` header. */
+  readonly writerName: string
+  /** The keys and tags to which the client's ticket is limited, where null allows all. Null without a scoped ticket. */
+  readonly ticket: { readonly keys: ReadonlySet<string> | null; readonly tags: ReadonlySet<string> | null } | null
 }
 
 export interface IdempotencyKeyInfo {

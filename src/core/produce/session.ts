@@ -15,6 +15,7 @@ import type { PreviousProduceAttempt } from './idempotency.ts'
 import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
 import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
+import { WriterPolicy } from './writer-policy.ts'
 
 export class ProduceSession {
   readonly topic: TopicImage
@@ -29,6 +30,7 @@ export class ProduceSession {
   readonly #nowMs: number
   readonly #buffers: PartitionBuffers
   readonly #queue: AppendQueue
+  readonly #policy: WriterPolicy | null
   #freshCount = 0
   /** The digest that includes the record being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
@@ -50,6 +52,7 @@ export class ProduceSession {
     this.#compression = compression
     this.#previousAttempt = previousAttempt
     this.#nowMs = host.nowMs()
+    this.#policy = WriterPolicy.of(request, route.config)
     this.#buffers = new PartitionBuffers(host, request, route, previousAttempt)
     this.#queue = new AppendQueue(host, request, route.topic, this.#buffers.list)
   }
@@ -82,13 +85,21 @@ export class ProduceSession {
 
   /** Validates a record without adding it, so that the caller can skip it. Returns null if the topic accepts it. */
   refusalOf(record: RecordFieldSpans): (ProduceRefusal & { record: number }) | null {
-    return validateRecordForTopic(
-      this.#buffers.route,
-      record,
-      this.recordCount,
-      this.#host.featureLevel,
-      this.#request.isCopy,
+    return (
+      this.#policy?.validate(record, this.recordCount) ??
+      validateRecordForTopic(
+        this.#buffers.route,
+        record,
+        this.recordCount,
+        this.#host.featureLevel,
+        this.#request.isCopy,
+      )
     )
+  }
+
+  /** Returns the record as this session would store it, with the writer header if the topic records writers. */
+  withWriter(record: RecordFieldSpans): RecordFieldSpans {
+    return this.#policy === null ? record : this.#policy.withWriter(record)
   }
 
   /**
@@ -105,7 +116,8 @@ export class ProduceSession {
     if (buffer === null) return
     if (this.#previousAttempt !== null && this.#isAlreadyStored(this.#previousAttempt, buffer, source, start, end))
       return
-    while (!buffer.builder.add(record, this.#nowMs)) buffer = this.#nextBuffer(buffer, record, index)
+    const stored = this.withWriter(record)
+    while (!buffer.builder.add(stored, this.#nowMs)) buffer = this.#nextBuffer(buffer, record, index)
     if (buffer.builder.recordCount === 1) {
       buffer.firstRecord = index
       buffer.batchOrdinal = buffer.ordinal - 1

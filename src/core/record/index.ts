@@ -83,3 +83,4 @@ export {
   writeRecord,
 } from './record/record.ts'
 export { hashOfKey, hashSlotOfKey, HashSlotToPartitionTable } from './slots.ts'
+export { RecordKeySet } from './record-key-set.ts'

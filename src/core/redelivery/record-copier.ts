@@ -123,7 +123,8 @@ export class RecordCopier {
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
-      else if (delayMs > 0) writer.add(record, `${COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
+      else if (delayMs > 0)
+        writer.add(session.withWriter(record), `${COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
       else session.add(record, record.value, record.valueStart, record.valueEnd)
     }
     const gone = request.offsets.length - refused.length - delayed.count - session.recordCount

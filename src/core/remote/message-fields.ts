@@ -131,6 +131,7 @@ const PRODUCE_REFUSAL_SCHEMAS = {
     record: isCount,
   },
   'key-required': { topic: isPeerText, record: isCount },
+  'outside-ticket': { field: oneOf('key', 'tags'), record: isCount },
   'ttl-unsupported': { topic: isPeerText, record: isCount, reason: oneOf('compacted', 'feature-level') },
   'bad-batch': {
     fault: objectWith({ kind: oneOf(...BATCH_ERROR_KINDS), detail: isPeerText }),

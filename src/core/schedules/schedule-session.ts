@@ -7,7 +7,7 @@ import type { Codec } from '../ports/index.ts'
 import { SharedHeaderMerger, type RecordFieldSpans } from '../record/index.ts'
 import type { ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
-import { validateRecordForTopic, type ProduceRequest } from '../produce/index.ts'
+import { validateRecordForTopic, type ProduceRequest, WriterPolicy } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
@@ -34,6 +34,7 @@ export class DelayedProduceSession {
   readonly #route: TopicRoutingTable
   readonly #request: ProduceRequest
   readonly #writer: ScheduledRecordWriter
+  readonly #policy: WriterPolicy | null
   readonly #sharing = new SharedHeaderMerger()
 
   constructor(
@@ -49,6 +50,7 @@ export class DelayedProduceSession {
     this.topic = route.topic
     this.created = created
     this.nowMs = nowMs
+    this.#policy = WriterPolicy.of(request, route.config)
     const { partition } = request
     this.#writer = new ScheduledRecordWriter(
       host.codec,
@@ -72,7 +74,7 @@ export class DelayedProduceSession {
     this.refusal = validateRecordForTopic(this.#route, record, records.count, this.#host.featureLevel)
     if (this.refusal !== null) return
     if (this.#request.headers !== undefined) this.#sharing.add(record, this.#request.headers)
-    this.#writer.add(record, id, deliverAt, delayMs)
+    this.#writer.add(this.#policy?.withWriter(record) ?? record, id, deliverAt, delayMs)
     if (records.bytes <= limits.SCHEDULED_BYTES_PER_REQUEST_MAX && records.count <= limits.SCHEDULED_PER_REQUEST_MAX) {
       return
     }

@@ -27,7 +27,7 @@ import { AccessMetadataRefresher } from './latest-access.ts'
 import { serializeTokenIdentity, type TokenIdentity, parseTokenIdentity } from './identity.ts'
 import { derivePrincipalSecret } from './proof.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
-import { parseUnverifiedTicket, isTicketSignatureValid, type ReadTicket, encodeTicket } from './ticket.ts'
+import { parseUnverifiedTicket, isTicketSignatureValid, type Ticket, type TicketScope, encodeTicket } from './ticket.ts'
 
 /** The parts of a broker that the authenticator depends on. */
 export interface AuthenticatorDeps {
@@ -185,7 +185,7 @@ export class RequestAuthenticator {
     this.#callerCache.set(authorization, caller)
   }
 
-  /** Authenticates a ticket. The caller acts as the ticket's issuer, restricted to reading the ticket's topics. */
+  /** Authenticates a ticket. The caller acts as the ticket's issuer, restricted to the ticket's topics and scope. */
   authenticateTicket(text: string): AuthenticatedCaller | Problem {
     const ticket = parseUnverifiedTicket(text)
     if (ticket === null) return credentialProblem('token-invalid', 'The ticket is malformed')
@@ -197,33 +197,47 @@ export class RequestAuthenticator {
    * Uses the ticket text as the caller's identity, so that other brokers apply the same topic restriction to forwarded
    * requests.
    */
-  #ticketCaller(ticket: ReadTicket, text: string): AuthenticatedCaller {
+  #ticketCaller(ticket: Ticket, text: string): AuthenticatedCaller {
     const principal = parseTokenIdentity(ticket.identity)?.principal ?? ticket.identity
-    return this.#caller(principal, (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs), text)
+    return this.#caller(
+      principal,
+      (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs),
+      text,
+      ticket.scope,
+    )
   }
 
-  /** Issues a ticket on behalf of the caller for topics that it may read. */
-  issueTicket({ identity }: AuthenticatedCaller, topics: readonly string[], expiresAt: number): string {
+  /** Issues a ticket on behalf of the caller for topics that it may access. */
+  issueTicket(
+    { identity }: AuthenticatedCaller,
+    topics: readonly string[],
+    expiresAt: number,
+    scope: TicketScope | null = null,
+  ): string {
     const [hash] = this.#hashesOf(this.#source.image.access, identity, this.#source.nowMs())
-    return encodeTicket({ identity, topics, expiresAt }, hash)
+    return encodeTicket({ identity, topics, expiresAt, scope }, hash)
   }
 
-  #ticketPermissions(access: AccessImage, ticket: ReadTicket, text: string, nowMs: number): CallerPermissions {
-    const { identity, topics } = ticket
+  #ticketPermissions(access: AccessImage, ticket: Ticket, text: string, nowMs: number): CallerPermissions {
+    const { identity, topics, scope } = ticket
     const issuer = this.#identityPermissions(access, identity, nowMs)
     if (issuer.ended !== null) return issuer
     if (ticket.expiresAt <= nowMs) return invalidPermissions('token-expired', 'The ticket has expired')
     if (!this.#hashesOf(access, identity, nowMs).some((hash) => isTicketSignatureValid(text, hash))) {
       return invalidPermissions(
         'token-invalid',
-        'The ticket (a short-lived read token) has an invalid signature, or was created with an API key that has ' +
+        'The ticket (a short-lived credential) has an invalid signature, or was created with an API key that has ' +
           'since been rotated. Create a new ticket.',
       )
     }
-    const readable = topics.filter((topic) => issuer.isFree || isTopicActionAllowed(issuer.grants, 'read', topic))
+    const grants = (scope?.actions ?? (['read'] as const)).map((action) => ({
+      actions: [action],
+      topics: topics.filter((topic) => issuer.isFree || isTopicActionAllowed(issuer.grants, action, topic)),
+    }))
     const expiresAt = Math.min(ticket.expiresAt, issuer.expiresAt ?? ticket.expiresAt)
     return {
-      grants: [{ actions: ['read'], topics: readable }],
+      grants,
+      quota: scope === null ? undefined : issuer.quota,
       isFree: false,
       expiresAt,
       ended: null,
@@ -382,6 +396,7 @@ export class RequestAuthenticator {
     principal: string,
     evaluate: (access: AccessImage, nowMs: number) => CallerPermissions,
     identity: string = principal,
+    ticketScope: TicketScope | null = null,
   ): AuthenticatedCaller {
     const source = this.#source
     let trustEpoch = this.#trustEpoch
@@ -408,7 +423,7 @@ export class RequestAuthenticator {
       const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && featureLevel >= PRINCIPAL_BINDING_FEATURE_LEVEL
       return isDistinguished ? this.#proofSecretsOf(access, principal, identity) : []
     }
-    return new AuthenticatedCaller({ principal, identity, secrets }, currentPermissions)
+    return new AuthenticatedCaller({ principal, identity, secrets, ticketScope }, currentPermissions)
   }
 }
 

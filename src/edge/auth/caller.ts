@@ -20,6 +20,7 @@ import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'
 import type { PrincipalQuota } from './quotas.ts'
+import type { TicketScope } from './ticket.ts'
 
 /**
  * Maximum amount by which a producer may raise the epoch that it was issued. The epoch is derived from the caller's
@@ -56,16 +57,31 @@ export interface AuthenticatedIdentity {
    * clients.
    */
   secrets(): readonly string[]
+  /** The scope of the caller's ticket. Null or absent for any other credential. */
+  readonly ticketScope?: TicketScope | null
+}
+
+/** Selects the records that have one of the keys and one of the tags. Null matches every record. */
+export interface RecordFilter {
+  readonly keys: ReadonlySet<string> | null
+  readonly tags: ReadonlySet<string> | null
 }
 
 export class AuthenticatedCaller implements ResourceOwner {
   /** The caller's quota on this broker. Null if it is unlimited. */
   readonly allowance: PrincipalQuota | null
+  /** The records to which the caller's scoped ticket is limited. Null for any other credential. */
+  readonly ticket: RecordFilter | null
   readonly #authenticated: AuthenticatedIdentity
   readonly #currentPermissions: () => CallerPermissions
 
   constructor(who: AuthenticatedIdentity, now: () => CallerPermissions, allowance: PrincipalQuota | null = null) {
     this.allowance = allowance
+    const { ticketScope = null } = who
+    this.ticket = ticketScope && {
+      keys: ticketScope.keys && new Set(ticketScope.keys),
+      tags: ticketScope.tags && new Set(ticketScope.tags),
+    }
     this.#authenticated = who
     this.#currentPermissions = now
   }
@@ -93,15 +109,23 @@ export class AuthenticatedCaller implements ResourceOwner {
     return this.#currentPermissions()
   }
 
+  /** The value of the `naru-writer` header: the principal, followed by `#` and the subject if the ticket has one. */
+  get writerName(): string {
+    const subject = this.#authenticated.ticketScope?.subject ?? null
+    return subject === null ? this.principal : `${this.principal}#${subject}`
+  }
+
   get isAnonymous(): boolean {
     return this.principal === ANONYMOUS_PRINCIPAL
   }
 
   /**
    * The namespace of the caller's idempotency keys. Empty for anonymous callers, for compatibility with clusters
-   * without API keys.
+   * without API keys. Tickets share a namespace only if they are for the same user and records.
    */
   get idempotencyScope(): string {
+    const { ticketScope = null } = this.#authenticated
+    if (ticketScope !== null) return JSON.stringify([this.writerName, ticketScope.keys, ticketScope.tags])
     return this.isAnonymous ? '' : this.principal
   }
 
@@ -121,6 +145,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   verifyProof(subject: string, proof: string): boolean {
+    // A ticket has no secrets and owns nothing, so it must not pass as a caller from a cluster without proofs.
+    if (this.ticket !== null) return false
     if (this.#currentPermissions().isFree) return true
     const secrets = this.#authenticated.secrets()
     return secrets.length === 0
@@ -142,6 +168,7 @@ export class AuthenticatedCaller implements ResourceOwner {
    * it was granted, which fences its earlier epochs. If access is open, every caller counts as the owner.
    */
   producerRefusal(producerId: number, epoch: number): 'foreign-producer' | null {
+    if (this.ticket !== null) return 'foreign-producer'
     if (this.#currentPermissions().isFree) return null
     const secrets = this.#authenticated.secrets()
     const granted = secrets.length === 0 ? [0] : secrets.map((secret) => deriveProducerEpoch(secret, producerId))
@@ -182,6 +209,22 @@ export class AuthenticatedCaller implements ResourceOwner {
         return this.refusal('describe', { topic: topic.id })
     }
     return null
+  }
+
+  /**
+   * Returns the filter with which the caller may read. A ticket's keys and tags apply if the request names none. Returns
+   * an error if the request names a key or tag that the ticket does not allow.
+   */
+  restrictFilter(requested: RecordFilter): RecordFilter | Problem {
+    const { ticket } = this
+    if (ticket === null) return requested
+    for (const field of ['keys', 'tags'] as const) {
+      const allowed = ticket[field]
+      if (allowed === null || requested[field]?.isSubsetOf(allowed) !== false) continue
+      const detail = `The request names ${field} that the ticket does not allow. Omit them to read all ${field} of the ticket.`
+      return new Problem('not-allowed', detail, { principal: this.principal, action: 'read' })
+    }
+    return { keys: requested.keys ?? ticket.keys, tags: requested.tags ?? ticket.tags }
   }
 
   clusterRefusal(action: ClusterAction): Problem | null {

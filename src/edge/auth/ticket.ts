@@ -1,33 +1,67 @@
-// Tickets are short-lived credentials for reading specific topics, for clients that cannot send headers, such as
-// EventSource. A ticket appears in a URL, where it may be exposed, so it is read-only and expires quickly.
+// Tickets are short-lived credentials for specific topics, for web pages and other clients that cannot send headers. A
+// ticket appears in a URL, where it may be exposed, so it expires quickly.
+//
+// A plain ticket (`nt1`) reads its topics. A scoped ticket (`nt2`, feature level 6) can also write, name an end user, and
+// be limited to record keys or tags. Older brokers reject it, so they cannot ignore its limits.
 //
 // Tickets are not stored. They are signed with the hash of the issuer's key, which all brokers have in their metadata
 // and clients do not receive. Revoking or rotating the key therefore invalidates its tickets too.
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
+import { schema } from '../../core/base/index.ts'
 
-export interface ReadTicket {
+export interface Ticket {
   /** The serialized identity of the issuer. See identity.ts. */
   readonly identity: string
   readonly topics: readonly string[]
   readonly expiresAt: number
+  /** Null for a plain ticket. */
+  readonly scope: TicketScope | null
 }
 
-const VERSION = 'nt1'
+export interface TicketScope {
+  readonly actions: readonly ('read' | 'write')[]
+  /** The record keys that the ticket allows, or null for all. */
+  readonly keys: readonly string[] | null
+  /** The record tags that the ticket allows, or null for all. */
+  readonly tags: readonly string[] | null
+  /** The end user for whom the ticket was issued, or null. */
+  readonly subject: string | null
+}
 
-export function encodeTicket({ identity, topics, expiresAt }: ReadTicket, hash: string): string {
-  const payload = Buffer.from(JSON.stringify([identity, expiresAt, ...topics])).toString('base64url')
-  return `${VERSION}.${payload}.${signature(payload, hash)}`
+const PLAIN_VERSION = 'nt1'
+const SCOPED_VERSION = 'nt2'
+
+const { isString, listOf, nullable, objectWith, oneOf } = schema
+const isTicketScope = objectWith({
+  actions: listOf(oneOf('read', 'write')),
+  keys: nullable(listOf(isString)),
+  tags: nullable(listOf(isString)),
+  subject: nullable(isString),
+})
+
+export function encodeTicket({ identity, topics, expiresAt, scope }: Ticket, hash: string): string {
+  const fields = scope === null ? [identity, expiresAt, ...topics] : [identity, expiresAt, scope, ...topics]
+  const signed = `${scope === null ? PLAIN_VERSION : SCOPED_VERSION}.${Buffer.from(JSON.stringify(fields)).toString('base64url')}`
+  return `${signed}.${signature(signed, hash)}`
+}
+
+/** Whether the text has the format of a scoped ticket. It may still be invalid. */
+export function isScopedTicket(text: string): boolean {
+  return text.startsWith(`${SCOPED_VERSION}.`)
 }
 
 /** Parses a ticket without verifying its signature. Returns null if the text is not a ticket. */
-export function parseUnverifiedTicket(text: string): ReadTicket | null {
+export function parseUnverifiedTicket(text: string): Ticket | null {
   const [version, payload = ''] = text.split('.')
-  if (version !== VERSION) return null
+  if (version !== PLAIN_VERSION && version !== SCOPED_VERSION) return null
   try {
-    const [identity, expiresAt, ...topics] = JSON.parse(Buffer.from(payload, 'base64url').toString()) as unknown[]
+    const [identity, expiresAt, ...rest] = JSON.parse(Buffer.from(payload, 'base64url').toString()) as unknown[]
     if (typeof identity !== 'string' || !Number.isSafeInteger(expiresAt)) return null
-    return { identity, expiresAt: Number(expiresAt), topics: topics.map(String) }
+    const common = { identity, expiresAt: Number(expiresAt) }
+    if (version === PLAIN_VERSION) return { ...common, topics: rest.map(String), scope: null }
+    const [scope, ...topics] = rest
+    return isTicketScope(scope) ? { ...common, topics: topics.map(String), scope } : null
   } catch {
     return null
   }
@@ -35,12 +69,12 @@ export function parseUnverifiedTicket(text: string): ReadTicket | null {
 
 /** Whether the ticket was signed with `hash`, the hash of one of the issuer's valid secrets. */
 export function isTicketSignatureValid(text: string, hash: string): boolean {
-  const [, payload = '', given = ''] = text.split('.')
-  const expected = Buffer.from(signature(payload, hash))
+  const [version, payload = '', given = ''] = text.split('.')
+  const expected = Buffer.from(signature(`${version}.${payload}`, hash))
   const presented = Buffer.from(given)
   return presented.length === expected.length && timingSafeEqual(presented, expected)
 }
 
-function signature(payload: string, hash: string): string {
-  return createHmac('sha256', hash).update(`${VERSION}.${payload}`).digest('base64url')
+function signature(signed: string, hash: string): string {
+  return createHmac('sha256', hash).update(signed).digest('base64url')
 }

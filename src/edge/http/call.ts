@@ -3,7 +3,7 @@
 import type { WeightedSemaphore } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchStart, ReadMode } from '../../core/contracts/index.ts'
-import type { AuthenticatedCaller, RequestAuthenticator } from '../auth/index.ts'
+import type { AuthenticatedCaller, RecordFilter, RequestAuthenticator } from '../auth/index.ts'
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
 import type { BodyMemoryBudget } from './body/body-memory-budget.ts'
 import type { RequestBodyReader } from './body/body.ts'
@@ -25,12 +25,11 @@ export interface ServerConnectionControls extends ServerConnectionInfo {
 }
 
 /** The topics, start position and filters of an event stream. */
-export interface EventStreamRequest extends ReadMode {
+export interface EventStreamRequest extends ReadMode, RecordFilter {
   readonly topics: readonly string[]
   /** The partition to read, or null for all partitions of each topic. */
   readonly partition: number | null
   readonly start: FetchStart
-  readonly tags: ReadonlySet<string> | null
 }
 
 /** The entry point of the push module, which serves WebSockets and event streams. */

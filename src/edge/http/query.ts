@@ -10,7 +10,7 @@ import {
   parseSizeBytes,
 } from '../wire/index.ts'
 
-/** The only parameter that may be repeated. Its values are not split at commas. */
+/** The parameter that may be repeated on every route. Its values are not split at commas. */
 const REPEATABLE = 'tag'
 const NOTHING: ReadonlyMap<string, string> = new Map()
 const NONE: readonly string[] = []
@@ -19,19 +19,23 @@ export class QueryParams {
   readonly #values: ReadonlyMap<string, string>
   /** Every value of `tag`, in the order given. */
   readonly tag: readonly string[]
+  /** Every value of `key`, if the route allows it to be repeated. */
+  readonly keys: readonly string[]
 
-  private constructor(values: ReadonlyMap<string, string>, tag: readonly string[]) {
+  private constructor(values: ReadonlyMap<string, string>, tag: readonly string[], keys: readonly string[]) {
+    this.keys = keys
     this.#values = values
     this.tag = tag
   }
 
-  static readonly none = new QueryParams(NOTHING, NONE)
+  static readonly none = new QueryParams(NOTHING, NONE, NONE)
 
   /** Parses and validates a query string, given without the question mark. */
-  static parse(text: string, known: readonly string[]): QueryParams | Problem {
+  static parse(text: string, known: readonly string[], isKeyRepeatable = false): QueryParams | Problem {
     if (text === '') return QueryParams.none
     const values = new Map<string, string>()
     const tag: string[] = []
+    let keys = NONE
     for (const pair of text.split('&')) {
       if (pair === '') continue
       const equals = pair.indexOf('=')
@@ -42,11 +46,12 @@ export class QueryParams {
       }
       if (!known.includes(name)) return unknownParameter(name, known)
       if (name === REPEATABLE) tag.push(value)
+      else if (isKeyRepeatable && name === 'key') keys = [...keys, value]
       else if (values.has(name))
         return new Problem('malformed', `The query parameter ${name} appears more than once`, { parameter: name })
       values.set(name, value)
     }
-    return new QueryParams(values, tag)
+    return new QueryParams(values, tag, keys)
   }
 
   /** Returns one parameter's value without validating the others. Returns null if it is absent or cannot be decoded. */

@@ -6,19 +6,19 @@ import { limits } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { FetchRequest, FetchStart, ReadMode } from '../../core/contracts/index.ts'
 import { FetchSession } from '../../core/fetch/index.ts'
-import { fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
+import type { RecordFilter } from '../auth/index.ts'
+import { RecordMatcher, fetchSessionCursor, Problem, refusalToProblem, toOffsetResetView } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import { type SubscriptionSink, Subscription } from './subscription.ts'
 import { type ChunkOffsetReset, ChunkReader } from './feed/chunk-reader.ts'
 
 /** Describes the records that a subscription reads. It is a fetch with no end offset. */
-export interface PushSubscriptionRequest extends ReadMode {
+export interface PushSubscriptionRequest extends ReadMode, RecordFilter {
   readonly topics: readonly string[]
   /** The partition to read, or null for all partitions of each topic. */
   readonly partition: number | null
   readonly start: FetchStart
-  readonly tags: ReadonlySet<string> | null
 }
 
 export interface OpenedPushSession {
@@ -56,17 +56,18 @@ export function createSubscription(
   const reader = new ChunkReader(context.drafts, opened.session, request.tags, {
     key: readKey(request, opened),
     sub: name,
+    match: RecordMatcher.ofKeys(request.keys),
   })
   return new Subscription(name, credit, reader, outlet, context)
 }
 
 /** Returns a key that is equal for subscriptions that read the same partitions with the same filter and read mode. */
 function readKey(
-  { partition, tags, isNearest, isUncommitted }: PushSubscriptionRequest,
+  { partition, keys, tags, isNearest, isUncommitted }: PushSubscriptionRequest,
   { session }: OpenedPushSession,
 ): string {
   const ids = new Set(session.positions.map(({ topic }) => topic.id))
-  const wanted = tags === null ? null : [...tags].sort()
+  const wanted = [keys, tags].map((set) => set && [...set].sort())
   return JSON.stringify([[...ids], partition, wanted, isNearest, isUncommitted])
 }
 

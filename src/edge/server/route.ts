@@ -36,6 +36,8 @@ export interface Route {
   readonly isStream?: true
   /** True if this GET route also serves HEAD. Routes that read records or open a stream do not. */
   readonly servesHead?: boolean
+  /** True if the handler enforces the keys and tags of a scoped ticket. All other routes reject such a ticket. */
+  readonly acceptsScopedTicket?: true
   /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true
   handle(edge: RouteContext, address: RouteParams, call: HttpRequestContext): Response | Promise<Response>

@@ -62,6 +62,16 @@ const READS_TOPICS = [['read', 'topics']] as const
 const WRITES = [['write', 'topic']] as const
 const WRITES_SEVERAL = [['write', 'any-topic']] as const
 
+const SCOPED_TICKET_OPERATIONS = new Set<DataOperationId>([
+  'produce',
+  'produceToPartition',
+  'fetch',
+  'fetchPartition',
+  'fetchTopics',
+  'stream',
+  'streamTopics',
+])
+
 /** The routing rules, permissions and handler of each documented record operation. */
 const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
   produce: {
@@ -146,9 +156,16 @@ export const routes: readonly Route[] = [
   ...controlOperations.map(controlRoute),
   ...dataOperations.map((operation) => {
     const { id, method, path } = operation
-    return { method, path, operation, ...dataRouteBindings[id] }
+    const ticket = SCOPED_TICKET_OPERATIONS.has(id) ? ({ acceptsScopedTicket: true } as const) : null
+    return { method, path, operation, ...dataRouteBindings[id], ...ticket }
   }),
-  { ...openRoute('/v1/ws', handleWebSocket), needs: 'admitted', isStream: true, servesHead: false },
+  {
+    ...openRoute('/v1/ws', handleWebSocket),
+    needs: 'admitted',
+    isStream: true,
+    acceptsScopedTicket: true,
+    servesHead: false,
+  },
   openRoute('/openapi.json', openApiHandler()),
   openRoute(
     '/openapi-client.json',

@@ -112,6 +112,10 @@ const rows: Rows = {
     const detail = `Record ${record} has no key. Topic "${topic}" is compacted, so every record needs a key.`
     return new Problem('key-required', detail, { topic, record })
   },
+  'outside-ticket': ({ field, record }) => {
+    const rule = field === 'key' ? 'one of the keys of the ticket' : 'at least one tag, and only tags of the ticket'
+    return new Problem('not-allowed', `Record ${record} must have ${rule}`, { action: 'write', record })
+  },
   'ttl-unsupported': ({ topic, record, reason }) => {
     const why =
       reason === 'compacted'

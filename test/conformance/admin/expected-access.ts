@@ -141,7 +141,8 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /hooks/{secret}': 'open',
 
   'POST /v1/access/check': 'somebody',
-  'POST /v1/tickets': 'read any-topic',
+  // The handler checks each requested action on each topic.
+  'POST /v1/tickets': 'describe any-topic',
   'GET /v1/access': 'access cluster',
   'PUT /v1/access': 'access cluster',
   'GET /v1/keys': 'access cluster',

@@ -79,7 +79,7 @@ function openStream(
 ): EventStreamReader {
   const response = rig.clock.run(
     rig.push.stream(
-      { topics, partition: null, start, tags: null, isNearest: false, isUncommitted: false },
+      { topics, partition: null, start, keys: null, tags: null, isNearest: false, isUncommitted: false },
       caller,
       () => {},
     ),
@@ -193,7 +193,7 @@ test('deleting a topic ends its event stream with a problem event, and reopening
         topics: ['t'],
         partition: null,
         start: { kind: 'earliest' },
-        tags: null,
+        keys: null, tags: null,
         isNearest: false,
         isUncommitted: false,
       },

@@ -38,7 +38,7 @@ function createReader(rig: PushRig): ChunkReader {
     topics: ['t'],
     partition: null,
     start: { kind: 'latest' as const },
-    tags: null,
+    keys: null, tags: null,
     isNearest: false,
     isUncommitted: false,
   }

@@ -23,6 +23,7 @@ import {
   ARCHIVE_FEATURE_LEVEL,
   type ClusterRecord,
   LIFETIME_PARTITIONS_MAX,
+  PRIVATE_FEEDS_FEATURE_LEVEL,
   type PartitionsAssignedRecord,
   type LegacyPartitionsAssignedRecord,
   type TopicCreatedRecord,
@@ -66,7 +67,10 @@ export function decideCreateTopic(
   const existing = image.topicNamed(name)
   if (errors.length === 0) {
     errors.push(...quorumErrors(config.patch, existing?.replicationFactor ?? replicationFactor))
-    errors.push(...validateArchiveChange(image, config.patch, config.patch, defaults))
+    errors.push(
+      ...validateArchiveChange(image, config.patch, config.patch, defaults),
+      ...validateWriterHeader(image, config.patch),
+    )
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (existing !== null) {
@@ -131,7 +135,11 @@ export function decideAlterTopic(
   const config: TopicConfigPatch = { ...topic.config, ...patch }
   for (const key of cleared) delete config[key]
   if (errors.length === 0) {
-    errors.push(...quorumErrors(patch, replicationFactor), ...validateArchiveChange(image, patch, config, defaults))
+    errors.push(
+      ...quorumErrors(patch, replicationFactor),
+      ...validateArchiveChange(image, patch, config, defaults),
+      ...validateWriterHeader(image, patch),
+    )
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
   if (cleared.includes('archive') && topic.config.archive !== undefined) {
@@ -310,6 +318,13 @@ function quorumErrors(patch: TopicConfigPatch, replicationFactor: number): Inval
   if (minInSyncReplicas === undefined || minInSyncReplicas <= replicationFactor) return []
   const message = `must not exceed the replication factor of ${replicationFactor}`
   return [{ pointer: '/config/minInSyncReplicas', code: 'bounds', message }]
+}
+
+/** Older brokers cannot read a topic that has the `writerHeader` setting. */
+function validateWriterHeader({ featureLevel }: ClusterImage, given: TopicConfigPatch): InvalidField[] {
+  if (given.writerHeader === undefined || featureLevel >= PRIVATE_FEEDS_FEATURE_LEVEL) return []
+  const message = 'requires feature level 6. Upgrade all brokers, then run `naru cluster upgrade`.'
+  return [{ pointer: '/config/writerHeader', code: 'unknown', message }]
 }
 
 /**

@@ -12,10 +12,12 @@ import {
   isActionIn,
   TOPIC_ACTIONS,
 } from '../../../core/access/index.ts'
+import { limits } from '../../../core/base/index.ts'
 import {
   type AccessCommand,
   type ApiKeyImage,
   BROKER_SESSION_TIMEOUT_MS,
+  PRIVATE_FEEDS_FEATURE_LEVEL,
   RECOVERY_FEATURE_LEVEL,
 } from '../../../core/cluster/index.ts'
 import { type AuthenticatedCaller, parseApiKey, generateApiKey } from '../../auth/index.ts'
@@ -114,12 +116,12 @@ export const accessOperations: readonly ControlOperation[] = [
     method: 'POST',
     path: '/v1/tickets',
     leader: 'any',
-    needs: [['read', 'any-topic']],
+    needs: [['describe', 'any-topic']],
     tag: 'access',
-    summary: 'Create a short-lived read ticket for clients that cannot send headers',
+    summary: 'Create a short-lived ticket for a web page',
     body: { shape: ReadTicketRequestSchema, isOptional: false },
     responses: { 201: { about: 'The ticket was created.', shape: ReadTicketSchema } },
-    problems: ['malformed', 'invalid'],
+    problems: ['malformed', 'invalid', 'operation-conflict'],
     run: createTicket,
   },
   {
@@ -271,11 +273,23 @@ function createTicket(
 ): Response {
   const given = parseJsonWithSchema(ReadTicketRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { topics, ttlMs = 600_000 } = given
-  const denied = caller.topicsRefusal('read', topics)
-  if (denied !== null) return problemResponse(denied)
+  const { topics, ttlMs = 600_000, actions = ['read'], keys = null, tags = null, subject = null } = given
+  for (const action of actions) {
+    const denied = caller.topicsRefusal(action, topics)
+    if (denied !== null) return problemResponse(denied)
+  }
+  const isScoped = actions.includes('write') || keys !== null || tags !== null || subject !== null
+  if (isScoped && broker.image.featureLevel < PRIVATE_FEEDS_FEATURE_LEVEL)
+    return problemResponse(accessRefusalToProblem({ kind: 'access-refused', why: 'level-too-low' }))
+  // Different strings with unpaired surrogates have the same UTF-8 encoding.
+  if (![...(keys ?? []), ...(tags ?? []), subject ?? ''].every((text) => text.isWellFormed()))
+    return problemResponse(Problem.at('', 'keys, tags and subject must be well-formed Unicode'))
   const expiresAt = broker.nowMs() + ttlMs
-  const ticket = gate.issueTicket(caller, topics, expiresAt)
+  const ticket = gate.issueTicket(caller, topics, expiresAt, isScoped ? { actions, keys, tags, subject } : null)
+  if (isScoped && ticket.length > limits.TICKET_CHARS_MAX) {
+    const message = `the ticket would be too long for a URL (at most ${limits.TICKET_CHARS_MAX} characters). List fewer topics, keys or tags.`
+    return problemResponse(Problem.at('', message))
+  }
   return jsonResponse({ ticket, expiresAt, url: `/v1/records/stream?topics=${topics.join()}&ticket=${ticket}` }, 201)
 }
 

@@ -240,6 +240,7 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
     expectOffset: null,
     producer: null,
     idempotency: null,
+    author: caller,
     mayCreate: () => caller.mayOnTopic('create', topic),
   })
   if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
@@ -247,7 +248,7 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   given.readRecord({
     add(spans: RecordFieldSpans, source, start, end) {
       session.add(spans, source, start, end)
-      record = crons.encodeTemplate(session.topic.id, spans)
+      record = crons.encodeTemplate(session.topic.id, session.withWriter(spans))
     },
   })
   session.abandon()

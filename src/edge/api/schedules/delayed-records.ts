@@ -48,6 +48,8 @@ export async function scheduleDelayedRecords<Taken extends string>(
   read: (sink: RecordSink) => Taken | BodyValidationError,
 ): Promise<DelayedProduceResult<Taken> | Problem> {
   const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
+  // The ids of delayed records are shared by the whole topic, so one user could replace the records of another.
+  if (request.author?.ticket) return new Problem('not-allowed', 'A ticket cannot produce delayed records')
   if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null)
     return unsupportedOptionsProblem()
   const key = idempotency?.keyHash.toHex() ?? null

@@ -224,6 +224,7 @@ async function openSessions(
       idempotency: null,
       headers,
       transaction,
+      author: caller,
       mayCreate: () => caller.mayOnTopic('create', topic),
     })
     if (!(opened instanceof ProduceSession)) return refusalToProblem(opened)

@@ -103,6 +103,7 @@ async function storeDelivery(
     expectOffset: null,
     producer: null,
     idempotency: id === null ? null : hashIdempotencyKey({ topic }, principalOf(webhook), id, meaning, broker.codec),
+    author: { writerName: principalOf(webhook), ticket: null },
     mayCreate: () => false,
   })
   if (!(session instanceof ProduceSession)) return refusalToProblem(session)

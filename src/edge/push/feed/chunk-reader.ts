@@ -23,6 +23,7 @@ import {
   type RecordsJsonWriter,
   type OffsetResetView,
   toOffsetResetView,
+  type RecordMatcher,
 } from '../../wire/index.ts'
 import { type ChunkOffsetRange, ChunkCache } from './chunk-cache.ts'
 import { recordsFramePrefix, recordsFrameSuffix, RecordChunk } from './chunk.ts'
@@ -128,6 +129,8 @@ export class ChunkReader {
   readonly #drafts: SharedChunkEncodingResources
   readonly #session: FetchSession
   readonly #tags: ReadonlySet<string> | null
+  /** The key filter, or null if there is none. */
+  readonly #match: RecordMatcher | null
   /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
   readonly #skipsUnreadable: boolean
   readonly #unreportedJumps: OutOfRangeOffsetReset[] = []
@@ -142,7 +145,12 @@ export class ChunkReader {
     drafts: SharedChunkEncodingResources,
     session: FetchSession,
     tags: ReadonlySet<string> | null,
-    { key, sub, jumps = true }: { key: string; sub: string; jumps?: boolean },
+    {
+      key,
+      sub,
+      jumps = true,
+      match = null,
+    }: { key: string; sub: string; jumps?: boolean; match?: RecordMatcher | null },
   ) {
     this.#skipsUnreadable = jumps
     this.key = key
@@ -150,6 +158,7 @@ export class ChunkReader {
     this.#drafts = drafts
     this.#session = session
     this.#tags = tags
+    this.#match = match
   }
 
   /** The cursor after the records that the latest call to `next` read. */
@@ -201,6 +210,7 @@ export class ChunkReader {
       key: this.key,
       sub: this.#sub,
       jumps: this.#skipsUnreadable,
+      match: this.#match,
     })
   }
 
@@ -279,6 +289,7 @@ export class ChunkReader {
       bytesMax: draft.headBytes + chunkBytesMax - out.length,
       recordsBefore: recordCount,
       wantedTags: this.#tags,
+      match: this.#match,
       inflatedBytesMax: INFLATED_BYTES_MAX - draft.inflatedBytes,
       inflated: this.#large?.position === position ? this.#large.inflated : null,
     })

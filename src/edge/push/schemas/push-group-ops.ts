@@ -112,6 +112,7 @@ interface SubscribeInput {
   cursor?: string | undefined
   partition?: number | undefined
   replica?: string | undefined
+  keys?: readonly string[] | undefined
 }
 
 const GROUP_ONLY_FIELDS = ['member', 'delivery', 'assignor', 'sessionMs', 'pollMs', 'rebalanceMs', 'static'] as const
@@ -133,6 +134,8 @@ export function validateSubscribeOp(op: SubscribeInput): Problem | null {
     )
   if (op.partition !== undefined)
     return Problem.at('/partition', 'cannot be used with the "group" field, because the group assigns the partitions')
+  if (op.keys !== undefined)
+    return Problem.at('/keys', 'cannot be used with the "group" field. Filter a group by tags.')
   if (op.replica !== undefined)
     return Problem.at(
       '/replica',

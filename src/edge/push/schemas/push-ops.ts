@@ -85,6 +85,12 @@ const SubscribeOp = z.strictObject({
     .max(limits.BATCH_TAGS_MAX)
     .optional()
     .describe('Deliver only records that have at least one of these tags.'),
+  keys: z
+    .array(z.string())
+    .min(1)
+    .max(limits.FILTER_KEYS_MAX)
+    .optional()
+    .describe('Deliver only records that have one of these keys. Cannot be combined with `group`.'),
   replica: z
     .enum(['leader', 'nearest'])
     .optional()

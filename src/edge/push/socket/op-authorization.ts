@@ -3,7 +3,8 @@
 
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { ClientOp } from '../schemas/push-ops.ts'
-import type { Problem } from '../../wire/index.ts'
+import { Problem } from '../../wire/index.ts'
+import { resolveSubscriptionFilter } from './socket-ops.ts'
 
 type OpAuthorizer<Name extends ClientOp['op']> = (
   caller: AuthenticatedCaller,
@@ -28,8 +29,14 @@ const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
     ),
   release: alwaysAllow,
   unsubscribe: alwaysAllow,
-  subscribe: (caller, { topics, group }) =>
-    (group === undefined ? null : caller.groupRefusal('consume', group)) ?? caller.topicsRefusal('read', topics),
+  subscribe: (caller, op) => {
+    const filter = resolveSubscriptionFilter(op, caller)
+    return (
+      (op.group === undefined ? null : caller.groupRefusal('consume', op.group)) ??
+      caller.topicsRefusal('read', op.topics) ??
+      (filter instanceof Problem ? filter : null)
+    )
+  },
   receive: (caller, { topic, queue }) => caller.topicsRefusal('read', [topic]) ?? caller.groupRefusal('consume', queue),
   ack: alwaysAllow,
   nack: alwaysAllow,

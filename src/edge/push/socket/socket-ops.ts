@@ -2,6 +2,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { FetchStart } from '../../../core/contracts/index.ts'
+import type { AuthenticatedCaller, RecordFilter } from '../../auth/index.ts'
 import { Problem, readCursor, parseStartParameter } from '../../wire/index.ts'
 import type { ReceiveOp, SubscribeOp } from '../schemas/push-ops.ts'
 import { SubscriptionCredit } from '../feed/credit.ts'
@@ -40,15 +41,31 @@ export function validateNewSubscription(
   return isDoubled ? Problem.at('/topics', 'lists the same topic twice') : null
 }
 
+/** Returns the filter of a `subscribe` operation, or an error if the caller's ticket does not allow it. */
+export function resolveSubscriptionFilter(
+  { keys, tags }: SubscribeOp,
+  caller: AuthenticatedCaller,
+): RecordFilter | Problem {
+  return caller.restrictFilter({
+    keys: keys === undefined ? null : new Set(keys),
+    tags: tags === undefined ? null : new Set(tags),
+  })
+}
+
 /** Converts a `subscribe` operation without a group to a read request. Returns an error if its fields conflict. */
-export function toPushSubscriptionRequest(op: SubscribeOp, nowMs: number): PushSubscriptionRequest | Problem {
+export function toPushSubscriptionRequest(
+  op: SubscribeOp,
+  caller: AuthenticatedCaller,
+  nowMs: number,
+): PushSubscriptionRequest | Problem {
   const { topics, partition = null } = op
   if (partition !== null && topics.length > 1) return Problem.at('/partition', 'can only be used with a single topic')
   const start = parseStartPosition(op, nowMs)
   if (start instanceof Problem) return start
-  const tags = op.tags === undefined ? null : new Set(op.tags)
+  const filter = resolveSubscriptionFilter(op, caller)
+  if (filter instanceof Problem) return filter
   const mode = { isNearest: op.replica === 'nearest', isUncommitted: op.isolation === 'uncommitted' }
-  return { topics, partition, start, tags, ...mode }
+  return { topics, partition, start, ...filter, ...mode }
 }
 
 /** Parses the start position of a subscription. Returns an error if it is invalid or ambiguous. */

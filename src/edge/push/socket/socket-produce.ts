@@ -84,6 +84,7 @@ function toProduceRequest(
     producer: null,
     idempotency: key,
     transaction,
+    author: caller,
     mayCreate: () => caller.mayOnTopic('create', topic),
   }
 }

@@ -304,7 +304,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const { id, group, member } = op
     if (group !== undefined && member !== undefined) return this.#join(op, this.#caller.buildJoin(op, group, member))
     const request =
-      validateNewSubscription(op, this.#subscriptions) ?? toPushSubscriptionRequest(op, this.#context.broker.nowMs())
+      validateNewSubscription(op, this.#subscriptions) ??
+      toPushSubscriptionRequest(op, this.#caller.current, this.#context.broker.nowMs())
     const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
     if (opened instanceof Problem) return this.#send(encodeErrorMessage({ id }, opened))
     if (this.#isClosed) return opened.session.close()

@@ -33,7 +33,7 @@ const SECURITY_SCHEMES = {
     type: 'httpApiKey',
     in: 'query',
     name: 'ticket',
-    description: 'A short-lived, read-only credential from `POST /v1/tickets`, for clients that cannot send headers.',
+    description: 'A short-lived credential from `POST /v1/tickets`, for clients that cannot send headers.',
   },
 }
 

@@ -259,6 +259,11 @@ export const recordFetchParameters: readonly QueryParameter[] = [
     shape: z.int().min(1).max(limits.FETCH_RECORDS_MAX).default(limits.FETCH_RECORDS_DEFAULT),
   },
   {
+    name: 'key',
+    about: 'Return only records with this key. Repeat the parameter to match any of several keys.',
+    shape: z.array(z.string()).min(1).max(limits.FILTER_KEYS_MAX),
+  },
+  {
     name: 'tags',
     about: 'Return only records that have at least one of these comma-separated tags.',
     shape: TagListTextSchema,
@@ -338,7 +343,7 @@ export const eventStreamParameters: readonly QueryParameter[] = [
     shape: z.union([CursorTextSchema, z.literal('')]),
   },
   { name: '_', about: 'Ignored. EventSource polyfills add this parameter to bypass caches.', shape: z.string() },
-  ...recordFetchParameters.filter(({ name }) => name === 'tags' || name === 'tag'),
+  ...recordFetchParameters.filter(({ name }) => ['key', 'tags', 'tag'].includes(name)),
 ]
 
 export const eventStreamHeaders: readonly QueryParameter[] = [

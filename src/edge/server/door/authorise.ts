@@ -2,7 +2,7 @@
 // read or any resource is looked up. An unauthorized caller therefore cannot distinguish a missing resource from a
 // forbidden one.
 
-import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
+import { type AuthenticatedCaller, isScopedTicket, type RequestAuthenticator } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import {
   type RouteParams,
@@ -41,13 +41,15 @@ export function authorizeRequest(
   if (needs === 'open') return { caller: gate.unauthorizedCaller, denied: null }
   const caller = authenticate(gate, requestInfo)
   if (caller instanceof Problem) return { caller: gate.unauthorizedCaller, denied: caller }
+  if (caller.ticket !== null && found !== null && found.route.acceptsScopedTicket !== true)
+    return { caller, denied: scopedTicketProblem() }
   const { isFree, grants, allowed } = caller.permissions
   if (isFree || (found !== null && requestInfo.queryText === '' && allowed.has(found))) return { caller, denied: null }
   // An anonymous caller without grants must not learn even which routes exist.
   if (caller.isAnonymous && grants.length === 0) return { caller, denied: caller.refusal('describe', CLUSTER) }
   // An unparsable path identifies no resource. The routing step reports that error.
   if (needs === 'admitted' || found === null || found.address instanceof Problem) return { caller, denied: null }
-  if (requestInfo.ticket !== null && needs.some(([action]) => action !== 'read'))
+  if (requestInfo.ticket !== null && caller.ticket === null && needs.some(([action]) => action !== 'read'))
     return { caller, denied: readOnlyTicketProblem() }
   const { address } = found
   for (const need of needs) {
@@ -99,7 +101,7 @@ function authenticate(
   const key = extractCredential(isIgnored ? { ...headers, authorization: undefined } : headers)
   if (key instanceof Problem || ticket === null) return key instanceof Problem ? key : gate.authenticate(key)
   if (key !== undefined) return multipleCredentialsProblem()
-  return method === 'GET' ? gate.authenticateTicket(ticket) : readOnlyTicketProblem()
+  return method === 'GET' || isScopedTicket(ticket) ? gate.authenticateTicket(ticket) : readOnlyTicketProblem()
 }
 
 /** Returns the request's credential in the format of an Authorization header. */
@@ -125,7 +127,15 @@ function extractWebSocketCredential(headers: RequestHeaderMap): string | undefin
 function readOnlyTicketProblem(): Problem {
   return new Problem(
     'malformed',
-    'The credential in the ticket query parameter can only be used to read records with GET',
+    'The credential in the ticket query parameter can only be used to read records with GET. To produce, create a ' +
+      'ticket with the write action.',
+  )
+}
+
+function scopedTicketProblem(): Problem {
+  return new Problem(
+    'not-allowed',
+    'This ticket can be used only to fetch, stream or produce records on the …/records routes, or to open a WebSocket',
   )
 }
 

@@ -4,7 +4,7 @@
 import { parseJsonPointer, JsonPointerResolver } from './json-pointer.ts'
 import { parseJsonSpan } from './json-text.ts'
 import { Problem } from '../problems/problem.ts'
-import { RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
+import { RecordAttribute, type RecordFieldSpans, RecordKeySet } from '../../../core/record/index.ts'
 
 /** The conditions of a record search. Undefined conditions are ignored. */
 export interface RecordSearchCriteria {
@@ -15,7 +15,7 @@ export interface RecordSearchCriteria {
 }
 
 export class RecordMatcher {
-  readonly #key: Buffer | null
+  readonly #keys: RecordKeySet | null
   readonly #contains: Buffer | null
   readonly #pointer: JsonPointerResolver | null
   readonly #equals: string
@@ -24,8 +24,12 @@ export class RecordMatcher {
   /** The position of the latest substring match in `#bytes`. */
   #foundAt = -1
 
-  private constructor({ key, contains, equals }: RecordSearchCriteria, steps: readonly string[] | null) {
-    this.#key = key === undefined ? null : Buffer.from(key)
+  private constructor(
+    keys: Iterable<string> | null,
+    { contains, equals }: RecordSearchCriteria,
+    steps: readonly string[] | null,
+  ) {
+    this.#keys = keys === null ? null : new RecordKeySet(keys)
     this.#contains = contains === undefined ? null : Buffer.from(contains)
     this.#pointer = steps === null ? null : new JsonPointerResolver([steps])
     this.#equals = equals ?? ''
@@ -47,7 +51,14 @@ export class RecordMatcher {
     }
     if (contains === '')
       return new Problem('malformed', 'The "contains" parameter must not be empty', { parameter: 'contains' })
-    return key === undefined && contains === undefined && steps === null ? null : new RecordMatcher(criteria, steps)
+    return key === undefined && contains === undefined && steps === null
+      ? null
+      : new RecordMatcher(key === undefined ? null : [key], criteria, steps)
+  }
+
+  /** Creates a matcher for the records that have one of the keys. Returns null if `keys` is null. */
+  static ofKeys(keys: Iterable<string> | null): RecordMatcher | null {
+    return keys === null ? null : new RecordMatcher(keys, {}, null)
   }
 
   /** Resets the cached search state for a new batch, which may reuse the previous batch's memory. */
@@ -57,13 +68,7 @@ export class RecordMatcher {
 
   /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createInt32ViewForJsonScan`). */
   matches(record: RecordFieldSpans, words: Int32Array): boolean {
-    return this.#hasKey(record) && this.#hasBytes(record) && this.#hasValue(record, words)
-  }
-
-  #hasKey({ key, keyStart, keyEnd }: RecordFieldSpans): boolean {
-    const wanted = this.#key
-    if (wanted === null) return true
-    return keyStart >= 0 && keyEnd - keyStart === wanted.length && wanted.compare(key, keyStart, keyEnd) === 0
+    return this.#keys?.hasKeyOf(record) !== false && this.#hasBytes(record) && this.#hasValue(record, words)
   }
 
   /**

@@ -55,7 +55,7 @@ export const problemCodes = {
     status: 401,
     title: 'Credentials have expired',
     retryable: false,
-    explanation: 'The API key, token or ticket (a short-lived, read-only credential for browsers) has expired.',
+    explanation: 'The API key, token or ticket (a short-lived credential for browsers) has expired.',
     remedy: 'Get new credentials and retry.',
   },
   'not-allowed': {

@@ -192,14 +192,42 @@ const Topics = z.array(TopicNameSchema).min(1).max(limits.FETCH_TOPICS_MAX)
 
 export const ReadTicketRequestSchema = z
   .strictObject({
-    topics: Topics.describe('Topics that can be read with the ticket (a short-lived, read-only token).'),
+    topics: Topics.describe('Topics that the ticket (a short-lived credential) gives access to.'),
+    actions: z
+      .array(z.enum(['read', 'write']))
+      .min(1)
+      .max(2)
+      .optional()
+      .describe('Actions that the ticket allows. Defaults to `read`. The caller must have these permissions itself.'),
+    keys: z
+      .array(z.string())
+      .min(1)
+      .max(limits.FILTER_KEYS_MAX)
+      .optional()
+      .describe('Limits the ticket to reading and writing records that have one of these keys.'),
+    tags: z
+      .array(z.string().min(1).max(limits.TAG_BYTES_MAX))
+      .min(1)
+      .max(limits.BATCH_TAGS_MAX)
+      .optional()
+      .describe(
+        'Limits the ticket to reading records that have one of these tags, and writing records that have only these tags.',
+      ),
+    subject: z
+      .string()
+      .min(1)
+      .max(256)
+      .optional()
+      .describe(
+        'The end user for whom the ticket is issued. It follows the principal and `#` in the `naru-writer` header.',
+      ),
     ttlMs: z
       .int()
       .min(60_000)
       .max(3_600_000)
       .default(600_000)
       .optional()
-      .describe('Lifetime of the ticket (a short-lived, read-only credential), in milliseconds.'),
+      .describe('Lifetime of the ticket (a short-lived credential), in milliseconds.'),
   })
   .openapi('TicketAsk')
 
@@ -208,12 +236,10 @@ export const ReadTicketSchema = z
     ticket: z
       .string()
       .describe(
-        'A short-lived, read-only credential. Pass it as the `ticket` query parameter of a fetch, an event stream ' +
-          'or a WebSocket.',
+        'A short-lived credential. Pass it as the `ticket` query parameter of a fetch, a produce request, an event ' +
+          'stream or a WebSocket.',
       ),
-    expiresAt: z
-      .int()
-      .describe('Time when the ticket (a temporary read-only credential) expires, in Unix milliseconds.'),
+    expiresAt: z.int().describe('Time when the ticket (a short-lived credential) expires, in Unix milliseconds.'),
     url: z
       .string()
       .describe('Relative URL of the event stream for the topics, including the ticket. Pass it to EventSource.'),

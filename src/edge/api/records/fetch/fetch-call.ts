@@ -3,14 +3,15 @@
 
 import { limits } from '../../../../core/base/index.ts'
 import type { FetchRequest, FetchStart, FetchEndBound, ReadMode } from '../../../../core/contracts/index.ts'
+import type { AuthenticatedCaller, RecordFilter } from '../../../auth/index.ts'
+import { Problem, RecordMatcher, readCursor, parseStartParameter, parseUntilPosition } from '../../../wire/index.ts'
 import {
-  Problem,
-  type RecordMatcher,
-  readCursor,
-  parseStartParameter,
-  parseUntilPosition,
-} from '../../../wire/index.ts'
-import { type RequestHeaderMap, negotiateFormat, QueryParams, type RouteParams } from '../../../http/index.ts'
+  type HttpRequestContext,
+  type RequestHeaderMap,
+  negotiateFormat,
+  QueryParams,
+  type RouteParams,
+} from '../../../http/index.ts'
 
 export interface ParsedFetchRequest {
   readonly request: FetchRequest
@@ -29,7 +30,7 @@ export interface ParsedFetchRequest {
   readonly form: 'json' | 'values' | 'records' | 'cloudevents'
   /** Values larger than this many bytes are returned as their length and a prefix. */
   readonly previewBytes: number
-  /** Search filter for records, or null to return all records. */
+  /** Key or search filter for records, or null to return all records. */
   readonly match: RecordMatcher | null
 }
 
@@ -44,7 +45,16 @@ const BATCH_FETCH_PARAMETERS = [
   'replica',
   'isolation',
 ]
-const RECORD_FETCH_PARAMETERS = [...BATCH_FETCH_PARAMETERS, 'limit', 'tag', 'tags', 'follow', 'format', 'preview']
+const RECORD_FETCH_PARAMETERS = [
+  ...BATCH_FETCH_PARAMETERS,
+  'limit',
+  'key',
+  'tag',
+  'tags',
+  'follow',
+  'format',
+  'preview',
+]
 const MULTI_TOPIC_FETCH_PARAMETERS = [...RECORD_FETCH_PARAMETERS, 'topics']
 const RECORD_FORMATS = ['json', 'lines'] as const
 const TOPIC_FETCH_FORMATS = [...RECORD_FORMATS, 'cloudevents'] as const
@@ -55,14 +65,13 @@ const ENCODER = new TextEncoder()
 export function parseFetchRequest(
   address: RouteParams,
   what: 'records' | 'batches',
-  queryText: string,
-  headers: RequestHeaderMap,
+  { queryText, headers, caller }: HttpRequestContext,
   nowMs: number,
 ): ParsedFetchRequest | Problem {
   const isManyTopics = address.topic === ''
   const known =
     what === 'batches' ? BATCH_FETCH_PARAMETERS : isManyTopics ? MULTI_TOPIC_FETCH_PARAMETERS : RECORD_FETCH_PARAMETERS
-  const query = queryText === '' ? QueryParams.none : QueryParams.parse(queryText, known)
+  const query = queryText === '' ? QueryParams.none : QueryParams.parse(queryText, known, true)
   if (query instanceof Problem) return query
   const topics = isManyTopics ? parseTopicsParam(query) : [address.topic]
   if (topics instanceof Problem) return topics
@@ -74,11 +83,13 @@ export function parseFetchRequest(
   if (form instanceof Problem) return form
   const amounts = parseFetchLimits(query, follow)
   if (amounts instanceof Problem) return amounts
-  const tags = parseTagParams(query)
-  if (tags instanceof Problem) return tags
+  const filter = parseRecordFilter(query, caller)
+  if (filter instanceof Problem) return filter
+  const { tags } = filter
+  const match = RecordMatcher.ofKeys(filter.keys)
   const previewBytes = parsePreviewParam(query, form)
   if (previewBytes instanceof Problem) return previewBytes
-  return { request, ...amounts, follow, tags, isMultiTopic: isManyTopics, form, previewBytes, match: null }
+  return { request, ...amounts, follow, tags, isMultiTopic: isManyTopics, form, previewBytes, match }
 }
 
 /** Parses the `preview` parameter. Returns Infinity if values are to be returned in full. */
@@ -194,6 +205,18 @@ export function parseFetchLimits(
     }
   }
   return { recordsMax, bytesMax, bytesMin, waitMs }
+}
+
+/** Parses the key and tag parameters, and restricts them to the records that the caller's ticket allows. */
+export function parseRecordFilter(query: QueryParams, caller: AuthenticatedCaller): RecordFilter | Problem {
+  const tags = parseTagParams(query)
+  if (tags instanceof Problem) return tags
+  if (query.keys.length > limits.FILTER_KEYS_MAX) {
+    return new Problem('malformed', `The "key" parameter can appear at most ${limits.FILTER_KEYS_MAX} times`, {
+      parameter: 'key',
+    })
+  }
+  return caller.restrictFilter({ keys: query.keys.length === 0 ? null : new Set(query.keys), tags })
 }
 
 export function parseTagParams(query: QueryParams): ReadonlySet<string> | Problem | null {

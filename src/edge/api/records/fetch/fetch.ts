@@ -32,7 +32,7 @@ export async function fetchRecords(
   address: RouteParams,
   call: HttpRequestContext,
 ): Promise<Response> {
-  const fetchCall = parseFetchRequest(address, 'records', call.queryText, call.headers, path.broker.nowMs())
+  const fetchCall = parseFetchRequest(address, 'records', call, path.broker.nowMs())
   if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   const session = await openSession(path, fetchCall)
   if (session instanceof Problem) return problemResponse(session)
@@ -70,14 +70,14 @@ async function openSession(path: DataPathDeps, fetchCall: ParsedFetchRequest): P
 }
 
 /**
- * Estimates the response size from the stored data. Returns 0 if a tag filter is set, because the size is then unknown
+ * Estimates the response size from the stored data. Returns 0 if a filter is set, because the size is then unknown
  * until the records are read.
  */
 export function estimateFetchResponseBytes(
   session: FetchSession,
-  { tags, recordsMax, bytesMax }: ParsedFetchRequest,
+  { tags, match, recordsMax, bytesMax }: ParsedFetchRequest,
 ): number {
-  return tags === null ? Math.min(bytesMax, session.estimateBytes(recordsMax)) : 0
+  return tags === null && match === null ? Math.min(bytesMax, session.estimateBytes(recordsMax)) : 0
 }
 
 /**
@@ -127,7 +127,7 @@ export async function fetchBatches(
   address: RouteParams,
   call: HttpRequestContext,
 ): Promise<Response> {
-  const fetchCall = parseFetchRequest(address, 'batches', call.queryText, call.headers, path.broker.nowMs())
+  const fetchCall = parseFetchRequest(address, 'batches', call, path.broker.nowMs())
   if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   const session = await openSession(path, fetchCall)
   if (session instanceof Problem) return problemResponse(session)

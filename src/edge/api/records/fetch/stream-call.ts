@@ -11,13 +11,13 @@ import {
   QueryParams,
   type RouteParams,
 } from '../../../http/index.ts'
-import { parseReadMode, parseCursorStart, parseFetchStart, parseTagParams, parseTopicsParam } from './fetch-call.ts'
+import { parseReadMode, parseCursorStart, parseFetchStart, parseRecordFilter, parseTopicsParam } from './fetch-call.ts'
 
 /**
  * Accepted query parameters. EventSource polyfills add `lastEventId`, because they cannot set the header, and `_`, to
  * bypass caches.
  */
-const STREAM_PARAMETERS = ['cursor', 'from', 'tag', 'tags', 'replica', 'isolation', 'lastEventId', '_']
+const STREAM_PARAMETERS = ['cursor', 'from', 'key', 'tag', 'tags', 'replica', 'isolation', 'lastEventId', '_']
 const MULTI_TOPIC_STREAM_PARAMETERS = [...STREAM_PARAMETERS, 'topics']
 
 /** Returns true if a request to a records route prefers Server-Sent Events. */
@@ -31,7 +31,11 @@ export function parseEventStreamRequest(
   nowMs: number,
 ): EventStreamRequest | Problem {
   const isManyTopics = address.topic === ''
-  const query = QueryParams.parse(call.queryText, isManyTopics ? MULTI_TOPIC_STREAM_PARAMETERS : STREAM_PARAMETERS)
+  const query = QueryParams.parse(
+    call.queryText,
+    isManyTopics ? MULTI_TOPIC_STREAM_PARAMETERS : STREAM_PARAMETERS,
+    true,
+  )
   if (query instanceof Problem) return query
   const topics = isManyTopics ? parseTopicsParam(query) : [address.topic]
   if (topics instanceof Problem) return topics
@@ -45,9 +49,9 @@ export function parseEventStreamRequest(
         ? parseCursorStart(cursor, 'cursor', oneTopic)
         : parseFetchStart(query, oneTopic, address.partition !== null, nowMs)
   if (start instanceof Problem) return start
-  const tags = parseTagParams(query)
-  if (tags instanceof Problem) return tags
+  const filter = parseRecordFilter(query, call.caller)
+  if (filter instanceof Problem) return filter
   const mode = parseReadMode(query)
   if (mode instanceof Problem) return mode
-  return { topics, partition: address.partition, start, tags, ...mode }
+  return { topics, partition: address.partition, start, ...filter, ...mode }
 }

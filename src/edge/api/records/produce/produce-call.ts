@@ -180,6 +180,7 @@ export function parseProduceOptions(
     headers: sharedHeaders ?? traceHeaders(headers),
     transaction,
     ttlMs: ttlMs === 0 ? undefined : ttlMs,
+    author: caller,
     mayCreate: () => caller.mayOnTopic('create', address.topic),
     producerRefusal: (id, epoch) => caller.producerRefusal(id, epoch),
     isTopicNew: headers[FORWARDED_HEADER] === FORWARDED_HEADER_VALUE_TOPIC_CREATED,

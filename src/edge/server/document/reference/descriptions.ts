@@ -267,7 +267,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Reports whether a principal is allowed to perform an action on a topic, a group or the cluster, without ' +
       'performing it.',
     createTicket:
-      'Creates a ticket that allows reading the listed topics. Pass it as the `ticket` query parameter ' +
+      'Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. ' +
+      'Pass it as the `ticket` query parameter ' +
       'from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when ' +
       'it expires or the key that created it is revoked.',
     getAccess:

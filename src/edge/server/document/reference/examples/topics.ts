@@ -320,5 +320,6 @@ function topicConfig(): Record<string, { value: string | number; source: string 
     archiveRetentionMs: { value: -1, source: 'default' },
     archiveRetentionBytes: { value: -1, source: 'default' },
     archiveCaching: { value: 'none', source: 'default' },
+    writerHeader: { value: 'off', source: 'default' },
   }
 }

@@ -1,0 +1,54 @@
+// The rules that depend on who produces a record: the keys and tags that a ticket may write, and the `naru-writer`
+// header of topics with `writerHeader: on`. Other requests have no policy and skip these steps.
+
+import type { TopicConfig } from '../cluster/index.ts'
+import type { ProduceRefusal } from '../contracts/index.ts'
+import { RecordFieldSpans, RecordKeySet, setRecordHeaders } from '../record/index.ts'
+import type { ProduceRequest, RecordAuthor } from './request.ts'
+
+export const WRITER_HEADER = 'naru-writer'
+/** The writer of the records that the broker copies, such as dead letters. Their source may contain any header. */
+const BROKER_WRITER = 'broker'
+
+export class WriterPolicy {
+  readonly #writerName: string | null
+  readonly #keys: RecordKeySet | null
+  readonly #tags: ReadonlySet<string> | null
+  readonly #stamped = new RecordFieldSpans()
+
+  private constructor(writerName: string | null, ticket: RecordAuthor['ticket']) {
+    this.#writerName = writerName
+    this.#keys = ticket?.keys ? new RecordKeySet(ticket.keys) : null
+    this.#tags = ticket?.tags ?? null
+  }
+
+  /** Returns the policy for a request, or null if the topic does not record writers and the request has no ticket. */
+  static of(request: ProduceRequest, { writerHeader }: TopicConfig): WriterPolicy | null {
+    const ticket = request.author?.ticket ?? null
+    if (writerHeader === 'off' && ticket === null) return null
+    return new WriterPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket)
+  }
+
+  /** Returns an error if the ticket does not allow the key or the tags of the record at `index`. */
+  validate(record: RecordFieldSpans, index: number): Extract<ProduceRefusal, { kind: 'outside-ticket' }> | null {
+    if (this.#keys?.hasKeyOf(record) === false) return { kind: 'outside-ticket', field: 'key', record: index }
+    const allowed = this.#tags
+    if (allowed === null || (record.tags.length > 0 && record.tags.every((tag) => allowed.has(tag)))) return null
+    return { kind: 'outside-ticket', field: 'tags', record: index }
+  }
+
+  /**
+   * Returns the record to store. If the topic records writers, that is a copy whose writer header replaces the client's.
+   * The copy is valid until the next call.
+   */
+  withWriter(record: RecordFieldSpans): RecordFieldSpans {
+    if (this.#writerName === null) return record
+    const stamped = Object.assign(this.#stamped, record)
+    setRecordHeaders(stamped, [[WRITER_HEADER, this.#writerName]])
+    return stamped
+  }
+}
+
+export function writerNameOf({ author }: ProduceRequest): string {
+  return author?.writerName ?? BROKER_WRITER
+}
