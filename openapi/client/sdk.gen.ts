@@ -968,9 +968,9 @@ export const checkAccess = <ThrowOnError extends boolean = false>(options: Optio
 });
 
 /**
- * Create a short-lived read ticket for clients that cannot send headers
+ * Create a short-lived ticket for a web page
  *
- * Creates a ticket that allows reading the listed topics. Pass it as the `ticket` query parameter from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when it expires or the key that created it is revoked.
+ * Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. Pass it as the `ticket` query parameter from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when it expires or the key that created it is revoked.
  */
 export const createTicket = <ThrowOnError extends boolean = false>(options: Options<CreateTicketData, ThrowOnError>): RequestResult<CreateTicketResponses, CreateTicketErrors, ThrowOnError> => (options.client ?? client).post<CreateTicketResponses, CreateTicketErrors, ThrowOnError>({
     url: '/v1/tickets',

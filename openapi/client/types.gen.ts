@@ -374,6 +374,19 @@ export type Topic = {
              */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        writerHeader?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
     };
 };
 
@@ -517,7 +530,7 @@ export type TopicConfigPatch = {
      */
     flush?: 'group' | 'os';
     /**
-     * Compression of the batches that the broker builds from JSON or raw records. With the value "producer" or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored as sent.
+     * Compression of the batches that the broker builds from JSON or raw records. With the value "producer" or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored as sent, unless writerHeader is "on".
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd';
     /**
@@ -540,6 +553,10 @@ export type TopicConfigPatch = {
      * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client, without checking its permissions.
      */
     archiveCaching?: 'none' | 'public';
+    /**
+     * With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and replaces any value that the client sent.
+     */
+    writerHeader?: 'off' | 'on';
 };
 
 export type TopicAlter = {
@@ -599,7 +616,7 @@ export type TopicConfigChange = {
      */
     flush?: 'group' | 'os' | null;
     /**
-     * Compression of the batches that the broker builds from JSON or raw records. With the value "producer" or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored as sent.
+     * Compression of the batches that the broker builds from JSON or raw records. With the value "producer" or "none", the broker leaves these batches uncompressed. Binary batches from clients are always stored as sent, unless writerHeader is "on".
      */
     compression?: 'producer' | 'none' | 'gzip' | 'zstd' | null;
     /**
@@ -622,6 +639,10 @@ export type TopicConfigChange = {
      * HTTP caching of archived batches. "public" lets shared caches such as a CDN store them indefinitely and serve them to any client, without checking its permissions.
      */
     archiveCaching?: 'none' | 'public' | null;
+    /**
+     * With "on", the broker sets the header naru-writer of each new record to the authenticated writer, and replaces any value that the client sent.
+     */
+    writerHeader?: 'off' | 'on' | null;
 };
 
 export type TopicDeleted = {
@@ -3525,11 +3546,11 @@ export type AccessAsk = {
 
 export type Ticket = {
     /**
-     * A short-lived, read-only credential. Pass it as the `ticket` query parameter of a fetch, an event stream or a WebSocket.
+     * A short-lived credential. Pass it as the `ticket` query parameter of a fetch, a produce request, an event stream or a WebSocket.
      */
     ticket: string;
     /**
-     * Time when the ticket (a temporary read-only credential) expires, in Unix milliseconds.
+     * Time when the ticket (a short-lived credential) expires, in Unix milliseconds.
      */
     expiresAt: number;
     /**
@@ -3540,11 +3561,27 @@ export type Ticket = {
 
 export type TicketAsk = {
     /**
-     * Topics that can be read with the ticket (a short-lived, read-only token).
+     * Topics that the ticket (a short-lived credential) gives access to.
      */
     topics: Array<string>;
     /**
-     * Lifetime of the ticket (a short-lived, read-only credential), in milliseconds.
+     * Actions that the ticket allows. Defaults to `read`. The caller must have these permissions itself.
+     */
+    actions?: Array<'read' | 'write'>;
+    /**
+     * Limits the ticket to reading and writing records that have one of these keys.
+     */
+    keys?: Array<string>;
+    /**
+     * Limits the ticket to reading records that have one of these tags, and writing records that have only these tags.
+     */
+    tags?: Array<string>;
+    /**
+     * The end user for whom the ticket is issued. It follows the principal and `#` in the `naru-writer` header.
+     */
+    subject?: string;
+    /**
+     * Lifetime of the ticket (a short-lived credential), in milliseconds.
      */
     ttlMs?: number;
 };
@@ -11310,6 +11347,10 @@ export type CreateTicketErrors = {
      */
     408: Problem;
     /**
+     * `operation-conflict`: Operation conflicts with the cluster state.
+     */
+    409: Problem;
+    /**
      * `body-too-large`: Request body too large.
      */
     413: Problem;
@@ -11937,6 +11978,10 @@ export type FetchData = {
          */
         limit?: number;
         /**
+         * Return only records with this key. Repeat the parameter to match any of several keys.
+         */
+        key?: Array<string>;
+        /**
          * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
@@ -12244,6 +12289,10 @@ export type FetchPartitionData = {
          * Maximum number of records to return.
          */
         limit?: number;
+        /**
+         * Return only records with this key. Repeat the parameter to match any of several keys.
+         */
+        key?: Array<string>;
         /**
          * Return only records that have at least one of these comma-separated tags.
          */
@@ -12886,6 +12935,10 @@ export type FetchTopicsData = {
          */
         limit?: number;
         /**
+         * Return only records with this key. Repeat the parameter to match any of several keys.
+         */
+        key?: Array<string>;
+        /**
          * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
@@ -13103,6 +13156,10 @@ export type StreamData = {
          */
         _?: string;
         /**
+         * Return only records with this key. Repeat the parameter to match any of several keys.
+         */
+        key?: Array<string>;
+        /**
          * Return only records that have at least one of these comma-separated tags.
          */
         tags?: string;
@@ -13202,6 +13259,10 @@ export type StreamTopicsData = {
          * Ignored. EventSource polyfills add this parameter to bypass caches.
          */
         _?: string;
+        /**
+         * Return only records with this key. Repeat the parameter to match any of several keys.
+         */
+        key?: Array<string>;
         /**
          * Return only records that have at least one of these comma-separated tags.
          */

@@ -1,4 +1,4 @@
-// Creates and configures topics, queues and schedules. Each method wraps one call of the generated API client, and adds
+// Creates and configures topics, queues, schedules and webhooks. Each method wraps one call of the generated API client, and adds
 // authentication, failover and retries.
 
 import type { Client } from '../../openapi/client/client/index.ts'
@@ -42,7 +42,7 @@ type Send<Data> = (
 ) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
 
 /**
- * Manages topics, queues and schedules. Methods reject with a {@link NaruError}. A call that may have taken effect is
+ * Manages topics, queues, schedules and webhooks, and creates tickets. Methods reject with a {@link NaruError}. A call that may have taken effect is
  * retried only if it is idempotent.
  *
  * @example
@@ -204,6 +204,41 @@ export class Admin {
   /** Deletes a schedule. */
   async deleteSchedule(schedule: string): Promise<void> {
     await this.#once((request) => api.deleteSchedule({ ...request, path: { schedule } }))
+  }
+
+  // --- webhooks and tickets ---
+
+  /**
+   * Creates an inbound webhook, or changes the given settings of an existing one. The result has `url` only if this call
+   * created the webhook. If the outcome is unknown, use {@link rotateWebhook} to obtain a URL.
+   */
+  putWebhook(topic: string, webhook: string, settings: api.WebhookPut = {}): Promise<api.Webhook> {
+    return this.#once((request) => api.putWebhook({ ...request, path: { topic, webhook }, body: settings }))
+  }
+
+  /** Returns the settings of a webhook, without its URL and signing secret. */
+  getWebhook(topic: string, webhook: string): Promise<api.Webhook> {
+    return this.#idempotent((request) => api.getWebhook({ ...request, path: { topic, webhook } }))
+  }
+
+  /** Returns the webhooks of a topic, ordered by name. */
+  async listWebhooks(topic: string): Promise<api.Webhook[]> {
+    return (await this.#idempotent((request) => api.listWebhooks({ ...request, path: { topic } }))).webhooks
+  }
+
+  /** Replaces the URL of a webhook. The previous URL stays valid for `overlapMs`, which defaults to 0. */
+  rotateWebhook(topic: string, webhook: string, options: api.WebhookRotate = {}): Promise<api.Webhook> {
+    return this.#once((request) => api.rotateWebhook({ ...request, path: { topic, webhook }, body: options }))
+  }
+
+  /** Deletes a webhook and revokes its URL. */
+  async deleteWebhook(topic: string, webhook: string): Promise<void> {
+    await this.#once((request) => api.deleteWebhook({ ...request, path: { topic, webhook } }))
+  }
+
+  /** Creates a short-lived credential for a web page, optionally limited to record keys or tags. */
+  createTicket(ticket: api.TicketAsk): Promise<api.Ticket> {
+    return this.#idempotent((request) => api.createTicket({ ...request, body: ticket }))
   }
 
   // --- requests ---

@@ -55,6 +55,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions {
   cursor?: string
   /** Receives only records that have at least one of these tags. The broker applies the filter. */
   tags?: readonly string[]
+  /** Receives only records that have one of these record keys. The broker applies the filter. Not for a `group`. */
+  recordKeys?: readonly string[]
   /** The isolation level. `uncommitted` also returns records of open and aborted transactions. Default: `committed`. */
   isolation?: 'committed' | 'uncommitted'
   /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
@@ -164,6 +166,11 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     if (this.#membership !== null && (cursor !== null || partition !== null)) {
       throw new TypeError('The "group" option cannot be used with "cursor" or "partition"')
     }
+    const { recordKeys } = options
+    if (recordKeys !== undefined && (!Array.isArray(recordKeys) || recordKeys.length === 0))
+      throw new TypeError('The "recordKeys" option must be an array of at least one key')
+    if (recordKeys !== undefined && group !== undefined)
+      throw new TypeError('The "group" option cannot be used with "recordKeys"')
     this.#context = {
       brokers: new BrokerSelector(options.brokers, options.key),
       inbox: this.#inbox,
@@ -172,6 +179,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       from,
       read: parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse),
       tags: tags === undefined ? null : [...tags],
+      keys: recordKeys === undefined ? null : [...recordKeys],
       isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},
       membership: this.#membership,
       consumerStopped: new Promise((resolve) => (this.#resolveStopped = resolve)),

@@ -39,8 +39,13 @@ export async function runEventStreamTransport(context: ConsumerTransportContext,
 }
 
 async function openStream(context: ConsumerTransportContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
-  const { brokers, topics, partition, tags, isolation } = context
-  const position = { ...resumePosition(context), ...(tags === null ? null : { tag: tags }), ...isolation }
+  const { brokers, topics, partition, keys, tags, isolation } = context
+  const position = {
+    ...resumePosition(context),
+    ...(tags === null ? null : { tag: tags }),
+    ...(keys === null ? null : { key: keys }),
+    ...isolation,
+  }
   const isOne = topics.length === 1
   const response = await toBrokerResponse(
     brokers.client().get<{ 200: ReadableStream<Uint8Array> }>({

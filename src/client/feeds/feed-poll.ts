@@ -28,10 +28,11 @@ export async function pollOnce(context: ConsumerTransportContext, signal: AbortS
  * as it does for WebSockets and event streams.
  */
 async function fetchRecords(context: ConsumerTransportContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
-  const { brokers, topics, partition, tags, isolation, inbox, requestTimeoutMs } = context
+  const { brokers, topics, partition, keys, tags, isolation, inbox, requestTimeoutMs } = context
   const query = {
     ...resumePosition(context),
     ...(tags === null ? null : { tag: tags }),
+    ...(keys === null ? null : { key: keys }),
     ...isolation,
     clamp: true,
     limit: inbox.bounds.records,

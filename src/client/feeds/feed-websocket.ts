@@ -191,8 +191,12 @@ class WebSocketSession {
    * record.
    */
   #subscribe(): void {
-    const { topics, partition, tags, isolation, inbox } = this.#context
-    const filter = { ...(partition === null ? null : { partition }), ...(tags === null ? null : { tags }) }
+    const { topics, partition, keys, tags, isolation, inbox } = this.#context
+    const filter = {
+      ...(partition === null ? null : { partition }),
+      ...(tags === null ? null : { tags }),
+      ...(keys === null ? null : { keys }),
+    }
     const position =
       this.#member === null ? resumePosition(this.#context) : { ...this.#member.join(), from: this.#context.from }
     this.#send({

@@ -21,6 +21,8 @@ export interface ConsumerTransportContext {
   /** The start position, used until the prefetch buffer has a cursor. */
   readonly from: string
   readonly tags: readonly string[] | null
+  /** The record keys to receive, or null for all. */
+  readonly keys: string[] | null
   /** The isolation parameter, in the form that all transports use. Empty if only committed records are read. */
   readonly isolation: { readonly isolation?: 'uncommitted' }
   /** The group member state. Null if the consumer is not in a group. */

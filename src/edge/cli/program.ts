@@ -27,6 +27,7 @@ import { addProfileCommand } from './profile.ts'
 import { addQueueCommand } from './queues/queue.ts'
 import { addWorkCommand } from './queues/work.ts'
 import { addScheduleCommand } from './schedules/schedule.ts'
+import { addWebhookCommand } from './webhook.ts'
 import { addConsumeCommand } from './records/consume.ts'
 import { addDumpCommand } from './records/dump.ts'
 import { addProduceCommand } from './records/produce.ts'
@@ -85,6 +86,7 @@ Exit codes:
   addQueueCommand(program)
   addWorkCommand(program)
   addScheduleCommand(program)
+  addWebhookCommand(program)
   addKeyCommand(program)
   addAccessCommand(program)
   addTransactionCommand(program)

@@ -2,7 +2,12 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
-import { BatchBuilder, encodeSharedHeaders, RecordFieldSpans, setRecordHeaders } from '../../../src/core/record/index.ts'
+import {
+  BatchBuilder,
+  encodeSharedHeaders,
+  RecordFieldSpans,
+  setRecordHeaders,
+} from '../../../src/core/record/index.ts'
 import { hostCodec } from '../../../src/edge/host/index.ts'
 import { expectProblem, sendRequest, type TestResponse } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
@@ -19,7 +24,8 @@ const ADMIN = 'key:admin-file'
 const FORGED = { 'naru-writer': 'forged' }
 let keyed: AuthenticatedTarget
 
-const admin = (method: string, path: string, body?: unknown): Promise<TestResponse> => keyed.as(ADMIN_API_KEY, method, path, body)
+const admin = (method: string, path: string, body?: unknown): Promise<TestResponse> =>
+  keyed.as(ADMIN_API_KEY, method, path, body)
 const recordsOf = ({ json }: TestResponse): FetchedRecord[] => json['records'] as FetchedRecord[]
 const valuesOf = (response: TestResponse): unknown[] => recordsOf(response).map(({ value }) => value)
 
@@ -51,7 +57,9 @@ test('a fetch returns only the records with one of the requested keys, and its c
   const first = await admin('GET', `${FEED}?key=ann&limit=1`)
   expect(valuesOf(first)).toEqual([1])
   expect(valuesOf(await admin('GET', `${FEED}?key=ann&cursor=${first.json['cursor'] as string}`))).toEqual([5])
-  expect(valuesOf(await admin('GET', `/v1/records?topics=feed&key=bob&key=${encodeURIComponent('é,&')}`))).toEqual([2, 6])
+  expect(valuesOf(await admin('GET', `/v1/records?topics=feed&key=bob&key=${encodeURIComponent('é,&')}`))).toEqual([
+    2, 6,
+  ])
   expect(valuesOf(await admin('GET', '/v1/topics/feed/partitions/0/records?key=ann&tags=b'))).toEqual([5])
   expect((await admin('GET', `${FEED}?key=`)).json).toMatchObject({ records: [], caughtUp: true })
   expectProblem(await admin('GET', `${FEED}?${'key=a&'.repeat(limits.FILTER_KEYS_MAX + 1)}`), 400, 'malformed')
@@ -77,8 +85,14 @@ test('a scoped ticket is rejected on every route that does not enforce its keys'
   for (const [route, needs] of Object.entries(EXPECTED_ROUTE_PERMISSIONS)) {
     if (needs === 'open') continue
     const [method, template] = route.split(' ')
-    const path = template.replaceAll(/\{(?:partition|offset)\}/g, '0').replace('{broker}', '1').replaceAll(/\{\w+\}/g, 'feed')
-    const response = await keyed.target.fetch(ann.withTicket(path.startsWith('/v1/records') ? `${path}?topics=feed` : path), { method })
+    const path = template
+      .replaceAll(/\{(?:partition|offset)\}/g, '0')
+      .replace('{broker}', '1')
+      .replaceAll(/\{\w+\}/g, 'feed')
+    const response = await keyed.target.fetch(
+      ann.withTicket(path.startsWith('/v1/records') ? `${path}?topics=feed` : path),
+      { method },
+    )
     await response.body?.cancel()
     if (response.status !== 403) accepted.push(route)
   }
@@ -104,7 +118,8 @@ test('a ticket whose scope was edited or removed is rejected', async () => {
 
 test('concurrent event streams with different keys each receive only their own old and new records', async () => {
   const path = '/v1/topics/live/records'
-  const produce = (text: string) => admin('POST', path, { records: ['ann', 'bob'].map((key) => ({ key, value: `${key} ${text}` })) })
+  const produce = (text: string) =>
+    admin('POST', path, { records: ['ann', 'bob'].map((key) => ({ key, value: `${key} ${text}` })) })
   await produce('old')
   const open = async (key: string) => {
     const { withTicket } = await ticketFor({ topics: ['live'], keys: [key] })
@@ -113,7 +128,8 @@ test('concurrent event streams with different keys each receive only their own o
   const streams = await Promise.all(['ann', 'bob', 'ann', 'bob'].map(open))
   const readUntil = async (word: string): Promise<void> => {
     for (const stream of streams) {
-      while (!stream.text.includes(` ${word}"`)) stream.text += Buffer.from((await stream.events.read()).value!).toString()
+      while (!stream.text.includes(` ${word}"`))
+        stream.text += Buffer.from((await stream.events.read()).value!).toString()
     }
   }
   await readUntil('old')
@@ -136,7 +152,8 @@ test('a ticket writes only its keys and tags, under its subject, and only while 
   const [ann, bob] = await Promise.all(['ann', 'bob'].map((subject) => ticketFor({ ...request, subject }, issuer)))
   const record = { key: 'room', tags: ['text'], value: 1, headers: FORGED }
   const outside = [{ key: 'other' }, { key: undefined }, { tags: [] }, { tags: ['text', 'admin'] }]
-  for (const change of outside) expectProblem(await ann('POST', path, { records: [record, { ...record, ...change }] }), 403, 'not-allowed')
+  for (const change of outside)
+    expectProblem(await ann('POST', path, { records: [record, { ...record, ...change }] }), 403, 'not-allowed')
   expectProblem(await ann('POST', path, { ...record, delayMs: 1 }), 403, 'not-allowed')
   expectProblem(await ann('GET', path), 403, 'not-allowed')
   const { transaction } = (await keyed.as(issuer, 'POST', '/v1/transactions', {})).json as { transaction: string }
@@ -161,7 +178,10 @@ async function createSignedTopic(): Promise<{ topic: string; path: string }> {
 }
 
 const post = (path: string, headers: Record<string, string>, body: string | Uint8Array): Promise<TestResponse> =>
-  sendRequest(keyed.target, 'POST', path, { headers: { authorization: `Bearer ${ADMIN_API_KEY}`, ...headers }, body: body as string })
+  sendRequest(keyed.target, 'POST', path, {
+    headers: { authorization: `Bearer ${ADMIN_API_KEY}`, ...headers },
+    body: body as string,
+  })
 const BATCH_TYPE = { 'content-type': 'application/vnd.naru.batch' }
 
 function createRecord(headers: Record<string, string>, valueBytes = 1): RecordFieldSpans {
@@ -172,7 +192,11 @@ function createRecord(headers: Record<string, string>, valueBytes = 1): RecordFi
   return record
 }
 
-function postBatch(path: string, headers: Record<string, string>, shared: Uint8Array | null = null): Promise<TestResponse> {
+function postBatch(
+  path: string,
+  headers: Record<string, string>,
+  shared: Uint8Array | null = null,
+): Promise<TestResponse> {
   const builder = new BatchBuilder(hostCodec)
   builder.headers = shared
   builder.add(createRecord(headers), Date.now())
@@ -183,16 +207,27 @@ const FORGED_RECORD = { value: 1, headers: FORGED }
 const MOST_HEADERS = Object.fromEntries(Array.from({ length: limits.RECORD_HEADERS_MAX }, (_, i) => [`h${i}`, '']))
 const producers: Record<string, (target: { topic: string; path: string }) => Promise<TestResponse>> = {
   JSON: ({ path }) => admin('POST', `${path}/records`, FORGED_RECORD),
-  'JSON with the maximum number of headers': ({ path }) => admin('POST', `${path}/records`, { value: 1, headers: MOST_HEADERS }),
+  'JSON with the maximum number of headers': ({ path }) =>
+    admin('POST', `${path}/records`, { value: 1, headers: MOST_HEADERS }),
   'JSON with an escaped and a repeated header name': ({ path }) =>
-    post(`${path}/records`, { 'content-type': 'application/json' }, '{"value":1,"headers":{"naru\\u002dwriter":"a","naru-writer":"b"}}'),
-  'a raw body': ({ path }) => post(`${path}/records`, { 'content-type': 'text/plain', 'naru-header-naru-writer': 'forged' }, 'a'),
+    post(
+      `${path}/records`,
+      { 'content-type': 'application/json' },
+      '{"value":1,"headers":{"naru\\u002dwriter":"a","naru-writer":"b"}}',
+    ),
+  'a raw body': ({ path }) =>
+    post(`${path}/records`, { 'content-type': 'text/plain', 'naru-header-naru-writer': 'forged' }, 'a'),
   'streamed lines': ({ path }) =>
-    post(`${path}/records?format=record`, { 'content-type': 'application/x-ndjson', accept: 'application/x-ndjson' }, JSON.stringify(FORGED_RECORD)),
+    post(
+      `${path}/records?format=record`,
+      { 'content-type': 'application/x-ndjson', accept: 'application/x-ndjson' },
+      JSON.stringify(FORGED_RECORD),
+    ),
   'a binary batch': ({ path }) => postBatch(path, FORGED),
   'a binary batch with shared headers': ({ path }) => postBatch(path, {}, encodeSharedHeaders(Object.entries(FORGED))),
   'a binary batch with the maximum number of headers': ({ path }) => postBatch(path, MOST_HEADERS),
-  'a single-request transaction': ({ topic }) => admin('POST', '/v1/records', { records: [{ topic, ...FORGED_RECORD }] }),
+  'a single-request transaction': ({ topic }) =>
+    admin('POST', '/v1/records', { records: [{ topic, ...FORGED_RECORD }] }),
   'a transaction': async ({ path }) => {
     const { transaction } = (await admin('POST', '/v1/transactions', {})).json as { transaction: string }
     await admin('POST', `${path}/records?transaction=${transaction}`, FORGED_RECORD)
@@ -232,7 +267,10 @@ test('the writer header names the webhook for a delivery, and the broker for a d
 
 test('a full binary batch that is split by the writer header is still stored once when it is retried', async () => {
   const { path } = await createSignedTopic()
-  const { producerId, producerEpoch } = (await admin('POST', '/v1/producers')).json as { producerId: number; producerEpoch: number }
+  const { producerId, producerEpoch } = (await admin('POST', '/v1/producers')).json as {
+    producerId: number
+    producerEpoch: number
+  }
   const builder = new BatchBuilder(hostCodec)
   builder.headers = encodeSharedHeaders([['shared', 'x'.repeat(1_000)]])
   const record = createRecord({}, 1_000)
@@ -242,5 +280,8 @@ test('a full binary batch that is split by the writer header is still stored onc
   for (let attempt = 0; attempt < 2; attempt++)
     expect((await post(`${path}/partitions/0/batches`, BATCH_TYPE, batch)).json).toMatchObject({ count })
   expect((await admin('GET', `${path}/partitions/0`)).json).toMatchObject({ highWatermark: count })
-  expect(recordsOf(await admin('GET', `${path}/records?from=-1`))[0].headers).toEqual({ shared: 'x'.repeat(1_000), 'naru-writer': ADMIN })
+  expect(recordsOf(await admin('GET', `${path}/records?from=-1`))[0].headers).toEqual({
+    shared: 'x'.repeat(1_000),
+    'naru-writer': ADMIN,
+  })
 })

@@ -38,7 +38,8 @@ function createReader(rig: PushRig): ChunkReader {
     topics: ['t'],
     partition: null,
     start: { kind: 'latest' as const },
-    keys: null, tags: null,
+    keys: null,
+    tags: null,
     isNearest: false,
     isUncommitted: false,
   }

@@ -27,6 +27,7 @@ interface ConsumeOptions {
   follow?: boolean
   format: string
   tags?: string
+  recordKey?: string[]
   partition?: string
   limit?: string
   isolation: string
@@ -57,6 +58,11 @@ export function addConsumeCommand(program: Command): void {
       'value',
     )
     .option('--tags <tags>', 'print only records that have one of these comma-separated tags')
+    .addOption(
+      new Option('--record-key <key>', 'print only records that have this key. Repeat the option for several keys')
+        .argParser((key: string, before: string[] | undefined) => [...(before ?? []), key])
+        .conflicts(['group', 'search']),
+    )
     .option(
       '--search <term>',
       'print only records that match this filter: key=KEY, contains=TEXT or a JSON Pointer and value, ' +
@@ -127,6 +133,7 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
   }
   for (let stalledFetches = 0; stalledFetches < STALLED_FETCHES_MAX;) {
     const query = new URLSearchParams({ ...position, ...formatParams, limit: String(Math.min(left, 10_000)) })
+    for (const key of options.recordKey ?? []) query.append('key', key)
     const response = await remote.send(`${path}?${query}`, NDJSON_REQUEST)
     left -= await printLines(response)
     const cursor = response.headers.get('naru-cursor')

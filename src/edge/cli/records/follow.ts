@@ -13,6 +13,7 @@ export interface FollowOptions {
   readonly from: string
   readonly format: string
   readonly tags?: string
+  readonly recordKey?: readonly string[]
   readonly partition?: string
   readonly isolation: string
   /** How many records to print. Infinity means no limit. */
@@ -41,6 +42,7 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
     parse: (json) => new JsonText(json),
     ...(partition === null ? null : { partition }),
     ...(tags === undefined ? null : { tags: tags.split(',') }),
+    ...(options.recordKey === undefined ? null : { recordKeys: options.recordKey }),
     isolation: options.isolation === 'uncommitted' ? 'uncommitted' : 'committed',
     onReset: ({ partition: of, from: gone, to }) =>
       warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} no longer exist; skipping them`),

@@ -1,0 +1,118 @@
+// `naru webhook`: manages the inbound webhooks of a topic. The signing secret is read from a file, so that it appears
+// in neither the process list nor the shell history.
+
+import { type Command, Option } from 'commander'
+import type { Webhook, WebhookList } from '../../../openapi/client/types.gen.ts'
+import { WEBHOOK_SCHEMES } from '../../core/cluster/index.ts'
+import { ApiClient } from './api-client.ts'
+import { parseDurationOption } from './duration.ts'
+import { CommandError, print, printJson, printTable, UsageError } from './output.ts'
+import { remoteSubcommands } from './remote-command.ts'
+
+interface WebhookOptions {
+  server: string
+  json?: boolean
+}
+
+interface PutOptions extends WebhookOptions {
+  verify?: string
+  secretFile?: string
+  keyPointer?: string
+  tagPointer?: string
+  tagHeader?: string
+  idHeader?: string
+  keepHeaders?: string
+}
+
+export function addWebhookCommand(program: Command): void {
+  const sub = remoteSubcommands(
+    program.command('webhook').description('manage URLs at which a topic receives webhooks'),
+  )
+
+  sub(
+    'put <topic> <name>',
+    'create a webhook and print its URL, which cannot be retrieved later, or update its settings',
+  )
+    .addOption(
+      new Option('--verify <scheme>', 'require a signature on every delivery').choices([...WEBHOOK_SCHEMES, 'none']),
+    )
+    .option('--secret-file <path>', 'file that contains the signing secret, or - for standard input')
+    .option('--key-pointer <pointer>', 'JSON Pointer that selects the record key, such as /repository/full_name')
+    .option('--tag-pointer <pointer>', 'JSON Pointer that selects the record tag, such as /type')
+    .option('--tag-header <name>', 'request header whose value becomes the record tag')
+    .option('--id-header <name>', 'request header that identifies an unsigned delivery, for deduplication')
+    .option('--keep-headers <names>', 'comma-separated request headers to store as record headers')
+    .addHelpText(
+      'after',
+      '\nOmitted settings keep their value, and an empty value clears one.' +
+        '\n\nExample:\n  naru webhook put commits github --verify github --secret-file github.secret',
+    )
+    .action(async (topic: string, name: string, options: PutOptions) => {
+      const settings = await toSettings(options)
+      await printResult(await new ApiClient(options).call<Webhook>('PUT', webhookPath(topic, name), settings), options)
+    })
+
+  sub('list <topic>', 'list the webhooks of a topic, without their URLs').action(
+    async (topic: string, options: WebhookOptions) => {
+      const list = await new ApiClient(options).call<WebhookList>(
+        'GET',
+        `/v1/topics/${encodeURIComponent(topic)}/webhooks`,
+      )
+      if (options.json === true) return printJson(list)
+      return printTable(
+        ['WEBHOOK', 'SIGNATURE', 'KEY', 'TAG'],
+        list.webhooks.map(({ name, verify, keyPointer, tagPointer, tagHeader }) => [
+          name,
+          verify?.scheme ?? 'none',
+          keyPointer ?? '-',
+          tagPointer ?? tagHeader ?? '-',
+        ]),
+      )
+    },
+  )
+
+  sub('rotate <topic> <name>', 'replace the URL of a webhook and print the new URL')
+    .option('--overlap <duration>', 'how long the old URL remains valid, such as 1h', parseDurationOption)
+    .action(async (topic: string, name: string, options: WebhookOptions & { overlap?: number }) => {
+      const body = { overlapMs: options.overlap }
+      await printResult(
+        await new ApiClient(options).call<Webhook>('POST', `${webhookPath(topic, name)}/rotate`, body),
+        options,
+      )
+    })
+
+  sub('delete <topic> <name>', 'delete a webhook and revoke its URL').action(
+    async (topic: string, name: string, options: WebhookOptions) => {
+      const deleted = await new ApiClient(options).call('DELETE', webhookPath(topic, name))
+      return options.json === true ? printJson(deleted) : print(`deleted ${name}\n`)
+    },
+  )
+}
+
+function webhookPath(topic: string, name: string): string {
+  return `/v1/topics/${encodeURIComponent(topic)}/webhooks/${encodeURIComponent(name)}`
+}
+
+async function toSettings(options: PutOptions): Promise<object> {
+  const { verify: scheme, secretFile, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders } = options
+  if ((scheme !== undefined && scheme !== 'none') !== (secretFile !== undefined))
+    throw new UsageError('--verify with a signature scheme and --secret-file must be used together')
+  const texts = Object.entries({ keyPointer, tagPointer, tagHeader, idHeader })
+  return {
+    ...Object.fromEntries(texts.map(([field, text]) => [field, text === '' ? null : text])),
+    keepHeaders: keepHeaders?.split(',').filter((name) => name !== ''),
+    verify: secretFile === undefined ? scheme && null : { scheme, secret: await readSecret(secretFile) },
+  }
+}
+
+async function readSecret(path: string): Promise<string> {
+  const text = await (path === '-' ? Bun.stdin : Bun.file(path)).text().catch((error: Error) => {
+    throw new CommandError(`cannot read --secret-file: ${error.message}`)
+  })
+  return text.trim()
+}
+
+/** Prints the path of a new URL. The caller prepends the address at which the sender reaches the broker. */
+function printResult(webhook: Webhook, { json }: WebhookOptions): Promise<void> {
+  return json === true ? printJson(webhook) : print(`${webhook.url ?? `updated ${webhook.name}`}\n`)
+}
