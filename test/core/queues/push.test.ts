@@ -210,6 +210,24 @@ test('a key-ordered queue sends the next record of a key only after the previous
   expect(push.sent.map(({ value }) => value)).toEqual(['a1', 'b1', 'b2', 'a1', 'a1', 'a2'])
 })
 
+test.each([
+  ['hangs', (push: PushRig): void => void (push.delayMs = 15_000)],
+  ['is paused', ({ rig }: PushRig): void => void rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, true))],
+])('records that were leased ahead keep their attempts if the queue then %s', (_, interrupt) => {
+  const push = new PushRig()
+  push.put({ concurrency: 2 })
+  push.produce(300, 100)
+  expect(Number(/leased (\d+)/.exec(push.rig.states()[0])![1])).toBeGreaterThan(30)
+  interrupt(push)
+  const sentCount = push.sent.length
+  push.rig.pass(60_000)
+  expect(push.sent.length - sentCount).toBeLessThanOrEqual(10)
+  push.delayMs = 5
+  push.rig.run(push.rig.broker.queues.setPaused(JOBS_QUEUE, false))
+  push.rig.pass(20_000)
+  expect(push.sent.map(({ attempt }) => attempt)).toEqual(Array.from({ length: 300 }, () => 1))
+})
+
 test('a request that is slower than the lease duration of the queue is not repeated', () => {
   const push = new PushRig()
   push.delayMs = 50_000

@@ -7,6 +7,8 @@ import { generateLeaseId } from '../lease-name.ts'
 import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
 import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
 
+/** How long acknowledgements are collected if no other record waits for them. Each commit costs a sync. */
+const ACK_LINGER_MS = 10
 const RETRY_INTERVAL_MS = 250
 /** A settlement is abandoned after this many attempts. Its leases then expire, and the records are sent again. */
 const SUBMIT_ATTEMPTS_MAX = 20
@@ -44,7 +46,11 @@ export class PushSettler {
 
   async #flushAcknowledgements(): Promise<void> {
     this.#isAcknowledging = true
-    while (this.#acknowledged.length > 0) await this.settle(this.#acknowledged.splice(0), { kind: 'ack' })
+    while (this.#acknowledged.length > 0) {
+      const settings = this.#coordinator.queue(this.#name)?.record?.settings
+      if (settings?.order === 'none' && settings.inFlightMax === null) await this.#context.timers.sleep(ACK_LINGER_MS)
+      await this.settle(this.#acknowledged.splice(0), { kind: 'ack' })
+    }
     this.#isAcknowledging = false
     if (this.isIdle) this.#onIdle()
   }

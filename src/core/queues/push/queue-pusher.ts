@@ -1,7 +1,8 @@
 // Pushes the records of one queue to its endpoint. The pusher is an ordinary receiver of the queue: it leases as many
 // records as it has free request slots, sends one request for each, and settles the record according to the response.
+// If the endpoint responds quickly, the pusher also leases a few records ahead, so that no slot waits for a commit.
 
-import { isBugInjected, limits } from '../../base/index.ts'
+import { isBugInjected, limits, yieldToEventLoop } from '../../base/index.ts'
 import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSender } from '../../ports/index.ts'
 import { RecordReader } from '../../record/index.ts'
 import type { TimerHandle } from '../../timers/index.ts'
@@ -61,6 +62,11 @@ const RECEIVE_BYTES_MAX = 2 << 20
  * from making a running endpoint appear to be down.
  */
 const PROBE_CANDIDATES = 16
+/** The number of records that are leased ahead, in addition to those for the free slots. */
+const PREFETCH_RECORDS = 64
+/** Records are leased ahead only while the endpoint accepts records within this time, and they are small. */
+const PREFETCH_LATENCY_MS_MAX = 25
+const PREFETCH_RECORD_BYTES_MAX = 16 << 10
 /** A retry delay is extended by a random fraction up to this value. */
 const JITTER_RATIO = 0.2
 const RELEASE = { kind: 'release' } as const
@@ -85,6 +91,10 @@ export class QueuePusher {
   #record: QueueSettingsRecord
   #endpoint: PushEndpointMonitor
   #messageIdPrefix: string
+  /** Leased records that wait for a free slot. If there are any, at least one request is in flight. */
+  readonly #waiting: LeasedPushRecord[] = []
+  /** Whether the last request was quick and small enough for leasing ahead. */
+  #isEndpointFast = false
   #isStopped = false
   /** Ends the pause of the main loop, or is null if the loop is not paused. */
   #resume: (() => void) | null = null
@@ -130,17 +140,21 @@ export class QueuePusher {
   }
 
   #interrupt(): void {
+    this.#releaseWaiting()
     this.#cancelReceive?.()
     this.#resume?.()
   }
 
   async #run(): Promise<void> {
-    const { timers } = this.#context
+    const { timers, clock } = this.#context
     while (!this.#isStopped) {
       const { resumeAtMs } = this.#endpoint
       if (resumeAtMs > timers.nowMs()) await this.#pause(resumeAtMs)
-      else if (this.#freeSlots() === 0) await this.#pause(null)
-      else if (!(await this.#receiveAndSend())) await this.#pause(timers.nowMs() + RECEIVE_RETRY_MS)
+      else if (this.#wantedRecords() === 0) {
+        await this.#pause(null)
+        // Process the other responses that have already arrived, so that one receive call fills all of their slots.
+        await yieldToEventLoop(clock)
+      } else if (!(await this.#receiveAndSend())) await this.#pause(timers.nowMs() + RECEIVE_RETRY_MS)
     }
     while (this.#usage.requests > 0 || !this.#settler.isIdle) await this.#pause(null)
   }
@@ -180,11 +194,21 @@ export class QueuePusher {
     return Math.max(requests === 0 ? 1 : 0, isLimited ? 0 : free)
   }
 
-  /** Leases records and starts their requests. Resolves to false if the queue rejected the receive call. */
+  /** Returns the number of records to lease now. */
+  #wantedRecords(): number {
+    const free = this.#freeSlots()
+    if (this.#endpoint.isDown) return free === 0 ? 0 : PROBE_CANDIDATES
+    const { ratePerS, inFlightMax } = this.#record.settings
+    if (this.#waiting.length > PREFETCH_RECORDS / 2) return 0
+    // The rate limit applies when a record is leased, so records that were leased ahead would be sent in a burst.
+    return this.#isEndpointFast && ratePerS === null && inFlightMax === null ? free + PREFETCH_RECORDS : free
+  }
+
+  /** Leases records and starts their requests. Resolves to false if the queue or its topic is unavailable. */
   async #receiveAndSend(): Promise<boolean> {
-    const { timers, clock, topicName } = this.#context
+    const { timers, topicName } = this.#context
     const delivery = await this.#coordinator.receive(this.name, {
-      recordsMax: this.#endpoint.isDown ? PROBE_CANDIDATES : this.#freeSlots(),
+      recordsMax: this.#wantedRecords(),
       bytesMax: RECEIVE_BYTES_MAX,
       leaseMs: this.#record.settings.push!.timeoutMs + LEASE_MARGIN_MS,
       isDone: false,
@@ -195,17 +219,33 @@ export class QueuePusher {
     if (delivery.kind !== 'delivery') return false
     const leased = this.#listRecords(delivery)
     if (this.#endpoint.isDown) this.#moveProbeToFront(leased)
-    // The endpoint may have gone down while the leases were being committed.
-    const topic = this.#isStopped || this.#endpoint.resumeAtMs > timers.nowMs() ? null : topicName(this.name)
-    // A request must end before its lease does. Otherwise the next record with the same key could overtake it.
-    const endsAt = clock.now() + this.#record.settings.push!.timeoutMs
-    const unsent: DeliveryReceipt[] = []
-    for (const record of leased) {
-      if (topic !== null && record.leasedUntil >= endsAt && this.#freeSlots() > 0) void this.#send(record, topic)
-      else unsent.push(record.receipt)
+    this.#waiting.push(...leased)
+    const topic = topicName(this.name)
+    if (topic === null) this.#releaseWaiting()
+    else this.#sendWaiting(topic)
+    return topic !== null
+  }
+
+  /** Starts requests for the waiting records while slots are free. Releases the records if they must not be sent. */
+  #sendWaiting(topic: string): void {
+    if (this.#waiting.length === 0) return
+    const { timers, clock } = this.#context
+    const { paused, push } = this.#record.settings
+    if (this.#isStopped || paused || this.#endpoint.resumeAtMs > timers.nowMs()) return this.#releaseWaiting()
+    // A request must end before its lease does. Otherwise the next record with the same key could overtake it. The
+    // reserve leaves time to release the remaining records if that request times out.
+    const endsAt = clock.now() + push!.timeoutMs + LEASE_MARGIN_MS / 2
+    while (this.#waiting.length > 0 && this.#freeSlots() > 0) {
+      if (this.#waiting[0].leasedUntil < endsAt) return this.#releaseWaiting()
+      void this.#send(this.#waiting.shift()!, topic)
     }
-    if (unsent.length > 0) await this.#settler.settle(unsent, RELEASE)
-    return topic !== null || this.#isStopped
+    if (this.#endpoint.isDown) this.#releaseWaiting()
+  }
+
+  #releaseWaiting(): void {
+    if (this.#waiting.length === 0) return
+    const receipts = this.#waiting.splice(0).map(({ receipt }) => receipt)
+    void this.#settler.settle(receipts, RELEASE)
   }
 
   #listRecords({ parts }: QueueDelivery): LeasedPushRecord[] {
@@ -264,12 +304,16 @@ export class QueuePusher {
     this.#addUsage(-1, -bytes)
     const outcome = classifyPushResult(result)
     requestCounters[outcome].add(1)
-    requestSeconds.observe((clock.monotonic() - startedAtMs) / 1_000)
+    const elapsedMs = clock.monotonic() - startedAtMs
+    requestSeconds.observe(elapsedMs / 1_000)
+    this.#isEndpointFast =
+      outcome === 'delivered' && elapsedMs <= PREFETCH_LATENCY_MS_MAX && bytes <= PREFETCH_RECORD_BYTES_MAX
     const wasDown = endpoint.isDown
     endpoint.observe(result, messageId, attempt, isProbe)
     if (endpoint === this.#endpoint && endpoint.isDown !== wasDown) this.#reportTransition(topic)
     this.#settle(leased, result, isProbe)
-    this.#resume?.()
+    this.#sendWaiting(topic)
+    if (this.#isStopped || this.#wantedRecords() > 0) this.#resume?.()
   }
 
   #addUsage(requests: number, bytes: number): void {
