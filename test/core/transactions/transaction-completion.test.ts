@@ -117,3 +117,32 @@ test('three requests with the same idempotency key wait for each other, even if 
   end(begun(clock.run(second)), 'done')
   expect(clock.run(third)).toEqual({ kind: 'request-kept', result: 'done' })
 })
+
+test('a pause for a backup waits for the markers of an earlier commit, and delays a later commit', () => {
+  const clock = new SimClock()
+  const markers = Promise.withResolvers<void>()
+  let notified = 0
+  const coordinator = createCoordinator(clock, new FakeReplica(), () => {
+    notified++
+    return markers.promise
+  })
+  const commit = (name: string): Promise<unknown> => {
+    const begun = clock.run(coordinator.handle({ ...BEGIN_COMMAND, name }))
+    if (begun.kind !== 'begun') throw new Error(begun.kind)
+    const { coordinator: partition, ...id } = begun.handle
+    const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 0 } as const
+    return coordinator.handle({ kind: 'end-transaction', coordinator: partition, ...end })
+  }
+  clock.run(commit('earlier'))
+  const pause = Promise.withResolvers<void>()
+  expect(clock.run(coordinator.pauseCommits(pause.promise, 100))).toBe(false)
+  markers.resolve()
+  expect(clock.run(coordinator.pauseCommits(pause.promise, 100))).toBe(true)
+
+  const later = commit('later')
+  clock.pass(1_000)
+  expect(notified).toBe(1)
+  pause.resolve()
+  expect(clock.run(later)).toMatchObject({ kind: 'ended', isCommitted: true })
+  expect(notified).toBe(2)
+})

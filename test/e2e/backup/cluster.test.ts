@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { backupJson, readTopic, type StoredRecord } from './support.ts'
+import { backupJson, readTopic, startProxy, type StoredRecord } from './support.ts'
 
 const PARTITIONS = [0, 1, 2]
 const INPUT_RECORDS = 5_000
@@ -51,17 +51,31 @@ beforeAll(async () => {
         for (; !stop.signal.aborted; done[name]++) await step(done[name])
       }),
     )
+    // During the second backup, a partition gets a new leader after the cut.
+    const moveLeader = async (): Promise<void> => {
+      const path = '/v1/topics/input/partitions/0'
+      const { leader } = await broker(0).call<{ leader: number }>('GET', path)
+      await broker(0).call('POST', `${path}/leader`, { broker: (leader % 3) + 1 })
+    }
+    let move: Promise<void> | null = null
+    let cuts = 0
+    using proxy = startProxy(broker(2), async (method, { pathname }) => {
+      if (pathname === '/v1/backup/cut') cuts++
+      if (method === 'GET') await (move ??= moveLeader())
+      return null
+    })
     const backUpTwice = async (): Promise<void> => {
-      for (const through of [1, 2]) {
+      for (const server of [broker(1).url, proxy.url.href]) {
         const before = { ...done }
         await pollUntilTrue(Date.now() + 60_000, async () =>
           Object.keys(done).every((name) => done[name] > before[name] + 2),
         )
         acknowledged = { ...done }
-        await backupJson('create', location, '--server', broker(through).url)
+        await backupJson('create', location, '--server', server)
       }
     }
     await Promise.all([running, backUpTwice().finally(() => stop.abort())])
+    expect(cuts).toBeGreaterThan(1)
     for (const topic of TOPICS) original.set(topic, await readTopic(broker(0), topic))
   })
 }, 180_000)

@@ -203,7 +203,6 @@ test('later runs copy only new records, and follow late commits, recreated topic
     }))
     return null
   })
-  await broker.call('POST', '/v1/topics/recreated/records', { value: 'deleted with its topic' })
   const last = await backupJson('create', location, '--server', proxy.url.href)
   expect(last.copiedBytes).toBeLessThan(10_000)
   expect(listFiles(join(location, 'batches')).reduce((sum, file) => sum + statSync(file).size, 0)).toBe(last.bytes)
@@ -214,6 +213,24 @@ test('later runs copy only new records, and follow late commits, recreated topic
     expect(await readTopic(target, topic)).toEqual(await readTopic(broker, topic))
   }
   expect(await readValues(target, 'late')).toEqual(['before', 'in the transaction', 'behind the transaction'])
+})
+
+test('a restore discards an open transaction with its offsets, and --keep-expired keeps expired records', async () => {
+  const location = inScratch('open')
+  const [broker, target] = await Promise.all([startBroker('open'), startBroker('open-target')])
+  await produce(broker, 't', ['before'])
+  await broker.call('PUT', '/v1/topics/brief', { config: { retentionMs: 1_000 } })
+  await broker.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 0 }] })
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+  await produce(broker, 't', ['undecided'], `?transaction=${transaction}`)
+  const offsets = [{ topic: 't', partition: 0, nextOffset: 1 }]
+  await broker.call('POST', `/v1/transactions/${transaction}/offsets`, { group: 'g', offsets })
+  await produce(broker, 't', ['after'])
+  await backupJson('create', location, '--server', broker.url)
+  await backupJson('restore', location, '--server', target.url, '--keep-expired')
+  expect(await readTopic(target, 't')).toMatchObject([{ offset: 0, value: 'before' }, { offset: 2, value: 'after' }])
+  expect(await target.call('GET', '/v1/groups/g/offsets')).toMatchObject({ offsets: [{ nextOffset: 0, pending: null }] })
+  expect(await target.call('GET', '/v1/topics/brief')).toMatchObject({ config: { retentionMs: { value: -1 } } })
 })
 
 test('a run copies a missing file again', async () => {

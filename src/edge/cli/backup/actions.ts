@@ -9,6 +9,7 @@ import { type BackupSummary, DEFAULT_TIMEOUT_MS, summarize } from './transfer.ts
 import { damagedBackupError, findDamagedFiles, openBackup } from './verify.ts'
 
 export interface BackupOptions extends StorageOptions, ApiClientOptions {
+  readonly keepExpired?: boolean
   readonly json?: boolean
   readonly quiet?: boolean
 }
@@ -40,7 +41,7 @@ export async function restore(location: string, options: BackupOptions): Promise
   const storage = new BackupStorage(location, options)
   const api = new ApiClient({ timeout: DEFAULT_TIMEOUT_MS, ...options })
   const manifest = await openBackup(storage)
-  await new RestoreRun(api, storage, manifest).run()
+  await new RestoreRun(api, storage, manifest, options.keepExpired === true).run()
   const summary = summarize(manifest)
   await report(options, summary, `Restored ${describe(summary)} as of ${summary.createdAt}.`)
 }

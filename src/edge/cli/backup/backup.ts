@@ -21,6 +21,7 @@ Examples:
   const add = (name: 'create' | 'verify' | 'restore', description: string): void => {
     const command = backup.command(name).description(description).argument('<location>', 'folder or s3://bucket/prefix')
     if (name !== 'verify') addConnectionOptions(command, ANY_BROKER_HELP)
+    if (name === 'restore') command.option('--keep-expired', 'disable time-based retention on the restored topics')
     command
       .option('--s3-endpoint <url>', 'endpoint of S3-compatible storage other than AWS S3')
       .option('--s3-region <name>', 'region of the bucket (or set AWS_REGION)')

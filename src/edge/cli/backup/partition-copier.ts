@@ -100,7 +100,8 @@ export class PartitionCopier {
     // If the log was truncated and has grown again, it has a different batch at the end of the files.
     const batch = await this.#read(last.endOffset - 1, last.endOffset, true)
     if (!(batch instanceof Uint8Array) || lastOffsetOf(batch, 0) !== last.endOffset - 1) return []
-    const isSameTime = recordCountOf(batch, 0) === 0 || appendedAtOf(batch, 0) === last.lastAppendedAt
+    const mayBeEmpty = last.lastAppendedAt === null || cut.compactedOffset >= last.endOffset
+    const isSameTime = recordCountOf(batch, 0) === 0 ? mayBeEmpty : appendedAtOf(batch, 0) === last.lastAppendedAt
     return leaderEpochOf(batch, 0) === last.lastEpoch && isSameTime ? files : []
   }
 

@@ -3,7 +3,7 @@
 
 import { GroupLogRepair, type RestoredTopic, type TopicDefinition } from '../../../core/backup/index.ts'
 import { isInternalName, limits } from '../../../core/base/index.ts'
-import { GROUPS_TOPIC, NEWEST_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { GROUPS_TOPIC, isArchived, NEWEST_FEATURE_LEVEL, resolveTopicConfig } from '../../../core/cluster/index.ts'
 import { batchBytesOf } from '../../../core/record/index.ts'
 import type { RestoreAppendResultView, RestoreStepResultView } from '../../api/backup/index.ts'
 import { hostClock, hostCodec } from '../../host/index.ts'
@@ -23,9 +23,11 @@ export class RestoreRun {
   readonly #api: ApiClient
   readonly #storage: BackupStorage
   readonly #manifest: Manifest
+  readonly #keepsExpired: boolean
   readonly #copies: ReadonlyMap<string, PartitionCopy>
 
-  constructor(api: ApiClient, storage: BackupStorage, manifest: Manifest) {
+  constructor(api: ApiClient, storage: BackupStorage, manifest: Manifest, keepsExpired: boolean) {
+    this.#keepsExpired = keepsExpired
     this.#api = api
     this.#storage = storage
     this.#manifest = manifest
@@ -41,9 +43,26 @@ export class RestoreRun {
     await withRetriesIfReachable(() => this.#api.call('POST', '/v1/backup/restore', { backup: id }))
     const damaged = await findDamagedFiles(this.#storage, this.#manifest)
     if (damaged.length > 0) throw damagedBackupError(this.#storage, damaged)
+    if (!this.#keepsExpired) this.#warnIfExpired()
     await this.#restore().catch((error: unknown) => {
       throw errorWithOutcome(error, 'the restore is incomplete; run the same command again to continue it')
     })
+  }
+
+  /** Warns if the backup is so old that retention will delete all restored records of some topics. */
+  #warnIfExpired(): void {
+    const { topics, topicDefaults, createdAt } = this.#manifest
+    const expired = topics.filter((topic) => {
+      const { config } = resolveTopicConfig(topic.config, topicDefaults)
+      const periods = isArchived(config) ? [config.retentionMs, config.archiveRetentionMs] : [config.retentionMs]
+      return config.cleanup !== 'compact' && periods.every((ms) => ms >= 0 && createdAt + ms < Date.now())
+    })
+    if (expired.length === 0) return
+    const others = expired.length === 1 ? '' : ` and ${expired.length - 1} more`
+    warn(
+      `the backup is older than the retention time of topic "${expired[0].name}"${others}, so retention will delete ` +
+        'the restored records. To keep them, restore into a new cluster with --keep-expired',
+    )
   }
 
   async #restore(): Promise<void> {
@@ -69,7 +88,9 @@ export class RestoreRun {
       const copy = this.#copies.get(partitionKey({ topicId: topic.id, partition }))
       return copy?.files[0]?.offset ?? copy?.endOffset ?? 0
     })
-    return { ...topic, begins, defaults: this.#manifest.topicDefaults, nextEpoch: this.#manifest.nextEpoch }
+    const isUnlimited = this.#keepsExpired && !isInternalName(topic.name)
+    const config = isUnlimited ? { ...topic.config, retentionMs: -1, archiveRetentionMs: -1 } : topic.config
+    return { ...topic, config, begins, defaults: this.#manifest.topicDefaults, nextEpoch: this.#manifest.nextEpoch }
   }
 
   #createGroupRepair(): GroupLogRepair {
