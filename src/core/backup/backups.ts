@@ -89,8 +89,10 @@ export class BackupService {
   }
 
   async read(request: BackupReadRequest): Promise<BackupReadResult | BackupRefusal> {
+    const { timers } = this.#context
+    const startedAtMs = timers.nowMs()
     const result = await this.#source.read(request)
-    if (result.kind === 'batches') await this.#pacer.pace(result.bytes.length)
+    if (result.kind === 'batches') await this.#pacer.pace(result.bytes.length, timers.nowMs() - startedAtMs)
     return result
   }
 

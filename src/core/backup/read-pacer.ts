@@ -5,6 +5,14 @@ import type { Timers } from '../timers/index.ts'
 
 const MIB = 1024 * 1024
 const BUSY_READ_BYTES_PER_S = 32 * MIB
+/**
+ * A busy broker waits this many times the duration of a read before it returns the next one. Reads take longer if the
+ * CPU or the disk is saturated, so the backup then slows down further. The factor is large because sending, checking
+ * and writing the batches costs several times as much as reading them.
+ */
+const IDLE_FACTOR = 30
+/** Limits the wait per read, so that a backup always makes progress. */
+const INTERVAL_MS_MAX = 400
 /** The broker counts as busy if producers exceed either of these rates. */
 const BUSY_BATCHES_PER_S = 200
 const BUSY_BYTES_PER_S = MIB
@@ -30,13 +38,15 @@ export class ReadPacer {
     this.#traffic = traffic
   }
 
-  /** Resolves when a read of `bytes` may be returned. */
-  async pace(bytes: number): Promise<void> {
+  /** Resolves when a read of `bytes` that took `readMs` may be returned. */
+  async pace(bytes: number, readMs: number): Promise<void> {
     const nowMs = this.#timers.nowMs()
     this.#measure(nowMs)
     if (!this.#isBusy) return
     const dueMs = Math.max(nowMs, this.#nextReadAtMs)
-    this.#nextReadAtMs = dueMs + (1_000 * bytes) / BUSY_READ_BYTES_PER_S
+    // The duration of a small read is mostly latency, so it counts only in proportion to its size.
+    const idleMs = Math.min(INTERVAL_MS_MAX, IDLE_FACTOR * readMs) * Math.min(1, bytes / MIB)
+    this.#nextReadAtMs = dueMs + Math.max(idleMs, (1_000 * bytes) / BUSY_READ_BYTES_PER_S)
     if (dueMs >= nowMs + 1) await this.#timers.sleepUntil(dueMs)
   }
 

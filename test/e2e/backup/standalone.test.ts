@@ -111,7 +111,7 @@ test('restored API keys work, and a key without the access permission cannot tak
   await backupJson('restore', complete, '--server', target.url, '--key-file', admin)
   expect((await fetch(`${target.url}/v1/topics/orders`)).status).toBe(401)
   const denied = await runBackup('create', inScratch('denied'), '--server', target.url, '--key-file', operator)
-  expect(denied).toMatchObject({ code: 4, stderr: expect.stringMatching(/access.*\(forbidden/) })
+  expect(denied).toMatchObject({ code: 4, stderr: expect.stringContaining('does not have the access permission') })
 })
 
 test('verify and restore report a flipped bit in any file, and the cluster stays empty', async () => {

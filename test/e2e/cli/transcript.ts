@@ -81,6 +81,9 @@ const OTHER_COMMANDS = [
   'naru cluster recover-quorum --data lost',
   'naru cluster recover orders 0 2 --accept-data-loss',
   'naru restore',
+  'naru backup create saved --server "$BROKER"',
+  'naru backup verify saved',
+  'naru backup restore saved --server "$BROKER"',
   'naru rejoin --as-new --data lost',
   'naru topic verify orders --partition 0',
   'naru topic trim orders --partition 0 --before 1 --yes',
@@ -208,6 +211,7 @@ function normalizeOutput(line: string, printed: string): string {
     .replaceAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => time.replaceAll(/\d/g, '0'))
     .replaceAll(/\b\d{13}\b/g, 'TIME')
   if (line.startsWith('naru dump')) return text.replace(/epoch \d+/, 'epoch N')
+  if (line.startsWith('naru backup')) return text.replaceAll(/[\d.]+ (?:KiB|B|records)/g, 'AMOUNT')
   if (line === BUNDLE_COMMAND) return text.replace(/[\d.]+ KiB/, 'SIZE')
   const lines = text
     .replaceAll(/^ +/gm, '')
