@@ -869,7 +869,7 @@ export const restoreArchive = <ThrowOnError extends boolean = false>(options?: O
 });
 
 /**
- * Take a consistent cut of all topics and metadata for a backup
+ * Create a consistent cut of all topics and metadata for a backup
  *
  * Starts a backup. `naru backup create` sends this request. Transaction commits and scheduled deliveries pause while the end offsets are captured. Retention and compaction then leave the captured records in place until the lease of the backup is released or expires.
  */
@@ -897,14 +897,14 @@ export const updateBackupLease = <ThrowOnError extends boolean = false>(options:
 });
 
 /**
- * Read one partition's batches from the cut of a backup
+ * Fetch one partition's batches from the cut of a backup
  *
  * Returns the batches from `from` on, including archived ones. Empty batches replace transaction markers and the records of transactions that were not committed at the cut. Retention may afterwards delete the records below `from`. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header contains the new start offset.
  */
 export const readBackupBatches = <ThrowOnError extends boolean = false>(options: Options<ReadBackupBatchesData, ThrowOnError>): RequestResult<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError> => (options.client ?? client).get<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError>({ url: '/v1/backup/batches', ...options });
 
 /**
- * Append batches from a backup to a partition that is being restored
+ * Restore one partition's batches from a backup
  *
  * Appends batches with their original offsets, and skips those that the partition already has. Without a body, returns the offset at which the restore of the partition continues.
  */

@@ -76,7 +76,11 @@ test('produce keeps at least 0.7 of its throughput during a backup', async () =>
       // The backup must have run for the entire measurement.
       expect((await run.result).code).toBe(137)
       const { id } = JSON.parse(readFileSync(join(location, 'naru-backup.progress'), 'utf8').split('\n')[1])
-      await fetch(`${broker.url}/v1/backup/lease`, { method: 'POST', body: JSON.stringify({ backup: id, release: true }), headers: { 'content-type': 'application/json' } })
+      await fetch(`${broker.url}/v1/backup/lease`, {
+        method: 'POST',
+        body: JSON.stringify({ backup: id, release: true }),
+        headers: { 'content-type': 'application/json' },
+      })
       rmSync(location, { recursive: true })
       return rate
     }
@@ -88,7 +92,10 @@ test('produce keeps at least 0.7 of its throughput during a backup', async () =>
         rounds.push({ without: await produce(batch), during: await produceDuringBackup(batch) })
       }
       ratios.push(median(rounds.map(({ without, during }) => during / without)))
-      console.log(`${batch} records per request: median ratio ${ratios.at(-1)!.toFixed(2)}, records/s`, JSON.stringify(rounds))
+      console.log(
+        `${batch} records per request: median ratio ${ratios.at(-1)!.toFixed(2)}, records/s`,
+        JSON.stringify(rounds),
+      )
     }
     expect(Math.min(...ratios)).toBeGreaterThanOrEqual(THROUGHPUT_RATIO_MIN)
   })

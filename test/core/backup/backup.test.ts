@@ -109,10 +109,13 @@ test('a cut contains archived records, and a cluster without an archive keeps th
   // The unfinished restore must survive a crash and a metadata snapshot.
   target.crash()
   const append = (batches: Uint8Array): unknown =>
-    target.run(target.broker.backups.append({ backup, topicId: topic.id, partition: 0, bytes: batches, startOffset: 0 }))
+    target.run(
+      target.broker.backups.append({ backup, topicId: topic.id, partition: 0, bytes: batches, startOffset: 0 }),
+    )
   expect(append(bytes.slice(batchBytesOf(bytes, 0)))).toMatchObject({ why: 'invalid' })
   expect(append(bytes.slice(0, 100))).toMatchObject({ why: 'invalid' })
-  for (const batches of [bytes.slice(), bytes.slice()]) expect(append(batches)).toMatchObject({ endOffset: values.length })
+  for (const batches of [bytes.slice(), bytes.slice()])
+    expect(append(batches)).toMatchObject({ endOffset: values.length })
   target.run(target.broker.backups.restore({ backup, topics: [], metadata: [], finish: [topic.id] }))
   expect(append(bytes.slice())).toMatchObject({ why: 'not-restoring' })
   target.restart().pass(5 * 60_000)
@@ -126,7 +129,9 @@ test('a restore rejects an inconsistent topic and metadata about brokers, and ch
     ...{ removed: [], retiring: [], begins: [0], defaults: {}, nextEpoch: 1 },
   }
   const steps = [
-    ...[{ removed: [5] }, { begins: [] }, { name: '__transactions' }].map((change) => ({ topics: [{ ...topic, ...change }] })),
+    ...[{ removed: [5] }, { begins: [] }, { name: '__transactions' }].map((change) => ({
+      topics: [{ ...topic, ...change }],
+    })),
     { metadata: ['{"kind":"broker-forgotten","nodeId":1}'] },
     { metadata: ['not JSON'] },
   ]

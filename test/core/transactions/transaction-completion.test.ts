@@ -130,7 +130,9 @@ test('a pause for a backup waits for the markers of an earlier commit, and delay
     const begun = clock.run(coordinator.handle({ ...BEGIN_COMMAND, name }))
     if (begun.kind !== 'begun') throw new Error(begun.kind)
     const { coordinator: partition, ...id } = begun.handle
-    clock.run(coordinator.handle({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['g'] }))
+    clock.run(
+      coordinator.handle({ kind: 'join-transaction', coordinator: partition, id, partitions: [], groups: ['g'] }),
+    )
     const end = { id, by: 'holder', isCommitted: true, result: null, waitMs: 0 } as const
     return coordinator.handle({ kind: 'end-transaction', coordinator: partition, ...end })
   }

@@ -228,8 +228,13 @@ test('a restore discards an open transaction with its offsets, and --keep-expire
   await produce(broker, 't', ['after'])
   await backupJson('create', location, '--server', broker.url)
   await backupJson('restore', location, '--server', target.url, '--keep-expired')
-  expect(await readTopic(target, 't')).toMatchObject([{ offset: 0, value: 'before' }, { offset: 2, value: 'after' }])
-  expect(await target.call('GET', '/v1/groups/g/offsets')).toMatchObject({ offsets: [{ nextOffset: 0, pending: null }] })
+  expect(await readTopic(target, 't')).toMatchObject([
+    { offset: 0, value: 'before' },
+    { offset: 2, value: 'after' },
+  ])
+  expect(await target.call('GET', '/v1/groups/g/offsets')).toMatchObject({
+    offsets: [{ nextOffset: 0, pending: null }],
+  })
   expect(await target.call('GET', '/v1/topics/brief')).toMatchObject({ config: { retentionMs: { value: -1 } } })
 })
 

@@ -12,6 +12,8 @@ const RETRY_MS = 60_000
 const RETRY_DELAY_MS_MIN = 50
 const RETRY_DELAY_MS_MAX = 2_000
 const BAR_CHARS = 24
+/** Transferred bytes between garbage collections. The runtime would let hundreds of megabytes of buffers accumulate. */
+const COLLECTION_INTERVAL_BYTES = 64 * 1024 * 1024
 
 /** The timeout of one request if `--timeout` is not given. */
 export const DEFAULT_TIMEOUT_MS = 60_000
@@ -70,6 +72,7 @@ export class TransferProgress {
   readonly #totalBytes: number
   #doneBytes = 0
   #transferredBytes = 0
+  #collectedAtBytes = 0
 
   constructor(label: string, totalBytes: number) {
     this.#label = label
@@ -84,6 +87,10 @@ export class TransferProgress {
   add(bytes: number): void {
     this.#doneBytes += bytes
     this.#transferredBytes += bytes
+    if (this.#transferredBytes - this.#collectedAtBytes >= COLLECTION_INTERVAL_BYTES) {
+      this.#collectedAtBytes = this.#transferredBytes
+      Bun.gc(true)
+    }
     this.#display.show(() => {
       // The total of a backup is an estimate.
       const totalBytes = Math.max(this.#totalBytes, this.#doneBytes, 1)
