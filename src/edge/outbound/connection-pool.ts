@@ -45,7 +45,7 @@ export class HttpConnectionPool implements HttpTransport {
   /** The idle connections of each destination. The most recently used one is last. */
   readonly #idle = new Map<string, HttpConnection[]>()
   #idleCount = 0
-  #sweepTimer: ReturnType<typeof setTimeout> | null = null
+  #isSweepScheduled = false
 
   async exchange(
     destination: HttpDestination,
@@ -89,11 +89,13 @@ export class HttpConnectionPool implements HttpTransport {
   }
 
   #scheduleSweep(): void {
-    this.#sweepTimer ??= setTimeout(() => this.#closeExpired(), IDLE_TIMEOUT_MS / 8).unref()
+    if (this.#isSweepScheduled) return
+    this.#isSweepScheduled = true
+    setTimeout(() => this.#closeExpired(), IDLE_TIMEOUT_MS / 8).unref()
   }
 
   #closeExpired(): void {
-    this.#sweepTimer = null
+    this.#isSweepScheduled = false
     const limitMs = performance.now() - IDLE_TIMEOUT_MS
     for (const [key, idle] of this.#idle) {
       for (; idle.length > 0 && idle[0].idleSinceMs <= limitMs; this.#idleCount--) idle.shift()!.close()

@@ -343,6 +343,11 @@ test('a standalone broker responds to the example requests with the documented s
         parameters: { group: 'billing' },
         body: { offsets: [{ topic: 'orders', partition: 0, nextOffset: 1 }] },
       }),
+    rotatePushSecret: () =>
+      session.send('putQueue', {
+        parameters: { topic: 'orders', queue: 'billing' },
+        body: { from: 'latest', push: { url: 'https://hooks.example/orders' } },
+      }),
     nackRecords: () => session.receive(),
     ackRecords: () => session.receive(),
     ackRecord: enqueue,
