@@ -50,6 +50,11 @@ const STORED_RECORDS: [string, string][] = [
     'key-put',
     `{"kind":"key-put","id":"abcdefghijkl","name":"shop","secrets":[{"hash":"${'0'.repeat(64)}","until":null},{"hash":"${'a'.repeat(64)}","until":1790000000000}],"grants":[{"actions":["read","write"],"topics":["orders","logs.*"]}],"expiresAt":null,"createdAt":1790000000000,"createdBy":"key:admin-file"}`,
   ],
+  [
+    'webhook-put',
+    `{"kind":"webhook-put","topicId":"${ID}","name":"shop","urls":[{"hash":"${'0'.repeat(64)}","until":null}],"settings":{"verify":{"scheme":"stripe","secret":"s"},"keyPointer":"/id","tagPointer":null,"tagHeader":null,"idHeader":null,"keepHeaders":["user-agent"]},"createdAt":1790000000000,"createdBy":"anonymous"}`,
+  ],
+  ['webhook-removed', `{"kind":"webhook-removed","topicId":"${ID}","name":"shop"}`],
   ['key-removed', `{"kind":"key-removed","id":"abcdefghijkl"}`],
   ['access-set', `{"kind":"access-set","mode":"required","anonymous":[{"actions":["monitor"],"cluster":true}]}`],
 ]

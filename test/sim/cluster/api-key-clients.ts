@@ -15,6 +15,7 @@ import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
+import { WebhookClients } from './webhook-clients.ts'
 
 const READ_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['t'] }]
 const ADMIN_GRANTS: readonly Grant[] = [{ actions: ['access'], cluster: true }]
@@ -34,12 +35,14 @@ export class ApiKeyClients {
   readonly clients: readonly SimBrokerClient[]
   readonly #random: SimRandom
   readonly #nowMs: () => number
+  readonly #webhooks: WebhookClients
   readonly #holders: TrackedKey[] = []
   readonly #gates = new WeakMap<Broker, RequestAuthenticator>()
 
   constructor(random: SimRandom, nowMs: () => number) {
     this.#random = random
     this.#nowMs = nowMs
+    this.#webhooks = new WebhookClients(random)
     this.clients = Array.from({ length: OPERATOR_COUNT }, () => ({
       step: (site: SimClientContext) => this.#operate(site),
     }))
@@ -57,6 +60,7 @@ export class ApiKeyClients {
   check(broker: Broker): void {
     const { access } = broker.image
     this.#checkOpenable(access)
+    this.#webhooks.check(broker)
     for (const { id, deniedAtMs, isDoubtful } of this.#holders) {
       const mayRead = this.#mayRead(broker, id)
       assertGuarantee(
@@ -75,7 +79,7 @@ export class ApiKeyClients {
     const by = `key:${random.pick(admins).id}`
     const mayRead = this.#holders.filter(({ isDoubtful }) => !isDoubtful)
     const holder = mayRead.length === 0 ? null : random.pick(mayRead)
-    switch (random.int(0, 5)) {
+    switch (random.int(0, 6)) {
       case 0:
         await member.changeAccess(this.#newKey(by, ADMIN_GRANTS))
         return
@@ -97,6 +101,8 @@ export class ApiKeyClients {
       case 4:
         if (holder !== null) await this.#deny(site, holder, { kind: 'alter-key', by, id: holder.id, grants: [] })
         return
+      case 5:
+        return this.#webhooks.step(site)
       default: {
         const made = await member.changeAccess(this.#newKey(by, READ_GRANTS))
         if (made.kind === 'key') this.#holders.push({ id: made.key.id, deniedAtMs: Infinity, isDoubtful: false })

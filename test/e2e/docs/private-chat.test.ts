@@ -1,0 +1,50 @@
+// Runs the chat example of the private feeds guide in a real browser, against a broker that requires API keys.
+
+import { expect } from 'bun:test'
+import { randomFillSync } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { readDocExample } from '../../support/doc-examples.ts'
+import { findFreePort } from '../../support/free-port.ts'
+import { testRequiring } from '../../support/requirements.ts'
+import { ShellRun } from '../../support/shell.ts'
+
+const test = testRequiring('chromium', 'node')
+
+test('the chat example shows each user the messages of their room, with the authenticated writer', async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const { folder, remove } = createScratchFolder('private-chat')
+  cleanup.defer(remove)
+  writeFileSync(join(folder, 'admin.key'), generateApiKey(randomFillSync), { mode: 0o600 })
+  writeFileSync(join(folder, 'chat.mjs'), readDocExample('private-chat'))
+  const port = await findFreePort()
+  const site = `http://127.0.0.1:${port}`
+  const flags = ['--admin-key-file', join(folder, 'admin.key'), '--allow-origins', site]
+  const broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
+  cleanup.defer(() => broker.kill())
+  const environment = `export PATH="${dirname(binaryPath())}:$PATH" NARU_SERVER=${broker.url} PORT=${port}`
+  const backend = new ShellRun(`${environment}\n${readDocExample('private-chat-start')}`, folder)
+  cleanup.defer(async () => void (await backend.end()))
+  const browser = await startChromium()
+  cleanup.defer(() => browser.close())
+  await pollUntilTrue(Date.now() + 30_000, () => fetch(site, { proxy: '' }).then(({ ok }) => ok, () => false))
+
+  const enter = async (user: string, room: string, text: string) => {
+    const page = await browser.newPage()
+    await page.goto(`${site}/?user=${user}&room=${room}`)
+    await page.waitForFunction('document.querySelector("form").onsubmit !== null')
+    await page.getByLabel('Message').fill(text)
+    await page.getByText('Send').click()
+    await page.getByText(`${user}: ${text}`).waitFor()
+    return page.locator('li')
+  }
+  const ann = await enter('ann', 'deck', '<b>hello</b>')
+  const eve = await enter('eve', 'galley', 'anyone?')
+  const bob = await enter('bob', 'deck', 'hi')
+  await ann.nth(1).waitFor()
+  for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
+  expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
+}, 120_000)
