@@ -109,7 +109,9 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('consumer over %s', (t
   test('delivers only the records with one of the requested keys', async () => {
     const topic = await newTopic()
     for (const [n, key] of ['a,b', 'a', 'é &', 'b', 'a,b'].entries()) await producer.send(topic, { key, value: { n } })
-    expect(await consumeNumbers(createConsumer(topic, { transports, recordKeys: ['a,b', 'é &'] }), 3)).toEqual([0, 2, 4])
+    expect(await consumeNumbers(createConsumer(topic, { transports, recordKeys: ['a,b', 'é &'] }), 3)).toEqual([
+      0, 2, 4,
+    ])
   })
 
   test('treats a tag that contains a comma as a single tag', async () => {

@@ -31,9 +31,11 @@ test('rejects webhooks and the writerHeader setting below feature level 6', () =
 test('a rotated URL is valid until its overlap ends, also after a snapshot and a repeated command', () => {
   const rig = createRig(6)
   rig.submit(put(1))
-  for (let i = 0; i < 2; i++) rig.submit({ kind: 'rotate-webhook', topic: 't', name: 'w1', hash: hash(2), overlapMs: 10 })
+  for (let i = 0; i < 2; i++)
+    rig.submit({ kind: 'rotate-webhook', topic: 't', name: 'w1', hash: hash(2), overlapMs: 10 })
   const { webhooks } = rig.replayed(rig.machine.snapshot()).view()
-  const validAfter = (ms: number): number[] => [1, 2].filter((n) => webhooks.findByUrlHash(hash(n), rig.nowMs + ms) !== null)
+  const validAfter = (ms: number): number[] =>
+    [1, 2].filter((n) => webhooks.findByUrlHash(hash(n), rig.nowMs + ms) !== null)
   expect([validAfter(9), validAfter(10)]).toEqual([[1, 2], [2]])
 })
 

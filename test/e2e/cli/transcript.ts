@@ -21,6 +21,7 @@ const READ_ONLY_COMMANDS = [
   'naru queue list orders',
   'naru queue describe orders mail',
   'naru schedule list',
+  'naru webhook list orders',
   'naru schedule waiting orders',
   'naru transaction list',
   'naru transaction describe 1-2-3',
@@ -65,6 +66,10 @@ const OTHER_COMMANDS = [
   'naru schedule resume report',
   'naru schedule run report',
   'naru schedule delete report',
+  'naru webhook put jobs shop --verify stripe --secret-file lines --tag-pointer /type',
+  'naru webhook list jobs',
+  'naru webhook rotate jobs shop --overlap 1h',
+  'naru webhook delete jobs shop',
   'naru transaction abort 1-2-3',
   'naru group delete billing --yes',
   'naru key new | wc -l',
@@ -204,7 +209,7 @@ function normalizeOutput(line: string, printed: string): string {
   const text = printed
     .replaceAll(ERASED_PROGRESS_PATTERN, '')
     .replaceAll(/http:\/\/127[\d.:]+/g, 'ADDRESS')
-    .replaceAll(/whsec_\S+/g, 'SECRET')
+    .replaceAll(/(?:whsec|naruhook)_\S+/g, 'SECRET')
     .replaceAll(/request [\w-]+\)/g, 'request ID)')
     .replaceAll(/"receipt":"[^"]+"/g, '"receipt":"RECEIPT"')
     .replaceAll(/\b[a-z0-9]{20}\b/g, 'ID')

@@ -30,7 +30,12 @@ test('the chat example shows each user the messages of their room, with the auth
   cleanup.defer(async () => void (await backend.end()))
   const browser = await startChromium()
   cleanup.defer(() => browser.close())
-  await pollUntilTrue(Date.now() + 30_000, () => fetch(site, { proxy: '' }).then(({ ok }) => ok, () => false))
+  await pollUntilTrue(Date.now() + 30_000, () =>
+    fetch(site, { proxy: '' }).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
 
   const enter = async (user: string, room: string, text: string) => {
     const page = await browser.newPage()

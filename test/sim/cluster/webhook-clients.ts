@@ -30,7 +30,10 @@ export class WebhookClients {
     const hash = (this.#count++).toString(16).padStart(64, '0')
     const valid = this.#urls.filter(({ state }) => state === 'valid')
     const old = valid.length === 0 || this.#random.int(0, 2) === 0 ? null : this.#random.pick(valid)
-    const address = { topic: old?.topic ?? this.#random.pick(broker.image.names), name: old?.name ?? `hook-${this.#count}` }
+    const address = {
+      topic: old?.topic ?? this.#random.pick(broker.image.names),
+      name: old?.name ?? `hook-${this.#count}`,
+    }
     const isRemoval = old !== null && this.#random.int(0, 1) === 0
     if (old !== null) old.state = 'doubtful'
     const reply = await broker.member.changeWebhook(
