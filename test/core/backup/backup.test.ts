@@ -24,7 +24,8 @@ function takeCut(rig: BrokerRig): ClusterCut {
 function readCut(rig: BrokerRig, cut: ClusterCut, topic: string): Uint8Array {
   const { id: topicId, partitions } = cut.topics.find(({ name }) => name === topic)!
   const pieces: Uint8Array[] = []
-  for (let { startOffset: from, endOffset: to } = partitions[0]; from < to;) {
+  const { startOffset, endOffset: to } = partitions[0]
+  for (let from = startOffset; from < to;) {
     const result = rig.run(rig.broker.backups.read({ backup, topicId, partition: 0, from, to, isProbe: false }))
     if (result.kind !== 'batches') throw new Error(JSON.stringify(result))
     const { bytes } = result

@@ -130,7 +130,10 @@ export class BackupRun {
     return {
       id: this.#id,
       ...cut,
-      topics: topics.map(({ partitions: _, ...topic }) => topic),
+      topics: topics.map((topic) => {
+        const { partitions: _, ...definition } = topic
+        return definition
+      }),
       partitions: partitions.map((one) => this.#copies.get(partitionKey(one))!),
     }
   }
