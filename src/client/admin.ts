@@ -42,7 +42,8 @@ type Send<Data> = (
 ) => Promise<{ data?: Data | undefined; error?: unknown; response?: Response }>
 
 /**
- * Manages topics, queues, schedules and webhooks, and creates tickets. Methods reject with a {@link NaruError}. A call that may have taken effect is
+ * Manages topics, queues, schedules and webhooks, and creates tickets. Methods reject with a {@link NaruError}.
+ * A call that may have taken effect is
  * retried only if it is idempotent.
  *
  * @example

@@ -287,7 +287,9 @@ function createTicket(
   const expiresAt = broker.nowMs() + ttlMs
   const ticket = gate.issueTicket(caller, topics, expiresAt, isScoped ? { actions, keys, tags, subject } : null)
   if (isScoped && ticket.length > limits.TICKET_CHARS_MAX) {
-    const message = `the ticket would be too long for a URL (at most ${limits.TICKET_CHARS_MAX} characters). List fewer topics, keys or tags.`
+    const message =
+      `the ticket would be too long for a URL (at most ${limits.TICKET_CHARS_MAX} characters). ` +
+      'List fewer topics, keys or tags.'
     return problemResponse(Problem.at('', message))
   }
   return jsonResponse({ ticket, expiresAt, url: `/v1/records/stream?topics=${topics.join()}&ticket=${ticket}` }, 201)
