@@ -63,8 +63,8 @@ const CLEANUP_INTERVAL_MS = 100
 export const SYNC_METRIC = 'naru_log_sync_seconds'
 
 /**
- * Measures `variants` and returns the results in the same order. Each variant that targets the broker is followed
- * immediately by the same variant on the `--beside` executable.
+ * Measures `variants` and returns the results in the same order. Each variant that targets the broker is measured
+ * directly before or after the same variant on the `--beside` executable.
  */
 export async function compareVariants(
   { broker, beside, pace }: ComparisonSetup,
@@ -93,7 +93,7 @@ async function measureAll(variants: readonly BenchVariant[], pace: BenchTiming):
       await withPeriodicCleanup(tidy, () => run.measure(pace.warmSeconds))
     }
     for (let round = 0; round < pace.rounds; round++) {
-      for (const [i, variant] of variants.entries()) {
+      for (const [i, variant] of inRoundOrder(variants, round)) {
         slices[i].push(await measureSlice(variant, runs[i], pace.seconds))
       }
     }
@@ -101,6 +101,15 @@ async function measureAll(variants: readonly BenchVariant[], pace: BenchTiming):
     for (const run of runs) run.close()
   }
   return slices.map(medianMeasurement)
+}
+
+/**
+ * Returns the items with their indexes, reversed in every other round. A slice is slowed by the work that its
+ * predecessor leaves behind, such as page cache writeback, so a fixed order would favor some variants.
+ */
+export function inRoundOrder<Item>(items: readonly Item[], round: number): [number, Item][] {
+  const entries = [...items.entries()]
+  return round % 2 === 0 ? entries : entries.reverse()
 }
 
 async function measureSlice(variant: BenchVariant, run: LoadGenerator, seconds: number): Promise<BenchMeasurement> {

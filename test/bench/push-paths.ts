@@ -1,8 +1,8 @@
 // Push benchmarks: one subscriber reading a long log, compared with a plain socket that sends equivalent frames;
 // fan-out to many subscribers, compared with `server.publish`; and delivery latency. Records are produced over HTTP.
 
-import { type BenchContext, createBenchTopic, type BenchResultRow, postToAllBrokers, trimTopic } from './bench-world.ts'
-import { toDeliveryMeasurement, type BenchMeasurement, medianMeasurement } from './comparison.ts'
+import { type BenchContext, createBenchTopic, type BenchResultRow, postToAllBrokers, trimTopic, measuredBrokers } from './bench-world.ts'
+import { toDeliveryMeasurement, type BenchMeasurement, medianMeasurement, inRoundOrder } from './comparison.ts'
 import { percentile } from './load.ts'
 import { ThrottledProducer, CountingSubscribers } from './push-load.ts'
 import { JSON_CONTENT_TYPE } from './payloads.ts'
@@ -71,9 +71,11 @@ async function oneSubscriber(world: BenchContext): Promise<BenchResultRow[]> {
     const hello = { op: 'subscribe', id: 's', topics: [topic] }
     const whole = (server: BenchServer) =>
       measureSubscriberRead(server, '/v1/ws', hello, (_, chunk) => chunk.includes(CAUGHT_UP, -CAUGHT_UP.length))
-    const log = await whole(world.broker)
-    logBytes = log.bytes
-    if (world.beside !== null) other.push((await whole(world.beside)).measured)
+    for (const [i, server] of inRoundOrder(measuredBrokers(world), round)) {
+      const log = await whole(server)
+      if (i === 0) logBytes = log.bytes
+      if (round >= 0) (i === 0 ? naru : other).push(log.measured)
+    }
     const poured = await measureSubscriberRead(world.floors, '/ws', { op: 'pour' }, (bytes) => bytes >= logBytes)
     const pouredAnew = await measureSubscriberRead(
       world.floors,
@@ -84,11 +86,10 @@ async function oneSubscriber(world: BenchContext): Promise<BenchResultRow[]> {
     if (round < 0) continue
     bare.push(poured.measured)
     made.push(pouredAnew.measured)
-    naru.push(log.measured)
   }
   const common = { recordsPerRequest: 1, payloadBytes: recordsText(1).length }
   const [floor, anew, path] = [medianMeasurement(bare), medianMeasurement(made), medianMeasurement(naru)]
-  if (other.length > 0) path.beside = medianMeasurement(other.slice(WARM_ROUNDS))
+  if (other.length > 0) path.beside = medianMeasurement(other)
   return [
     { path: 'push to 1 subscriber: baseline, constant 256 KiB frame', measured: floor, ...common },
     { path: 'push to 1 subscriber: baseline, decoded frames', measured: anew, ...common },

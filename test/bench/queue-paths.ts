@@ -8,7 +8,7 @@ import {
   type BenchResultRow,
   postToAllBrokers,
 } from './bench-world.ts'
-import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement } from './comparison.ts'
+import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement, inRoundOrder } from './comparison.ts'
 import { recordCountOf } from '../../src/core/record/index.ts'
 import { encodeHttpRequest } from './load.ts'
 import { BATCH_CONTENT_TYPE, buildBatchOfSize, RAW_RECORD_BYTES, encodeRawProduceRequest } from './payloads.ts'
@@ -73,7 +73,7 @@ async function measureReceiveAndAck(world: BenchContext, receivers: number, limi
   for (let round = -1; round < rounds; round++) {
     const length = round < 0 ? warmSeconds : seconds
     await fill(world, topic, length * STORED_PER_S)
-    for (const [i, broker] of measuredBrokers(world).entries()) {
+    for (const [i, broker] of inRoundOrder(measuredBrokers(world), round)) {
       const cpu = cpuSeconds(broker.pid)
       const taken = await loads[i].measure(length)
       if (round >= 0) slices[i].push(toDeliveryMeasurement(taken.count, taken.seconds, cpuSeconds(broker.pid) - cpu))

@@ -2,7 +2,7 @@
 // on as many connections.
 
 import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
-import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement } from './comparison.ts'
+import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement, inRoundOrder } from './comparison.ts'
 import { encodeHttpRequest } from './load.ts'
 import { JSON_CONTENT_TYPE, RAW_RECORD_BYTES } from './payloads.ts'
 import { encodeClientFrame, upgradeRequest } from './push-load.ts'
@@ -29,7 +29,7 @@ export async function benchWebSocketProduce(world: BenchContext): Promise<BenchR
   try {
     for (const socket of sockets) await socket.run(world.pace.warmSeconds)
     for (let round = 0; round < world.pace.rounds; round++) {
-      for (const [i, server] of sides.entries()) {
+      for (const [i, server] of inRoundOrder(sides, round)) {
         const cpuBefore = cpuSeconds(server.pid)
         const { records, seconds } = await sockets[i].run(world.pace.seconds)
         slices[i].push(toDeliveryMeasurement(records, seconds, cpuSeconds(server.pid) - cpuBefore))
