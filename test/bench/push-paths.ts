@@ -1,7 +1,14 @@
 // Push benchmarks: one subscriber reading a long log, compared with a plain socket that sends equivalent frames;
 // fan-out to many subscribers, compared with `server.publish`; and delivery latency. Records are produced over HTTP.
 
-import { type BenchContext, createBenchTopic, type BenchResultRow, postToAllBrokers, trimTopic, measuredBrokers } from './bench-world.ts'
+import {
+  type BenchContext,
+  createBenchTopic,
+  type BenchResultRow,
+  postToAllBrokers,
+  trimTopic,
+  measuredBrokers,
+} from './bench-world.ts'
 import { toDeliveryMeasurement, type BenchMeasurement, medianMeasurement, inRoundOrder } from './comparison.ts'
 import { percentile } from './load.ts'
 import { ThrottledProducer, CountingSubscribers } from './push-load.ts'

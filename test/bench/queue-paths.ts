@@ -8,7 +8,13 @@ import {
   type BenchResultRow,
   postToAllBrokers,
 } from './bench-world.ts'
-import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement, inRoundOrder } from './comparison.ts'
+import {
+  compareVariants,
+  toDeliveryMeasurement,
+  type BenchMeasurement,
+  medianMeasurement,
+  inRoundOrder,
+} from './comparison.ts'
 import { recordCountOf } from '../../src/core/record/index.ts'
 import { encodeHttpRequest } from './load.ts'
 import { BATCH_CONTENT_TYPE, buildBatchOfSize, RAW_RECORD_BYTES, encodeRawProduceRequest } from './payloads.ts'

@@ -2,7 +2,13 @@
 // on as many connections.
 
 import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
-import { compareVariants, toDeliveryMeasurement, type BenchMeasurement, medianMeasurement, inRoundOrder } from './comparison.ts'
+import {
+  compareVariants,
+  toDeliveryMeasurement,
+  type BenchMeasurement,
+  medianMeasurement,
+  inRoundOrder,
+} from './comparison.ts'
 import { encodeHttpRequest } from './load.ts'
 import { JSON_CONTENT_TYPE, RAW_RECORD_BYTES } from './payloads.ts'
 import { encodeClientFrame, upgradeRequest } from './push-load.ts'

@@ -320,6 +320,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     timers,
     waiting,
     space,
+    commits,
     producerIds,
     autoCreates: settings.autoCreateTopics,
     isReady,

@@ -5,13 +5,15 @@
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
-import { batchBytesOf } from '../record/index.ts'
+import { type BatchCompression, batchBytesOf } from '../record/index.ts'
 import {
   type PartitionAppendResult,
   mergePartitionProduceResults,
   type PartitionProduceResult,
   type ProduceRefusal,
 } from '../contracts/index.ts'
+import { Replica } from '../replicas/index.ts'
+import { isJoinable } from './batch-joiner.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
@@ -106,6 +108,28 @@ export class AppendQueue {
     }
   }
 
+  /**
+   * Moves the request's records into a batch that it shares with other requests. Returns false, and does nothing, if
+   * the request needs batches of its own.
+   */
+  tryJoin(compression: BatchCompression): boolean {
+    if (this.#buffers.length !== 1) return false
+    const buffer = this.#buffers[0]
+    const { writer, builder, firstRecord } = buffer
+    if (buffer.batches !== null || !(writer instanceof Replica) || !isJoinable(this.#request, builder)) return false
+    const { recordCount, batchBytes } = builder
+    const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
+    this.#addPending(unsettled)
+    this.#host.joiner.join(writer, builder, compression, {
+      recordCount,
+      onAppended: (appended) => {
+        this.#trackAppend(buffer, firstRecord, batchBytes, appended)
+        this.#removePending(unsettled)
+      },
+    })
+    return true
+  }
+
   /** Appends the finished batches of all partition buffers. */
   start(): void {
     for (const buffer of this.#buffers) {
@@ -177,7 +201,7 @@ export class AppendQueue {
     buffer.batches!.shift()
     const bytes = batchBytesOf(batch, 0)
     this.#backlogBytes += bytes
-    const unsettled: PendingCommit = { firstRecord, at: 0, forget: () => {} }
+    const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
     this.#addPending(unsettled)
     const offered = offering.then((result) => {
       this.#backlogBytes -= bytes
@@ -214,11 +238,15 @@ export class AppendQueue {
   }
 
   #handleLocalResult(buffer: PartitionBuffer, batch: Uint8Array, appended: PartitionAppendResult): void {
-    const firstRecord = buffer.firstRecords!.shift()!
     buffer.batches!.shift()
+    this.#trackAppend(buffer, buffer.firstRecords!.shift()!, batchBytesOf(batch, 0), appended)
+  }
+
+  /** Records the error of a local append, or waits for its commit. */
+  #trackAppend(buffer: PartitionBuffer, firstRecord: number, bytes: number, appended: PartitionAppendResult): void {
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
       this.refuse(appendResultToRefusal(appended, this.#topic, buffer.writer.partition), firstRecord)
-      const unsettled: PendingCommit = { firstRecord, at: 0, forget: () => {} }
+      const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
       this.#addPending(unsettled)
       void buffer.writer.settled().then(() => this.#removePending(unsettled))
       return
@@ -233,7 +261,7 @@ export class AppendQueue {
       return
     }
     if (acks === '0') return
-    const wait = new CommitWait(this, buffer, result, firstRecord, batchBytesOf(batch, 0))
+    const wait = new CommitWait(this, buffer, result, firstRecord, bytes)
     this.#backlogBytes += wait.bytes
     this.#addPending(wait)
     buffer.writer.notifyWhenAcknowledged(wait, acks)
@@ -320,3 +348,5 @@ class CommitWait implements CommitWaiter, PendingCommit {
 function isOutcomeUnknown({ kind }: ProduceRefusal): boolean {
   return kind === 'leader-lost' || kind === 'commit-unknown' || kind === 'ack-timeout'
 }
+
+function doNothing(): void {}

@@ -8,7 +8,7 @@ import type { ProducerIdStatus, MetadataReply, ProducerIdAllocator } from '../co
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import { type BatchCompression, batchBytesOf, NO_PRODUCER, producerEpochOf, producerIdOf } from '../record/index.ts'
-import type { DiskSpaceMonitor } from '../volume/index.ts'
+import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import type {
   FetchWaitManager,
   WakeReason,
@@ -26,6 +26,7 @@ import {
 } from '../remote/index.ts'
 import { TopicRoutingTable, type TopicRouter } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
+import { BatchJoiner } from './batch-joiner.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
 import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLocks } from './idempotency.ts'
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
@@ -40,6 +41,7 @@ interface ProducePathContext {
   readonly timers: Timers
   readonly waiting: FetchWaitManager
   readonly space: DiskSpaceMonitor
+  readonly commits: GroupCommit
   readonly producerIds: ProducerIdAllocator
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
@@ -61,6 +63,7 @@ interface ProducePathContext {
 export class ProduceService implements ProduceSessionDependencies {
   readonly codec: Codec
   readonly builders: BatchBuilderPool
+  readonly joiner: BatchJoiner
   readonly #context: ProducePathContext
   readonly keyLocks = new IdempotencyKeyLocks()
   #stickyCounter = 0
@@ -69,6 +72,7 @@ export class ProduceService implements ProduceSessionDependencies {
     this.#context = context
     this.codec = context.codec
     this.builders = new BatchBuilderPool(context.codec)
+    this.joiner = new BatchJoiner(this.builders, context.commits)
   }
 
   /**

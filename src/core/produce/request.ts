@@ -11,6 +11,7 @@ import type {
   TransactionHandle,
 } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
+import type { BatchJoiner } from './batch-joiner.ts'
 import type { BatchBuilderPool } from './builder-pool.ts'
 
 export interface ProduceRequest {
@@ -90,6 +91,7 @@ export interface ProduceSessionDependencies {
   /** The cluster's current feature level. */
   readonly featureLevel: number
   readonly builders: BatchBuilderPool
+  readonly joiner: BatchJoiner
   /** Returns the topic's current route, or null if the topic was deleted. */
   route(topicId: TopicId): TopicRoutingTable | null
   /** Returns a counter that increases with each sticky batch, to spread keyless records across partitions. */

@@ -3,7 +3,8 @@
 // Each record goes to its partition's buffer (partition-buffers.ts), and finished batches go to the append queue
 // (append-queue.ts). A buffered request appends everything in `finish`, so records that fit in one batch per partition
 // are stored atomically in each partition. A streaming request appends in order whenever a buffer fills or `flush` is
-// called, until the first error. Offsets are assigned at append time, but the outcome waits for the commit.
+// called, until the first error. Offsets are assigned at append time, but the outcome waits for the commit. Small
+// requests may share a batch (batch-joiner.ts).
 
 import { assert } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -139,7 +140,8 @@ export class ProduceSession {
       const { streaming, producer } = this.#request
       if (queue.refusal === null) this.#checkRetryLength()
       if (queue.refusal === null && !streaming) queue.checkPartitions()
-      if (queue.refusal === null || streaming) this.flush()
+      const isJoined = queue.refusal === null && queue.tryJoin(this.#compression)
+      if (!isJoined && (queue.refusal === null || streaming)) this.flush()
       this.#buffers.releaseBuilders()
       if (queue.refusal === null && producer !== null) queue.checkBatchCount()
       if (queue.refusal === null && !streaming) queue.start()

@@ -2,7 +2,7 @@
 // internal buffer that only grows, and `finish` returns an exactly sized copy. If the batch is full, `add` returns
 // false and changes nothing; the caller then finishes the batch and adds the record again.
 
-import { assert, limits, writeU16, writeU32, writeU64 } from '../base/index.ts'
+import { assert, equalBytes, limits, writeU16, writeU32, writeU64 } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
   IDEMPOTENCY_ENTRY_BYTES,
@@ -13,7 +13,7 @@ import {
   writeMetaSection,
 } from './meta/meta.ts'
 import { TagTable } from './meta/tag-table.ts'
-import { NO_TIMESTAMP, maxEncodedRecordBytes, type RecordFieldSpans, writeRecord } from './record/record.ts'
+import { NO_TIMESTAMP, maxEncodedRecordBytes, readRecord, RecordFieldSpans, writeRecord } from './record/record.ts'
 import { BATCH_HEADER_BYTES, BATCH_MAGIC, BatchCodec } from './batch/batch.ts'
 import { isWithinInflationLimits } from './batch/decompression.ts'
 
@@ -44,6 +44,9 @@ const SEED_OVER_LEADER_FIELDS = 0xf907_faa3
 /** Upper bound on the size of a batch, excluding its tags and records. */
 const FIXED_BYTES = BATCH_HEADER_BYTES + IDEMPOTENCY_ENTRY_BYTES + TTL_ENTRY_BYTES + META_ENTRY_HEADER_BYTES
 
+/** The record that `addAll` is copying. */
+const copiedRecord = new RecordFieldSpans()
+
 export class BatchBuilder {
   recordCount = 0
   /** Encoded headers shared by all records of the batches built from now on. See meta/shared-headers.ts. */
@@ -70,6 +73,34 @@ export class BatchBuilder {
   /** The size of the internal buffer, which never shrinks. */
   get capacityBytes(): number {
     return this.#records.length
+  }
+
+  get hasTags(): boolean {
+    return !this.#tags.isEmpty
+  }
+
+  /** Returns true if the records of both builders have the same TTL and the same shared headers. */
+  hasSameMetadata(other: BatchBuilder): boolean {
+    if (this.#ttlMs !== other.#ttlMs) return false
+    const { headers } = this
+    return (
+      headers === other.headers || (headers !== null && other.headers !== null && equalBytes(headers, other.headers))
+    )
+  }
+
+  /**
+   * Copies all records of `other`, which must have no tags. The caller must ensure that they fit and, unless this
+   * builder is empty, that `hasSameMetadata` is true.
+   */
+  addAll(other: BatchBuilder): void {
+    assert(!other.hasTags, 'copied records have no tags')
+    if (this.recordCount === 0) this.headers = other.headers
+    copiedRecord.ttlMs = other.#ttlMs
+    for (let at = 0; at < other.#recordsBytes;) {
+      at = readRecord(other.#records, at, other.#recordsBytes, 0, other.#firstTimestamp, copiedRecord)
+      const isAdded = at > 0 && this.add(copiedRecord, 0)
+      assert(isAdded, 'a copied record is valid and fits')
+    }
   }
 
   /**

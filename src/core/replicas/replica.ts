@@ -44,8 +44,12 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
   onMove: (() => void) | null = null
   readonly #context: ReplicaContext
-  /** True while the partition is retiring and accepts no new records. */
-  isRetiring = false
+  /**
+   * A batch that is still collecting the records of produce requests, or null. It is appended before any later batch,
+   * and before the replica stops accepting records.
+   */
+  openBatch: { append(): void } | null = null
+  #isRetiring = false
   /** True while the topic is being restored from a backup and accepts no other writes. */
   isRestoring = false
   /** The archived part of the partition. Null if nothing is archived and archiving is disabled. */
@@ -61,7 +65,23 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     live.hasOlderArchived = () => this.archive?.mayAdjoin ?? false
   }
 
-  append(batch: Uint8Array, expectOffset: number | null): AppendSuccess | AppendRefusal | ReplicaUnavailableRefusal {
+  /** True while the partition is retiring and accepts no new records. */
+  get isRetiring(): boolean {
+    return this.#isRetiring
+  }
+
+  set isRetiring(isRetiring: boolean) {
+    if (isRetiring) this.openBatch?.append()
+    this.#isRetiring = isRetiring
+  }
+
+  /** `requestCount` is the number of produce requests whose records were joined into `batch`. */
+  append(
+    batch: Uint8Array,
+    expectOffset: number | null,
+    requestCount = 1,
+  ): AppendSuccess | AppendRefusal | ReplicaUnavailableRefusal {
+    this.openBatch?.append()
     if (this.endReason !== null) return { kind: this.endReason }
     if (!this.#context.hasLease()) return { kind: 'lead-ended' }
     if (this.isRestoring) return { kind: 'loading' }
@@ -71,15 +91,15 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     const appended = this.live.append(batch, offer)
     // A retry will succeed after the repair, or after another replica has taken over.
     if (appended.kind === 'damaged' && (this.repairing !== null || !this.isLastCopy)) return { kind: 'loading' }
-    if (!this.isInternal) this.#count(appended, batch)
+    if (!this.isInternal) this.#count(appended, batch, requestCount)
     return appended
   }
 
-  #count({ kind }: AppendSuccess | AppendRefusal, batch: Uint8Array): void {
+  #count({ kind }: AppendSuccess | AppendRefusal, batch: Uint8Array, requestCount: number): void {
     const { traffic } = this.#context
     if (kind === 'duplicate') traffic.replayedBySequence++
     if (kind !== 'appended') return
-    traffic.producedBatches++
+    traffic.producedBatches += requestCount
     const records = recordCountOf(batch, 0)
     traffic.producedRecords += records
     traffic.producedBytes += batch.length
@@ -95,6 +115,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
 
   /** Stops accepting appends and wakes all waiting readers. */
   stopServing(end: ReplicaUnavailableRefusal['kind']): void {
+    this.openBatch?.append()
     this.endReason ??= end
     this.archive?.end()
     this.moved()

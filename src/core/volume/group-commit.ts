@@ -67,6 +67,8 @@ export class GroupCommit {
   #failure: { error: unknown } | null = null
   /** Callbacks that are waiting for the end of a round. */
   readonly #watchers = new Set<() => void>()
+  /** Callbacks that append batches at the start of the next tick. */
+  #lateAppends: (() => void)[] = []
   #idle: { resolve: () => void; reject: (error: unknown) => void }[] = []
 
   constructor(disk: Disk, clock: Clock, meter: Meter, halt: (why: string, error: unknown) => void) {
@@ -94,6 +96,12 @@ export class GroupCommit {
       return
     }
     this.#dirty.add(member)
+    this.#scheduleTick()
+  }
+
+  /** Calls `append` at the start of the next tick, so that its batches are written in that same tick. */
+  beforeNextWrite(append: () => void): void {
+    this.#lateAppends.push(append)
     this.#scheduleTick()
   }
 
@@ -170,6 +178,7 @@ export class GroupCommit {
   }
 
   #tick(): void {
+    if (this.#lateAppends.length > 0) for (const append of this.#lateAppends.splice(0)) append()
     this.#isTickScheduled = false
     if (this.#failure !== null) return
     if (this.#acknowledged.length > 0) {
@@ -241,6 +250,6 @@ export class GroupCommit {
 
   #isQuiet(): boolean {
     const isAnyLeft = this.#dirty.size > 0 || this.#written.size > 0 || this.#acknowledged.length > 0
-    return !isAnyLeft && !this.#isSyncing
+    return !isAnyLeft && !this.#isSyncing && this.#lateAppends.length === 0
   }
 }

@@ -97,7 +97,10 @@ export const METRIC_CATALOGUE = {
   naru_produce_bytes_total: counter(
     'Bytes of record batches appended by this broker as leader, excluding internal topics.',
   ),
-  naru_produce_batches_total: counter('Record batches appended by this broker as leader, excluding internal topics.'),
+  naru_produce_batches_total: counter(
+    'Record batches appended by this broker as leader, excluding internal topics. Small requests that are stored ' +
+      'in a shared batch count as one batch each.',
+  ),
   naru_produce_replayed_total: counter(
     'Retried produce requests that the broker recognized as duplicates and answered with the result of the ' +
       'first attempt, by deduplication method.',

@@ -124,6 +124,23 @@ class PlainSender extends Sender {
   }
 }
 
+/** A producer that sends several small requests in one tick, so that the leader joins them into one batch. */
+export class BurstSender extends Sender {
+  async step(site: SimClientContext): Promise<void> {
+    const { random } = this
+    const topic = random.pick(TOPIC_NAMES)
+    const sendOne = async (): Promise<void> => {
+      const records = this.records(random.int(1, 2))
+      const entries = site.ledger.request(topic, records)
+      const acks = random.pick(['all', 'all', '1'] as const)
+      const outcome = await this.send(site, topic, records, { acks, partition: 0 })
+      if (site.isDead || typeof outcome === 'string' || !site.ledger.isPromised(acks)) return
+      site.ledger.kept(acknowledgedRecords(outcome, entries), outcome.topic, outcome.partitions)
+    }
+    await Promise.all(Array.from({ length: random.int(2, 5) }, sendOne))
+  }
+}
+
 interface KeyedRequest {
   key: string
   topic: string

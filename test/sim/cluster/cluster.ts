@@ -5,7 +5,7 @@
 import { drainMicrotasks } from 'bun:jsc'
 import type { InjectedBug } from '../../../src/core/base/index.ts'
 import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
+import { BurstSender, createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
@@ -106,6 +106,7 @@ export class ClusterSimulation {
     this.ledger = new ClusterLedger(this.watch)
     this.#clients = createSimClients(this.random, swarm.senders)
     this.#clients.push(new RoamingCursorReader(new SimRandom(swarm.seed, 'wanderer'), this.ledger.acknowledgedEnds))
+    if (swarm.hasBursts) this.#clients.push(new BurstSender('burst', new SimRandom(swarm.seed, 'burst sender')))
     if (swarm.hasGroups) this.#clients.push(...createGroupClients(this.random))
     this.#queue = swarm.hasQueues ? new QueueClients(this.random, swarm.isQueueOrdered, () => this.world.now) : null
     this.#clients.push(...(this.#queue?.clients ?? []))

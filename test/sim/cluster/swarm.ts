@@ -51,6 +51,8 @@ export interface ClusterSwarmConfig {
   readonly hasTransactions: boolean
   readonly hasSchedules: boolean
   readonly hasKeys: boolean
+  /** Whether a producer sends bursts of small requests, which the leader joins into one batch. */
+  readonly hasBursts: boolean
   readonly thinkMsMean: number
   readonly faults: ReadonlyMap<ClusterFaultKind, number>
   readonly faultMsMean: number
@@ -117,6 +119,7 @@ export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkload
     hasTransactions: needs.transactions === true || new SimRandom(seed, 'transactions').chance(0.4),
     hasSchedules: needs.schedules === true || new SimRandom(seed, 'schedules').chance(0.3),
     hasKeys: needs.keys === true || new SimRandom(seed, 'keys').chance(0.3),
+    hasBursts: new SimRandom(seed, 'bursts').chance(0.3),
     thinkMsMean: random.pick([30, 100, 300]),
     faults: new Map<ClusterFaultKind, number>([
       ...faults.map((fault) => [fault, random.between(0.2, 1)] as const),
