@@ -5,7 +5,7 @@
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
-import { type BatchCompression, batchBytesOf } from '../record/index.ts'
+import { type BatchBuilder, type BatchCompression, batchBytesOf } from '../record/index.ts'
 import {
   type PartitionAppendResult,
   mergePartitionProduceResults,
@@ -13,10 +13,12 @@ import {
   type ProduceRefusal,
 } from '../contracts/index.ts'
 import { Replica } from '../replicas/index.ts'
-import { isJoinable } from './batch-joiner.ts'
 import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
+
+/** Maximum size of a request's records for joining. For larger requests, the extra copy costs more than it saves. */
+const JOINED_REQUEST_BYTES_MAX = 2 * 1024
 
 /** A pending commit that determines the outcome of the records from `firstRecord` onwards. */
 interface PendingCommit {
@@ -342,6 +344,16 @@ class CommitWait implements CommitWaiter, PendingCommit {
   forget(): void {
     this.buffer.writer.forget(this, this.#queue.acks)
   }
+}
+
+/**
+ * Returns true if the records in `builder` may share a batch with those of other requests. They may not if the batch
+ * header identifies the request, if the append is conditional, or if the request can end before the append.
+ */
+function isJoinable(request: ProduceRequest, builder: BatchBuilder): boolean {
+  if (request.producer !== null || request.idempotency !== null || request.expectOffset !== null) return false
+  if (request.streaming || request.acks === '0' || request.timeoutMs !== null) return false
+  return builder.recordCount > 0 && !builder.hasTags && builder.batchBytes <= JOINED_REQUEST_BYTES_MAX
 }
 
 /** Whether the error leaves the batch's outcome unknown. */

@@ -10,10 +10,7 @@ import type { BatchBuilder, BatchCompression } from '../record/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
 import type { BatchBuilderPool } from './builder-pool.ts'
-import type { ProduceRequest } from './request.ts'
 
-/** Maximum size of a request's records for joining. For larger requests, the extra copy costs more than it saves. */
-const JOINED_REQUEST_BYTES_MAX = 2 * 1024
 /** Approximate maximum size of a joined batch. A reader of one record must read and verify its entire batch. */
 const JOINED_BATCH_BYTES_MAX = 16 * 1024
 
@@ -22,16 +19,6 @@ interface JoinedRequest {
   readonly recordCount: number
   /** Receives the offsets of this request's records, or the error that rejected the batch. */
   onAppended(appended: PartitionAppendResult): void
-}
-
-/**
- * Returns true if the records in `builder` may share a batch with those of other requests. They may not if the batch
- * header identifies the request, if the append is conditional, or if the request can end before the append.
- */
-export function isJoinable(request: ProduceRequest, builder: BatchBuilder): boolean {
-  if (request.producer !== null || request.idempotency !== null || request.expectOffset !== null) return false
-  if (request.streaming || request.acks === '0' || request.timeoutMs !== null) return false
-  return builder.recordCount > 0 && !builder.hasTags && builder.batchBytes <= JOINED_REQUEST_BYTES_MAX
 }
 
 export class BatchJoiner {
