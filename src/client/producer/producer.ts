@@ -15,6 +15,7 @@ import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { checkProducedValue, checkSchemaOption, type StandardSchema } from '../schema.ts'
 import { StopController } from '../stop.ts'
+import { BatchBufferPool } from './batch-buffer-pool.ts'
 import { ProducerBufferBudget } from './budget.ts'
 import { canCompress, createClientCodec } from './codec.ts'
 import type { ClientProducerIdentity, SendQueueSettings } from './send-queue.ts'
@@ -175,6 +176,7 @@ export class Producer<T = unknown> {
     this.#context = {
       settings,
       codec: createClientCodec(),
+      buffers: new BatchBufferPool(),
       brokers: new BrokerSelector(options.brokers, options.key),
       encoder: new RecordEncoder(),
       stopping: this.#stopping,

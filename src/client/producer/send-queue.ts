@@ -17,6 +17,7 @@ import { type BrokerResponse, toBrokerResponse, type BrokerSelector, errorMessag
 import { NaruError } from '../naru-error.ts'
 import type { StopSignal } from '../stop.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
+import type { BatchBufferPool } from './batch-buffer-pool.ts'
 import { gzipBatch } from './codec.ts'
 import { PendingBatch } from './pending-batch.ts'
 
@@ -40,6 +41,7 @@ export interface SendQueueSettings {
 export interface SendQueueContext {
   readonly settings: SendQueueSettings
   readonly codec: BatchWriterCodec
+  readonly buffers: BatchBufferPool
   readonly brokers: BrokerSelector
   /** Aborts requests when the producer is stopped. */
   readonly stopping: StopSignal
@@ -137,6 +139,7 @@ export class PartitionSendQueue {
     this.#nextSequence = (this.#nextSequence + batch.recordCount) % SEQUENCE_MODULUS
     batch.bytes = this.#builder.finish(
       this.#identity === null ? {} : { ...this.#identity, baseSequence: batch.sequence },
+      this.#context.buffers,
     )
     this.#queue.push(batch)
     this.#pump()
@@ -233,6 +236,7 @@ export class PartitionSendQueue {
       case 'done':
         this.#isIdentityConfirmed = true
         batch.succeed(response.data)
+        if (!batch.isCompressed) this.#context.buffers.release(batch.bytes)
         this.#context.settled(batch, null)
         return 'gone'
       case 'refused':

@@ -134,9 +134,9 @@ export class BatchBuilder {
 
   /**
    * Returns the batch in a new buffer and resets the builder. The body checksum is set, but the leader's header fields
-   * are not.
+   * are not. If `buffers` is given, it provides the buffer, whose contents may be arbitrary.
    */
-  finish(fields: BatchHeaderOptions = {}): Uint8Array {
+  finish(fields: BatchHeaderOptions = {}, buffers: { take(bytes: number): Uint8Array } | null = null): Uint8Array {
     let codecId: number = BatchCodec.none
     let records: Uint8Array = this.#records
     let storedBytes = this.#recordsBytes
@@ -152,7 +152,8 @@ export class BatchBuilder {
     }
     const { idempotency } = fields
     const metaBytes = this.#metaBytes(idempotency)
-    const batch = new Uint8Array(BATCH_HEADER_BYTES + metaBytes + storedBytes)
+    const batchBytes = BATCH_HEADER_BYTES + metaBytes + storedBytes
+    const batch = buffers?.take(batchBytes).fill(0, 0, BATCH_HEADER_BYTES + metaBytes) ?? new Uint8Array(batchBytes)
     assert(this.recordCount > 0, 'a batch has a record')
     assert(batch.length <= limits.BATCH_BYTES_MAX, 'a batch keeps to its limit')
     const { headers, recordCount } = this
