@@ -50,7 +50,7 @@ import type {
   MembershipResult,
 } from './requests.ts'
 import { GroupCoordinator } from './group-coordinator.ts'
-import { GroupLagTracker } from './group-lag.ts'
+import { type CommittedOffsetSource, GroupLagTracker } from './group-lag.ts'
 import { createGroupTopicLookup } from './group-topics.ts'
 import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
@@ -493,16 +493,32 @@ export class GroupService implements CoordinatedService {
 
   // --- groups --------------------------------------------------------------------------------------------------------
 
-  /** Lists the groups that this broker coordinates, sorted by name. */
-  async list(): Promise<readonly GroupSummary[] | GroupServiceRefusal> {
+  /**
+   * Lists the groups that this broker coordinates, sorted by name. If `topic` is given, lists only the groups that
+   * subscribe to it or have a committed offset in it.
+   */
+  async list(topic?: string): Promise<readonly GroupSummary[] | GroupServiceRefusal> {
     const summaries: GroupSummary[] = []
-    for (const read of await Promise.all([...this.coordinators.all()].map((coordinator) => coordinator.view()))) {
+    const coordinators = [...this.coordinators.all()]
+    for (const [i, read] of (await Promise.all(coordinators.map((coordinator) => coordinator.view()))).entries()) {
       if (!('view' in read)) return read
+      const committers = topic === undefined ? null : this.#groupsWithOffsetsIn(coordinators[i].committed(), topic)
       for (const { name, state, members } of read.view.groups.values()) {
-        summaries.push({ group: name, state, members: members.size })
+        const isListed =
+          committers === null || committers.has(name) || members.values().some(({ topics }) => topics.includes(topic!))
+        if (isListed) summaries.push({ group: name, state, members: members.size })
       }
     }
     return summaries.sort((a, b) => (a.group < b.group ? -1 : 1))
+  }
+
+  #groupsWithOffsetsIn(committed: ReturnType<CommittedOffsetSource['committed']>, topic: string): ReadonlySet<string> {
+    const id = this.#routes.image.topicNamed(topic)?.id
+    const groups = new Set<string>()
+    for (const { group, offsets } of committed) {
+      if (Iterator.from(offsets).some(({ topicId }) => topicId === id)) groups.add(group)
+    }
+    return groups
   }
 
   /**

@@ -318,6 +318,20 @@ forEachTarget((target) => {
     expect(seen).toEqual(['a', 'b', 'c', 'd', 'e'].map((letter) => prefix + letter))
   })
 
+  test('the topic filter lists the groups that subscribe to the topic or have a committed offset in it', async () => {
+    const [{ topic }, other] = [await grouped(1), await grouped(1)]
+    const prefix = `topic-${uniqueGroupName()}-`
+    await new GroupTestClient(target, `${prefix}a`).join('me', { topics: [topic] })
+    expectOk(await new GroupTestClient(target, `${prefix}b`).putOffsets({ offsets: [{ topic, partition: 0, nextOffset: 0 }] }))
+    await new GroupTestClient(target, `${prefix}c`).join('me', { topics: [other.topic] })
+    const list = async (name: string): Promise<string[]> => {
+      const { json } = await sendGet(target(), `/v1/groups?topic=${name}`)
+      return (json['groups'] as { group: string }[]).map(({ group }) => group)
+    }
+    expect(await list(topic)).toEqual([`${prefix}a`, `${prefix}b`])
+    expect(await list(`${topic}-missing`)).toEqual([])
+  })
+
   test('the committed offsets of a group can be moved forward or backward with explicit offsets or a cursor, and can carry metadata', async () => {
     const { topic, group } = await grouped(2)
     await fillPartition(target(), topic, 0, 5)

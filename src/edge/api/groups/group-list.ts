@@ -28,6 +28,7 @@ type ListedGroup = GroupListView['groups'][number]
 const LIST_GROUPS_QUERY = {
   prefix: textParameter('Return only groups whose name starts with this prefix.'),
   q: textParameter('Return only groups whose name contains this text, ignoring case.'),
+  topic: textParameter('Return only groups that subscribe to this topic or have a committed offset in it.'),
   stats: flagParameter('Include the lag of each group.'),
   sort: enumParameter(
     'Sort order. `name` is ascending. `lag` puts the largest lag first and implies `stats=true`.',
@@ -64,7 +65,7 @@ async function listGroups(
   if ('kind' in others) return groupErrorResponse(path, others)
   const isByLag = sort === 'lag'
   const [listed, ...responses] = await Promise.all([
-    listLocalGroups(path, hasStats || isByLag),
+    listLocalGroups(path, hasStats || isByLag, query.topic),
     ...others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
   ])
   if ('kind' in listed) return groupErrorResponse(path, listed)
@@ -92,9 +93,10 @@ async function listGroups(
 async function listLocalGroups(
   { broker, nodeId }: ControlPathDeps,
   hasStats: boolean,
+  topic: string | undefined,
 ): Promise<ListedGroup[] | GroupServiceRefusal> {
   const { groups } = broker
-  const listed = await groups.list()
+  const listed = await groups.list(topic)
   if ('kind' in listed) return listed
   if (!hasStats) return [...listed]
   await groups.lag.refresh()
