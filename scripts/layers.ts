@@ -416,7 +416,7 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/console': {
       summary: 'The web console, API reference and manual',
-      imports: [],
+      imports: ['core/cluster'],
       packages: [
         '@preact/signals',
         '@tanstack/virtual-core',

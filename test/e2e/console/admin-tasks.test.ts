@@ -5,17 +5,15 @@ import { expect } from 'bun:test'
 import axe from 'axe-core'
 import type { Browser, Page } from 'playwright-core'
 import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { DESKTOP_VIEWPORT, expectAccessibleLayout } from './accessible-layout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 120_000
-const DESKTOP_VIEWPORT = { width: 1280, height: 800 }
-const PHONE_VIEWPORT = { width: 360, height: 740 }
 const HTML_INJECTION_TEXT = '<img src=x>'
 
 const data = createScratchFolder('chores')
@@ -40,25 +38,6 @@ afterAll(async () => {
 const open = (place: string): Promise<unknown> => page.goto(`${broker.url}/#/${place}`)
 const rows = () => page.locator('tbody tr[data-key]')
 
-/**
- * Asserts that the page has no axe violations and no horizontal overflow, in dark mode at phone size and in light mode
- * at desktop size.
- */
-async function expectAccessibleLayout(name: string): Promise<void> {
-  const folder = process.env['NARU_PICTURES']
-  for (const viewport of [PHONE_VIEWPORT, DESKTOP_VIEWPORT]) {
-    await page.setViewportSize(viewport)
-    await page.emulateMedia({ colorScheme: viewport === PHONE_VIEWPORT ? 'dark' : 'light' })
-    if (folder !== undefined) await page.screenshot({ path: join(folder, `${name}-${viewport.width}.png`) })
-    const found = await page.evaluate<string[]>(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) =>
-      violations.flatMap(({ nodes }) => nodes.map((node) => node.html + node.failureSummary)))`)
-    const wide = await page.evaluate<number>(
-      "[...document.querySelectorAll('html, main, dialog')].filter((one) => one.scrollWidth > one.clientWidth).length",
-    )
-    expect({ name, viewport, found, wide }).toEqual({ name, viewport, found: [], wide: 0 })
-  }
-}
-
 test(
   'the settings page shows the source of each setting and lists explicitly set ones first',
   async () => {
@@ -71,7 +50,7 @@ test(
       ['--slow-ms', '20000', 'NARU_SLOW_MS', '30000'],
       ['--host', '127.0.0.1', 'default', ''],
     ])
-    await expectAccessibleLayout('settings')
+    await expectAccessibleLayout(page, 'settings')
     await page.getByLabel('Filter settings by name').fill('NARU_DRAIN')
     await rows().nth(1).waitFor({ state: 'detached' })
     expect(await rows().innerText()).toStartWith('--drain-ms')
@@ -93,7 +72,7 @@ test(
       .getByText('The group has no committed offset in 2 partitions, for which the lag counts from the first record')
       .waitFor()
     expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
-    await expectAccessibleLayout('group')
+    await expectAccessibleLayout(page, 'group')
     const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
     await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
     await page.getByText('5 records', { exact: true }).waitFor()
@@ -120,7 +99,7 @@ test(
     await open('topics/odd?from=earliest')
     await page.getByRole('button', { name: 'Export…' }).click()
     await page.getByRole('heading', { name: 'Export 7 records' }).waitFor()
-    await expectAccessibleLayout('export')
+    await expectAccessibleLayout(page, 'export')
     const lines = (await downloadExport(/^NDJSON/)).trimEnd().split('\n')
     const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/odd/records')
     expect(lines.map((line): unknown => JSON.parse(line))).toEqual(records)
@@ -158,7 +137,7 @@ test(
     const records = Array.from({ length: 6_200 }, (_, value) => ({ value }))
     await broker.call('POST', '/v1/topics/busy/records', { records })
     await page.getByText('Showing the newest 5,000 records (1,201 older not shown).').waitFor()
-    await expectAccessibleLayout('live')
+    await expectAccessibleLayout(page, 'live')
   },
   TEST_TIMEOUT_MS,
 )
@@ -180,7 +159,7 @@ test(
     await broker.call('DELETE', '/v1/topics/tmp-b')
     await broker.call('PUT', '/v1/topics/tmp-later', {})
     await dialog.getByLabel(/^Type/).fill('3')
-    await expectAccessibleLayout('delete')
+    await expectAccessibleLayout(page, 'delete')
     await dialog.getByRole('button', { name: 'Delete topics' }).click()
     await dialog.waitFor({ state: 'detached' })
     const { topics } = await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics?prefix=t')
@@ -204,7 +183,7 @@ test(
     )
     await page.reload()
     const dialog = page.getByRole('dialog')
-    await dialog.locator('input').fill(keeper.key)
+    await page.getByLabel('API key or JWT').fill(keeper.key)
     await page.keyboard.press('Enter')
     await rows().nth(1).waitFor()
 
@@ -217,7 +196,7 @@ test(
     await dialog.getByText('Allowed', { exact: true }).waitFor({ state: 'detached' })
     await dialog.getByRole('button', { name: 'Check', exact: true }).click()
     await dialog.getByText('Denied', { exact: true }).waitFor()
-    await expectAccessibleLayout('check')
+    await expectAccessibleLayout(page, 'check')
     await page.keyboard.press('Escape')
 
     await page.getByRole('link', { name: 'Cluster' }).click()

@@ -426,6 +426,7 @@ const VIEWS = [
   'topics/orders?find=25',
   'topics/orders/partitions',
   'topics/orders/queues/mail?state=ready',
+  'queues',
   'topics/orders/settings',
   'topics/orders/connect',
   'groups',

@@ -1,4 +1,4 @@
-// The user's theme and time zone preferences, which are the only data that the console stores in the browser.
+// The user's theme and time zone preferences, which the console keeps in the browser's local storage.
 
 import { signal } from '@preact/signals'
 

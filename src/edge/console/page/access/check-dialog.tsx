@@ -11,7 +11,7 @@ import { escapeBidiControls } from '../parts/format.ts'
 const CHECK_PATH = 'v1/access/check'
 /** The actions that can be checked, each followed by its resource type. */
 const OPERATIONS = [
-  ...['read', 'write', 'describe', 'create', 'alter', 'delete'].map((action) => `${action} topic`),
+  ...['read', 'write', 'describe', 'create', 'alter', 'delete', 'push'].map((action) => `${action} topic`),
   ...['consume', 'describe', 'alter', 'delete'].map((action) => `${action} group`),
   ...['monitor', 'operate', 'access'].map((action) => `${action} cluster`),
 ]

@@ -3,6 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'
+import { FULL_ACCESS_GRANTS } from '../api/access.ts'
 import { sendJson } from '../api/request.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { FormDialog } from '../parts/form-dialog.tsx'
@@ -90,16 +91,6 @@ function grantsFor(purpose: Role, topics: string[]): Grant[] {
     case 'monitor':
       return [{ actions: ['describe', 'monitor'], topics: ['*'], groups: ['*'], cluster: true }]
     case 'everything':
-      return [
-        {
-          actions: [
-            ...(['describe', 'read', 'write', 'create', 'alter', 'delete'] as const),
-            ...(['consume', 'monitor', 'operate', 'access'] as const),
-          ],
-          topics: ['*'],
-          groups: ['*'],
-          cluster: true,
-        },
-      ]
+      return [...FULL_ACCESS_GRANTS]
   }
 }

@@ -4,7 +4,7 @@
 import { signal } from '@preact/signals'
 import type { Grant, WhoAmI } from '../../../../../openapi/client/types.gen.ts'
 import { fetchJson } from './request.ts'
-import { apiKeyPrompt } from './key.ts'
+import { signInPrompt } from './key.ts'
 
 type Action = Grant['actions'][number]
 
@@ -19,7 +19,7 @@ export async function loadCurrentUser(): Promise<void> {
     currentUser.value = await fetchJson<WhoAmI>('v1/whoami')
   } catch {
     currentUser.value = null
-    if (apiKeyPrompt.value === null) setTimeout(() => void loadCurrentUser(), RETRY_INTERVAL_MS)
+    if (signInPrompt.value === null) setTimeout(() => void loadCurrentUser(), RETRY_INTERVAL_MS)
   }
 }
 
@@ -40,11 +40,20 @@ export function isAllowedOnSomeTopic(action: Action): boolean {
   return grants().some(({ actions, topics = [] }) => actions.includes(action) && topics.length > 0)
 }
 
+/** Returns true if the user may perform `action` on at least one group or queue pattern. */
+export function isAllowedOnSomeGroup(action: Action): boolean {
+  return grants().some(({ actions, groups = [] }) => actions.includes(action) && groups.length > 0)
+}
+
+export function isAuthenticationRequired(): boolean {
+  return currentUser.value?.access === 'required'
+}
+
 /** The grants that every client has if authentication is off. */
-const FULL_ACCESS_GRANTS: readonly Grant[] = [
+export const FULL_ACCESS_GRANTS: readonly Grant[] = [
   {
     actions: [
-      ...(['describe', 'read', 'write', 'create', 'alter', 'delete'] as const),
+      ...(['describe', 'read', 'write', 'create', 'alter', 'delete', 'push'] as const),
       ...(['consume', 'monitor', 'operate', 'access'] as const),
     ],
     topics: ['*'],

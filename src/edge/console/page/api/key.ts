@@ -1,20 +1,38 @@
-// Holds the user's API key. The key exists only in this page's memory, never in the URL, web storage or a cookie, so a
-// reload discards it and no other page can send it.
+// Holds the user's API key. The key is in session storage, so it survives a reload and is discarded with the tab. It is
+// never in a URL or a cookie, so no other site can make the browser send it.
 
 import { signal } from '@preact/signals'
+import { toAbsoluteUrl } from './urls.ts'
 
-let key: string | null = null
+/** Includes the console's URL, because one proxy can serve several clusters under different path prefixes. */
+const STORAGE_NAME = `naru.key ${toAbsoluteUrl('.')}`
 
-/** The broker's message from its last 401 response, or null if no key is currently required. */
-export const apiKeyPrompt = signal<string | null>(null)
+let key = sessionStorage.getItem(STORAGE_NAME)
+
+/** Set while the user must sign in. `rejection` is the broker's message if it rejected the previous key. */
+export const signInPrompt = signal<{ readonly rejection: string | null } | null>(null)
 
 /** Incremented whenever the user enters a key, so that rejected requests are retried. */
 export const apiKeyVersion = signal(0)
 
 export function setApiKey(text: string): void {
   key = text
-  apiKeyPrompt.value = null
+  sessionStorage.setItem(STORAGE_NAME, text)
+  signInPrompt.value = null
   apiKeyVersion.value++
+}
+
+/** Discards the current key, if any, and shows the sign-in form. `reason` is the message of the 401 response. */
+export function requireSignIn(reason: string | null): void {
+  signInPrompt.value ??= { rejection: key === null ? null : reason }
+  key = null
+  sessionStorage.removeItem(STORAGE_NAME)
+}
+
+/** Discards the key, and reloads the page to discard all data that was loaded with it. */
+export function signOut(): void {
+  sessionStorage.removeItem(STORAGE_NAME)
+  location.reload()
 }
 
 export function hasApiKey(): boolean {

@@ -68,6 +68,18 @@ function cacheResponse(to: string, text: string): void {
   if (responseCache.size > CACHE_ENTRIES_MAX) responseCache.delete(responseCache.keys().next().value!)
 }
 
+const observers = new Set<{ readonly to: string; readonly observe: (text: string) => void }>()
+
+/**
+ * Calls `observe` with every successful response to a poll of `to`, including unchanged ones. Returns a function that
+ * stops the calls.
+ */
+export function observeResponses(to: string, observe: (text: string) => void): () => void {
+  const observer = { to, observe }
+  observers.add(observer)
+  return () => void observers.delete(observer)
+}
+
 /** The active polls by path. */
 const polls = new Map<string, Poll>()
 
@@ -110,7 +122,10 @@ class Poll {
     // Discard the response if the poll has stopped or a newer request has started.
     if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
     const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)
-    if (text !== null) cacheResponse(this.#to, text)
+    if (text !== null) {
+      cacheResponse(this.#to, text)
+      for (const { to, observe } of observers) if (to === this.#to) observe(text)
+    }
     this.#failures = problem === null ? 0 : this.#failures + 1
     if (hasChanged) for (const listener of this.#listeners.keys()) listener(text, problem)
     if (document.visibilityState !== 'visible') return
@@ -123,8 +138,11 @@ function refreshAll(): void {
   for (const poll of polls.values()) poll.refresh()
 }
 
-// Poll again after a key change, because the new key may allow requests that were rejected.
-apiKeyVersion.subscribe(refreshAll)
+// A new key can have other permissions, so cached responses and rejections no longer apply.
+apiKeyVersion.subscribe(() => {
+  responseCache.clear()
+  refreshAll()
+})
 document.addEventListener('visibilitychange', () => {
   if (document.visibilityState === 'visible') refreshAll()
 })

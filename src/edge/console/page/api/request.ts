@@ -2,7 +2,7 @@
 // reported in one banner at the top of the page until it responds again.
 
 import { signal } from '@preact/signals'
-import { authorizationHeaders, apiKeyPrompt } from './key.ts'
+import { authorizationHeaders, apiKeyVersion, requireSignIn } from './key.ts'
 
 /** The fields of a problem document (RFC 9457) that the console uses. */
 export interface ProblemDocument {
@@ -51,6 +51,12 @@ export function sendJson<Result>(
   return fetchJson(to, body === undefined ? { method } : { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
 }
 
+/** Throws if the broker does not accept `key`. */
+export async function verifyApiKey(key: string): Promise<void> {
+  if (!/^[!-~]+$/.test(key)) throw new Error('An API key or JWT contains only ASCII characters and no spaces')
+  await fetchText('v1/whoami', { headers: { authorization: `Bearer ${key}` } })
+}
+
 export const JSON_TYPE = 'application/json'
 
 /**
@@ -90,11 +96,12 @@ interface FetchOptions extends ApiRequestOptions {
 async function fetchResponse(to: string, options: FetchOptions): Promise<Response> {
   const { method = 'GET', contentType, body, accept, aborted } = options
   const headers = {
-    ...options.headers,
     ...authorizationHeaders(),
+    ...options.headers,
     ...(contentType !== undefined && { 'content-type': contentType }),
     ...(accept !== undefined && { accept }),
   }
+  const keyVersion = apiKeyVersion.peek()
   try {
     const response = await fetch(to, {
       method,
@@ -103,6 +110,11 @@ async function fetchResponse(to: string, options: FetchOptions): Promise<Respons
       ...(aborted !== undefined && { signal: aborted }),
     })
     brokerUnreachableSince.value = null
+    // A 401 concerns the current key only if the request used that key.
+    const usedCurrentKey = keyVersion === apiKeyVersion.peek() && options.headers?.['authorization'] === undefined
+    if (response.status === 401 && usedCurrentKey) {
+      requireSignIn(toApiError(response, await response.clone().text()).message)
+    }
     return response
   } catch (error) {
     if (aborted?.aborted === true) throw error
@@ -116,7 +128,6 @@ function toApiError(response: Response, text: string): ApiError {
     title: `The request failed with HTTP status ${response.status}`,
     code: 'internal',
   }
-  if (response.status === 401) apiKeyPrompt.value = formatProblem(problem)
   return new ApiError(problem, response.headers.get('naru-request-id'))
 }
 

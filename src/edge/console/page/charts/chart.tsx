@@ -101,12 +101,12 @@ function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Optio
     height: HEIGHT_PX,
     legend: { show: false },
     cursor: { show: false },
-    padding: [6, 18, 0, 0],
+    padding: [6, 26, 0, 0],
     ...(selectedTimeZone.value === 'UTC' && {
       tzDate: (seconds) => uPlot.tzDate(new Date(seconds * 1_000), 'Etc/UTC'),
     }),
     axes: [
-      { ...axis, grid: { show: false }, size: 22, space: 70, values: (_, times) => times.map(formatAxisTime) },
+      { ...axis, grid: { show: false }, size: 22, space: 70, values: (_, times) => formatAxisTimes(times) },
       { ...axis, grid, size: 56, space: 30, values: (_, values) => values.map(format), ...(steps && { incrs: steps }) },
     ],
     series: [
@@ -121,8 +121,10 @@ function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Optio
   }
 }
 
-function formatAxisTime(seconds: number): string {
-  return formatTimeOfDay(seconds * 1_000).slice(0, 5)
+/** Formats the ticks of the time axis. Seconds appear only if some tick is not at a full minute. */
+function formatAxisTimes(times: readonly number[]): string[] {
+  const length = times.every((seconds) => seconds % 60 === 0) ? 5 : 8
+  return times.map((seconds) => formatTimeOfDay(seconds * 1_000).slice(0, length))
 }
 
 const ROWS_MAX = 60

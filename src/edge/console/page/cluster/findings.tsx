@@ -119,7 +119,7 @@ function targetOf({
   transaction,
 }: Finding['subject']): { name: string; link: string } | null {
   if (topic !== undefined && queue !== undefined)
-    return { name: 'queue', link: buildRouteLink(['topics', topic, 'queues', queue]) }
+    return { name: 'queue', link: buildRouteLink(['queues', topic, queue]) }
   if (group !== undefined) return { name: 'group', link: buildRouteLink(['groups', group]) }
   if (topic !== undefined) return { name: 'topic', link: buildRouteLink(['topics', topic, 'partitions']) }
   if (transaction !== undefined) return { name: 'transactions', link: buildRouteLink(['transactions']) }

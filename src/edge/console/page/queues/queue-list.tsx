@@ -1,49 +1,97 @@
-// Lists the queues of a topic with their counts of waiting, in-flight and dead records.
+// Lists queues with their state and record counts: all queues on the Queues screen, and a topic's queues in its tab.
 
-import type { Queue, QueueList } from '../../../../../openapi/client/types.gen.ts'
-import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
+import type { Queue, QueueList, QueuePage } from '../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnSomeGroup, isAllowedOnSomeTopic, isAllowedOnTopic } from '../api/access.ts'
+import { buildCurlCommand, buildJsonCurlCommand } from '../api/curl.ts'
 import { usePolledResource } from '../api/polling.ts'
+import { apiPath } from '../api/urls.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatCount } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { PagedList } from '../parts/paged-list.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { buildRouteLink } from '../router.ts'
+import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
+import { CreateQueueDialog } from './create-queue.tsx'
+import { linkToQueue, queuePath } from './queue-paths.ts'
+import { formatBacklog, QueueStateLabel } from './queue-state.tsx'
 
-const COLUMNS: readonly TableColumn<Queue>[] = [
-  { title: 'Queue', kind: 'name', cell: ({ queue }) => queue },
-  { title: 'Backlog', kind: 'number', cell: ({ backlog }) => (backlog === null ? '?' : formatCount(backlog)) },
+const NAME_COLUMN: TableColumn<Queue> = { title: 'Queue', kind: 'name', cell: ({ queue }) => queue }
+const STATUS_COLUMNS: readonly TableColumn<Queue>[] = [
+  { title: 'Backlog', kind: 'number', cell: formatBacklog },
+  { title: 'Dead', kind: 'number', cell: ({ dead }) => <span class={dead > 0 ? 'bad' : ''}>{formatCount(dead)}</span> },
+  { title: 'State', cell: (queue) => <QueueStateLabel queue={queue} /> },
   { title: 'In flight', kind: 'number', cell: ({ leased }) => formatCount(leased) },
   { title: 'Awaiting retry', kind: 'number', cell: ({ ready, waiting }) => formatCount(ready + waiting) },
+  { title: 'Completed', kind: 'number', cell: ({ completed }) => formatCount(completed) },
   { title: 'Oldest', kind: 'number', cell: ({ oldestAt }) => oldestAt !== null && <RelativeTime at={oldestAt} /> },
-  { title: 'Dead', kind: 'number', cell: ({ dead }) => <span class={dead > 0 ? 'bad' : ''}>{formatCount(dead)}</span> },
 ]
 
-export function QueueTable({ topic }: { topic: string }) {
-  const { answer, problem, reload } = usePolledResource<QueueList>(apiPath`v1/topics/${topic}/queues`)
-  if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
-  if (answer.queues.length === 0) return <NoQueues topic={topic} />
+export function QueuesScreen() {
   return (
-    <DataTable
-      label="Queues"
-      columns={COLUMNS}
-      rows={answer.queues}
-      keyOf={({ queue }) => queue}
-      linkOf={({ queue }) => buildRouteLink(['topics', topic, 'queues', queue])}
-    />
+    <PagedList
+      title="Queues"
+      path="v1/queues"
+      hasStatsParameter={false}
+      rowsOf={({ queues }: QueuePage) => queues}
+      columns={[NAME_COLUMN, { title: 'Topic', kind: 'clipped', cell: ({ topic }) => topic }, ...STATUS_COLUMNS]}
+      nameOf={({ topic, queue }) => `${topic}/${queue}`}
+      linkOf={(queue) => linkToQueue(queue)}
+      empty={<NoQueues title="No queues yet" topic="mail" />}
+    >
+      {isAllowedOnSomeTopic('read') && <NewQueueButton topic={null} />}
+    </PagedList>
   )
 }
 
-function NoQueues({ topic }: { topic: string }) {
-  const queue = toAbsoluteUrl(apiPath`v1/topics/${topic}/queues/jobs`)
+export function TopicQueuesTab({ topic }: { topic: string }) {
+  const { answer, problem, reload } = usePolledResource<QueueList>(apiPath`v1/topics/${topic}/queues`)
+  if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   return (
-    <EmptyState title="No queues on this topic">
+    <>
+      {answer.queues.length === 0 ? (
+        <NoQueues title="No queues on this topic" topic={topic} />
+      ) : (
+        <DataTable
+          label="Queues"
+          columns={[NAME_COLUMN, ...STATUS_COLUMNS]}
+          rows={answer.queues}
+          keyOf={({ queue }) => queue}
+          linkOf={(queue) => linkToQueue(queue)}
+        />
+      )}
+      <div>{isAllowedOnTopic('read', topic) && <NewQueueButton topic={topic} />}</div>
+    </>
+  )
+}
+
+function NewQueueButton({ topic }: { topic: string | null }) {
+  if (!isAllowedOnSomeGroup('consume')) return null
+  return (
+    <>
+      <a class={topic === null ? 'button primary' : 'button'} href={linkWithQuery({ new: 1 })}>
+        New queue
+      </a>
+      {currentRoute.value.query.has('new') && (
+        <CreateQueueDialog topic={topic} onClose={() => replaceRouteQuery({ new: null })} />
+      )}
+    </>
+  )
+}
+
+function NoQueues({ title, topic }: { title: string; topic: string }) {
+  const path = queuePath({ topic, queue: 'jobs' })
+  return (
+    <EmptyState title={title}>
       <p>
         A queue delivers each record to one worker, retries it on failure, and marks it as dead after too many attempts.
         Create a queue and receive a record:
       </p>
-      <CodeSnippet text={`curl -X PUT --json '{}' ${queue}`} label="Create a queue with curl" />
-      <CodeSnippet text={`curl -X POST '${queue}/receive?wait=30s'`} label="Receive a record with curl" />
+      <CodeSnippet text={buildJsonCurlCommand('PUT', path, {})} label="Create a queue with curl" />
+      <CodeSnippet
+        text={buildCurlCommand(`${path}/receive?wait=30s`, { method: 'POST' })}
+        label="Receive a record with curl"
+      />
     </EmptyState>
   )
 }

@@ -86,11 +86,30 @@ interface DetailProps extends Pick<RecordPanelProps, 'topic' | 'onCopy'> {
 }
 
 function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
-  const { partition, offset, appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
+  const { partition, offset } = record
   const stored = apiPath`v1/topics/${topic}/partitions/${partition}/records/${offset}`
   return (
     <>
+      <RecordFacts record={record} />
+      <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
+      <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
+      {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
+        <p>
+          <a class="button" href={linkWithQuery({ at: null, publish: 1 })} onClick={() => onCopy(record)}>
+            Publish a copy…
+          </a>
+        </p>
+      )}
+    </>
+  )
+}
+
+/** Lists a record's times, key, tags and headers, after the facts in `children`. */
+export function RecordFacts({ record, children }: { record: ConsoleRecord; children?: preact.ComponentChildren }) {
+  const { appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
+  return (
       <dl class="facts">
+{children}
         <Fact name="Appended">
           {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
         </Fact>
@@ -122,20 +141,10 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
           </Fact>
         ))}
       </dl>
-      <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
-      <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
-      {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
-        <p>
-          <a class="button" href={linkWithQuery({ at: null, publish: 1 })} onClick={() => onCopy(record)}>
-            Publish a copy…
-          </a>
-        </p>
-      )}
-    </>
   )
 }
 
-function Fact({ name, children }: { name: string; children: preact.ComponentChildren }) {
+export function Fact({ name, children }: { name: string; children: preact.ComponentChildren }) {
   return (
     <div>
       <dt>{escapeBidiControls(name)}</dt>

@@ -6,10 +6,13 @@ import { escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { TimeOfDay } from '../parts/time.tsx'
 import { linkWithQuery } from '../router.ts'
+import { HighlightedJson } from './highlighted-json.tsx'
 import type { LiveTail } from './tail.ts'
 
 /** Maximum number of characters of a value that a row shows. */
 const PREVIEW_CHARS = 300
+/** Matches the start of a JSON object or array. A truncated preview cannot be validated by parsing it. */
+const JSON_START = /^\s*(\{\s*"|\[\s*(["[{]|-?[\d.]+\s*,))/
 
 interface RecordTableProps {
   readonly topic: string
@@ -64,5 +67,6 @@ export function ValuePreview({ record }: { record: ConsoleRecord }) {
   const text = recordValueText(record)
   if (text === null)
     return <em title="Binary value, shown as Base64">{(record.valueBase64 ?? '').slice(0, PREVIEW_CHARS)}</em>
-  return <>{escapeBidiControls(text.slice(0, PREVIEW_CHARS))}</>
+  const preview = text.slice(0, PREVIEW_CHARS)
+  return JSON_START.test(preview) ? <HighlightedJson text={preview} /> : <>{escapeBidiControls(preview)}</>
 }

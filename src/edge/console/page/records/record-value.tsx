@@ -6,6 +6,7 @@ import { type ConsoleRecord, recordValueText } from '../api/record.ts'
 import { CopyButton } from '../parts/code-line.tsx'
 import { formatBytes, escapeBidiControls } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
+import { HighlightedJson } from './highlighted-json.tsx'
 import { JsonTree } from './json-tree.tsx'
 
 type DisplayFormat = 'tree' | 'text' | 'bytes'
@@ -14,7 +15,8 @@ interface RecordValueProps {
   readonly record: ConsoleRecord
   /** The API path that returns the value's raw bytes. */
   readonly stored: string
-  readonly onLoad: () => void
+  /** Loads the full value. Required if the record can contain only a preview. */
+  readonly onLoad?: () => void
 }
 
 export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) {
@@ -44,7 +46,7 @@ export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) 
       {form === 'tree' && <JsonTree text={text!} />}
       {form === 'text' && (
         <pre class="text" tabIndex={0}>
-          {escapeBidiControls(text!)}
+          {isTree ? <HighlightedJson text={text!} /> : escapeBidiControls(text!)}
         </pre>
       )}
       {form === 'bytes' && <StoredBytes stored={stored} />}

@@ -3,20 +3,25 @@
 import { useEffect, useState } from 'preact/hooks'
 import { currentUser } from '../api/access.ts'
 import { brokerUnreachableSince } from '../api/request.ts'
-import { apiKeyPrompt } from '../api/key.ts'
+import { signInPrompt } from '../api/key.ts'
 import { formatTimeOfDay } from '../parts/format.ts'
 import { buildRouteLink, currentRoute } from '../router.ts'
-import { ApiKeyDialog } from './key-dialog.tsx'
 import { NavigationSidebar } from './navigation.tsx'
 import { SearchPalette } from './palette.tsx'
 import { resolveScreen } from './screens.tsx'
 import { ShortcutsDialog, useKeyboardShortcuts } from './shortcuts.tsx'
+import { SignInScreen } from './sign-in.tsx'
 
 export function ConsoleApp() {
+  const prompt = signInPrompt.value
+  return prompt === null ? <ConsoleLayout /> : <SignInScreen rejection={prompt.rejection} />
+}
+
+function ConsoleLayout() {
   const [opened, setOpened] = useState<'search' | 'keys' | null>(null)
   useKeyboardShortcuts(setOpened)
   const { names } = currentRoute.value
-  const { title, view } = resolveScreen(names)
+  const { title, view, section = names[0] ?? '' } = resolveScreen(names)
   useEffect(() => {
     document.title = title === '' ? 'Naru' : `${title} · Naru`
   }, [title])
@@ -32,7 +37,7 @@ export function ConsoleApp() {
       >
         Skip to content
       </a>
-      <NavigationSidebar onSearch={() => setOpened('search')} />
+      <NavigationSidebar current={section} onSearch={() => setOpened('search')} />
       <main id="main" tabIndex={-1}>
         <UnreachableBanner />
         <OpenAccessWarning />
@@ -40,7 +45,6 @@ export function ConsoleApp() {
       </main>
       {opened === 'search' && <SearchPalette onClose={() => setOpened(null)} />}
       {opened === 'keys' && <ShortcutsDialog onClose={() => setOpened(null)} />}
-      {apiKeyPrompt.value !== null && <ApiKeyDialog why={apiKeyPrompt.value} />}
     </>
   )
 }

@@ -2,17 +2,17 @@
 
 import { useEffect } from 'preact/hooks'
 import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
-import { isAllowedOnCluster, currentUser } from '../api/access.ts'
+import { isAllowedOnCluster, isAuthenticationRequired, currentUser } from '../api/access.ts'
+import { hasApiKey, requireSignIn, signOut } from '../api/key.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { rootCausesOf } from '../cluster/findings.tsx'
 import { Icon } from '../parts/icon.tsx'
 import { timeZoneLabel } from '../parts/format.ts'
-import { buildRouteLink, currentRoute } from '../router.ts'
+import { buildRouteLink } from '../router.ts'
 import { setTheme, setTimeZone, selectedTheme, selectedTimeZone } from '../preferences.ts'
 import { visibleNavigationItems } from './views.ts'
 
-export function NavigationSidebar({ onSearch }: { onSearch: () => void }) {
-  const current = currentRoute.value.names[0] ?? ''
+export function NavigationSidebar({ current, onSearch }: { current: string; onSearch: () => void }) {
   // Scroll the current link into view, because a narrow screen shows only part of the navigation bar.
   useEffect(() => {
     document.querySelector('.side nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
@@ -37,6 +37,7 @@ export function NavigationSidebar({ onSearch }: { onSearch: () => void }) {
           </a>
         ))}
       </nav>
+      <Account />
       <SidebarFooter />
     </header>
   )
@@ -59,7 +60,7 @@ function HealthBadge() {
   )
 }
 
-function Logo() {
+export function Logo() {
   return (
     <svg class="mark" viewBox="0 0 32 32" width="24" height="24" aria-hidden="true">
       <rect width="32" height="32" rx="7" />
@@ -68,17 +69,26 @@ function Logo() {
   )
 }
 
+/** Shows the current user and a button to sign in or out, if the cluster requires authentication. */
+function Account() {
+  if (!isAuthenticationRequired()) return null
+  return (
+    <p class="account">
+      <span title="The identity you are signed in as">{currentUser.value?.principal}</span>
+      <button type="button" class="link" onClick={hasApiKey() ? signOut : () => requireSignIn(null)}>
+        {hasApiKey() ? 'Sign out' : 'Sign in'}
+      </button>
+    </p>
+  )
+}
+
 const NEXT_THEME = { system: 'light', light: 'dark', dark: 'system' } as const
 
-/** The sidebar footer, which shows the current user, preferences, documentation links and the version. */
+/** The sidebar footer, which shows preferences, documentation links and the version. */
 function SidebarFooter() {
   const { answer } = usePolledResource<HealthReport>(isAllowedOnCluster('monitor') ? 'v1/health' : null)
-  const principal = currentUser.value?.principal
   return (
     <div class="standing">
-      {currentUser.value !== null && currentUser.value.access === 'required' && (
-        <p title="The identity you are signed in as">{principal}</p>
-      )}
       <p>
         <button
           type="button"

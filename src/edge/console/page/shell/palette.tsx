@@ -1,11 +1,12 @@
-// A search palette that opens a topic, group or page by a part of its name. The broker filters the names, so their
-// number does not matter.
+// A search palette that opens a topic, queue, group or page by a part of its name. The broker filters the names, so
+// their number does not matter.
 
 import { useState } from 'preact/hooks'
-import type { GroupList, TopicList } from '../../../../../openapi/client/types.gen.ts'
+import type { GroupList, QueuePage, TopicList } from '../../../../../openapi/client/types.gen.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { Dialog } from '../parts/dialog.tsx'
+import { linkToQueue } from '../queues/queue-paths.ts'
 import { navigateTo, buildRouteLink } from '../router.ts'
 import { visibleNavigationItems } from './views.ts'
 
@@ -56,11 +57,11 @@ export function SearchPalette({ onClose }: { onClose: () => void }) {
         type="search"
         role="combobox"
         list={undefined}
-        aria-label="Search topics, groups and pages"
+        aria-label="Search topics, queues, groups and pages"
         aria-expanded="true"
         aria-controls="found"
         aria-activedescendant={found.length === 0 ? undefined : `found-${at}`}
-        placeholder="Search topics, groups and pages"
+        placeholder="Search topics, queues, groups and pages"
         autocomplete="off"
         spellcheck={false}
         value={text}
@@ -78,7 +79,7 @@ export function SearchPalette({ onClose }: { onClose: () => void }) {
           </li>
         ))}
       </ul>
-      {found.length === 0 && <p class="hint">No matching topics, groups or pages.</p>}
+      {found.length === 0 && <p class="hint">No matching topics, queues, groups or pages.</p>}
     </Dialog>
   )
 }
@@ -87,10 +88,12 @@ function useSearchResults(text: string): readonly SearchResult[] {
   const query = { q: text, limit: RESULTS_PER_KIND_MAX }
   const topics = usePolledResource<TopicList>(withQueryParams('v1/topics', query)).answer?.topics ?? []
   const groups = usePolledResource<GroupList>(withQueryParams('v1/groups', query)).answer?.groups ?? []
+  const queues = usePolledResource<QueuePage>(withQueryParams('v1/queues', query)).answer?.queues ?? []
   const lower = text.toLowerCase()
   return [
     ...pages().filter(({ name }) => name.toLowerCase().includes(lower)),
     ...topics.map(({ topic }) => ({ kind: 'topic', name: topic, link: buildRouteLink(['topics', topic]) })),
+    ...queues.map((one) => ({ kind: 'queue', name: `${one.topic}/${one.queue}`, link: linkToQueue(one) })),
     ...groups.map(({ group }) => ({ kind: 'group', name: group, link: buildRouteLink(['groups', group]) })),
   ]
 }

@@ -8,6 +8,9 @@ import { GroupScreen } from '../groups/group-screen.tsx'
 import { GroupsScreen } from '../groups/groups-screen.tsx'
 import { OverviewScreen } from '../overview/overview-screen.tsx'
 import { EmptyState } from '../parts/notice.tsx'
+import { QueuesScreen } from '../queues/queue-list.tsx'
+import type { QueueName } from '../queues/queue-paths.ts'
+import { QueueScreen } from '../queues/queue-screen.tsx'
 import { SchedulesScreen } from '../schedules/schedules-screen.tsx'
 import { TopicScreen } from '../topics/topic-screen.tsx'
 import { TopicsScreen } from '../topics/topics-screen.tsx'
@@ -17,6 +20,8 @@ interface Screen {
   /** The title of the browser window. */
   readonly title: string
   readonly view: ComponentChildren
+  /** The navigation item to highlight. Defaults to the first path segment. */
+  readonly section?: string
 }
 
 export function resolveScreen([kind = '', name, part, selectedItem]: readonly string[]): Screen {
@@ -24,12 +29,17 @@ export function resolveScreen([kind = '', name, part, selectedItem]: readonly st
     case '':
       return { title: '', view: <OverviewScreen /> }
     case 'topics':
+      if (part === 'queues' && selectedItem !== undefined) return queueScreen({ topic: name, queue: selectedItem })
       return name === undefined
         ? { title: 'Topics', view: <TopicsScreen /> }
         : {
             title: name,
-            view: <TopicScreen key={name} topic={name} part={part ?? 'records'} selectedItem={selectedItem} />,
+            view: <TopicScreen key={name} topic={name} part={part ?? 'records'} />,
           }
+    case 'queues':
+      return part === undefined
+        ? { title: 'Queues', view: <QueuesScreen /> }
+        : queueScreen({ topic: name, queue: part }, selectedItem)
     case 'groups':
       return name === undefined
         ? { title: 'Consumer groups', view: <GroupsScreen /> }
@@ -47,4 +57,9 @@ export function resolveScreen([kind = '', name, part, selectedItem]: readonly st
     default:
       return { title: 'Not found', view: <EmptyState title="Page not found" /> }
   }
+}
+
+function queueScreen(name: QueueName, tab?: string): Screen {
+  const title = `${name.topic}/${name.queue}`
+  return { title, section: 'queues', view: <QueueScreen key={title} name={name} tab={tab} /> }
 }

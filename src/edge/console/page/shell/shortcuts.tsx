@@ -6,7 +6,7 @@ import { replaceRouteQuery, navigateTo, buildRouteLink } from '../router.ts'
 import { visibleNavigationItems } from './views.ts'
 
 const SHORTCUTS: readonly (readonly [string, string])[] = [
-  ['/ or Ctrl K', 'Search topics, groups and pages'],
+  ['/ or Ctrl K', 'Search topics, queues, groups and pages'],
   ['j and k', 'Move to the next or previous table row'],
   ['Enter', 'Open the selected row'],
   ['Escape', 'Close the dialog or panel'],

@@ -19,6 +19,7 @@ const mayMonitor = (): boolean => isAllowedOnCluster('monitor')
 const VIEWS: readonly NavigationItem[] = [
   { name: '', title: 'Overview', icon: 'overview', key: 'o' },
   { name: 'topics', title: 'Topics', icon: 'topics', key: 't' },
+  { name: 'queues', title: 'Queues', icon: 'queues', key: 'q' },
   { name: 'groups', title: 'Groups', icon: 'groups', key: 'g' },
   { name: 'schedules', title: 'Schedules', icon: 'schedules', key: 's' },
   { name: 'transactions', title: 'Transactions', icon: 'transactions', key: 'x', isVisible: mayMonitor },

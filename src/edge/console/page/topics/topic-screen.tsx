@@ -1,5 +1,5 @@
-// The screen for one topic, with tabs for its records, partitions, queues, delayed records, settings and connection
-// examples.
+// The screen for one topic, with tabs for its records, partitions, consumer groups, queues, delayed records,
+// webhooks, settings and connection examples.
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
@@ -9,19 +9,22 @@ import { formatCountWithNoun } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
 import { buildRouteLink, linkWithQuery } from '../router.ts'
-import { QueueTable } from '../queues/queue-list.tsx'
-import { QueueDetails } from '../queues/queue-view.tsx'
+import { TopicQueuesTab } from '../queues/queue-list.tsx'
 import { RecordsView } from '../records/records-view.tsx'
+import { WebhooksTab } from '../webhooks/webhooks-tab.tsx'
 import { ConnectionExamples } from './connect.tsx'
 import { TopicPartitionsTab } from './partitions.tsx'
 import { ScheduledRecordsTab } from './scheduled.tsx'
+import { TopicGroupsTab } from './topic-groups.tsx'
 import { TopicSettingsTab } from './topic-settings.tsx'
 
 const TABS = [
   ['records', 'Records'],
   ['partitions', 'Partitions'],
+  ['groups', 'Groups'],
   ['queues', 'Queues'],
   ['scheduled', 'Scheduled'],
+  ['webhooks', 'Webhooks'],
   ['settings', 'Settings'],
   ['connect', 'Connect'],
 ] as const
@@ -29,11 +32,9 @@ const TABS = [
 interface TopicScreenProps {
   readonly topic: string
   readonly part: string
-  /** The item selected within the tab, such as a queue name. */
-  readonly selectedItem: string | undefined
 }
 
-export function TopicScreen({ topic, part, selectedItem }: TopicScreenProps) {
+export function TopicScreen({ topic, part }: TopicScreenProps) {
   const { answer, problem, reload } = usePolledResource<Topic>(apiPath`v1/topics/${topic}`)
   return (
     <section class="screen">
@@ -67,23 +68,23 @@ export function TopicScreen({ topic, part, selectedItem }: TopicScreenProps) {
       {answer === null ? (
         problem === null && <LoadingIndicator />
       ) : (
-        <TabContent topic={answer} part={part} selectedItem={selectedItem} onChange={reload} />
+        <TabContent topic={answer} part={part} onChange={reload} />
       )}
     </section>
   )
 }
 
 function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onChange: () => void }) {
-  const { topic, part, selectedItem, onChange } = props
+  const { topic, part, onChange } = props
   switch (part) {
     case 'partitions':
       return <TopicPartitionsTab topic={topic} onChange={onChange} />
+    case 'groups':
+      return <TopicGroupsTab topic={topic.topic} />
     case 'queues':
-      return selectedItem === undefined ? (
-        <QueueTable topic={topic.topic} />
-      ) : (
-        <QueueDetails key={selectedItem} topic={topic.topic} queue={selectedItem} />
-      )
+      return <TopicQueuesTab topic={topic.topic} />
+    case 'webhooks':
+      return <WebhooksTab topic={topic.topic} />
     case 'scheduled':
       return <ScheduledRecordsTab topic={topic.topic} />
     case 'settings':

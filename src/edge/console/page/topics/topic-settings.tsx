@@ -1,24 +1,30 @@
-// Shows a topic's effective settings and their sources. The edit dialog shows the equivalent request before the change
-// is saved.
+// Shows a topic's effective settings with their explanations and sources. The edit dialog shows the equivalent request
+// before the change is saved.
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
+import { describeTopicSettings } from '../../setting-descriptions.ts' with { type: 'macro' }
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
 import { sendJson } from '../api/request.ts'
 import { buildCurlCommand, buildJsonCurlCommand } from '../api/curl.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
+import { FormField } from '../parts/form-field.tsx'
 import { formatBytes, formatCountWithNoun, formatExactDuration } from '../parts/format.ts'
-import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { SettingList } from '../parts/setting-list.tsx'
 import { navigateTo, buildRouteLink } from '../router.ts'
 
 interface Setting {
   readonly name: string
   readonly value: number | string
   readonly source: string
+  readonly explanation: string
+  /** The allowed values, or an empty list if the setting is numeric. */
+  readonly choices: readonly string[]
 }
 
+const DESCRIPTIONS = describeTopicSettings()
 const SOURCES: Readonly<Record<string, string>> = {
   topic: 'topic override',
   broker: 'broker setting',
@@ -29,30 +35,23 @@ export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: 
   const [changed, setChanged] = useState<Setting | null>(null)
   const [isDeleting, setDeleting] = useState(false)
   const mayAlter = isAllowedOnTopic('alter', topic.topic)
-  const columns: readonly TableColumn<Setting>[] = [
-    { title: 'Setting', kind: 'code', cell: ({ name }) => name },
-    { title: 'Value', kind: 'number', cell: formatSettingValue },
-    {
-      title: 'Source',
-      cell: ({ source }) => <span class={source === 'default' ? 'muted' : ''}>{SOURCES[source]}</span>,
-    },
-    ...(mayAlter
-      ? [
-          {
-            title: <span class="unseen">Actions</span>,
-            cell: (setting: Setting) => (
-              <button type="button" class="link" onClick={() => setChanged(setting)}>
-                Edit<span class="unseen"> {setting.name}</span>
-              </button>
-            ),
-          },
-        ]
-      : []),
-  ]
-  const settings = Object.entries(topic.config).map(([name, { value, source }]) => ({ name, value, source }))
+  const settings = Object.entries(topic.config).map(([name, { value, source }]): Setting => ({
+    name,
+    value,
+    source,
+    explanation: DESCRIPTIONS[name]?.explanation ?? '',
+    choices: DESCRIPTIONS[name]?.choices ?? [],
+  }))
   return (
     <div>
-      <DataTable label="Settings" columns={columns} rows={settings} keyOf={({ name }) => name} />
+      <SettingList
+        settings={settings.map((setting) => ({
+          ...setting,
+          value: formatSettingValue(setting),
+          source: SOURCES[setting.source],
+          onEdit: mayAlter ? () => setChanged(setting) : null,
+        }))}
+      />
       {isAllowedOnTopic('delete', topic.topic) && (
         <p class="after">
           <button type="button" class="danger quiet" onClick={() => setDeleting(true)}>
@@ -93,7 +92,7 @@ interface EditSettingDialogProps {
 
 /** A dialog that edits one setting. An empty value resets the setting to its default. */
 function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDialogProps) {
-  const { name, value } = setting
+  const { name, value, explanation, choices } = setting
   const [text, setText] = useState(String(value))
   const given = text === '' ? null : typeof value === 'number' ? Number(text) : text
   const to = apiPath`v1/topics/${topic}`
@@ -110,16 +109,14 @@ function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDi
       onSubmit={submit}
       onClose={onClose}
     >
-      <label>
-        {name}
-        <input
-          inputMode={typeof value === 'number' ? 'numeric' : 'text'}
-          pattern={typeof value === 'number' ? '-?[0-9]*' : undefined}
-          value={text}
-          onInput={({ currentTarget }) => setText(currentTarget.value)}
-        />
-        <small class="hint">Leave empty to use the default.</small>
-      </label>
+      <FormField
+        label={name}
+        hint={choices.length > 0 ? explanation : `${explanation} Leave empty to use the default.`}
+        choices={choices.length > 0 ? { ...Object.fromEntries(choices.map((one) => [one, one])), '': 'Use the default' } : undefined}
+        pattern={typeof value === 'number' ? '-?[0-9]*' : undefined}
+        value={text}
+        onChange={setText}
+      />
     </FormDialog>
   )
 }

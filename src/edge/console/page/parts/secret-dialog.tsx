@@ -1,0 +1,65 @@
+// Dialogs for credentials that the broker returns only once: one displays a new credential, and one rotates it.
+
+import type { ComponentChildren } from 'preact'
+import { useState } from 'preact/hooks'
+import { buildJsonCurlCommand } from '../api/curl.ts'
+import { sendJson } from '../api/request.ts'
+import { CodeSnippet } from './code-line.tsx'
+import { Dialog } from './dialog.tsx'
+import { FormDialog } from './form-dialog.tsx'
+import { FormField } from './form-field.tsx'
+
+interface SecretDialogProps {
+  readonly title: string
+  readonly secret: string
+  readonly onClose: () => void
+  /** Explains how to use the credential. */
+  readonly children: ComponentChildren
+}
+
+export function SecretDialog({ title, secret, onClose, children }: SecretDialogProps) {
+  return (
+    <Dialog title={`New ${title}`} onClose={onClose}>
+      <p class="notice warn">Copy the {title} now. It is shown only once.</p>
+      <CodeSnippet text={secret} label={`The ${title}`} />
+      <p>{children}</p>
+      <button type="button" class="primary" onClick={onClose}>
+        Done
+      </button>
+    </Dialog>
+  )
+}
+
+const OVERLAP_CHOICES = { '0': 'Immediately', '3600000': 'In 1 hour', '86400000': 'In 24 hours' }
+
+interface RotateDialogProps<Result> {
+  readonly title: string
+  readonly path: string
+  /** The request field that holds the time for which the previous credential stays valid. */
+  readonly overlapField: string
+  readonly hint: string
+  readonly onRotated: (result: Result) => void
+  readonly onClose: () => void
+}
+
+export function RotateDialog<Result>({ title, path, overlapField, hint, onRotated, onClose }: RotateDialogProps<Result>) {
+  const [overlapMs, setOverlapMs] = useState('86400000')
+  const body = { [overlapField]: Number(overlapMs) }
+  return (
+    <FormDialog
+      title={`Rotate the ${title}`}
+      button="Rotate"
+      curl={buildJsonCurlCommand('POST', path, body)}
+      onSubmit={async () => onRotated(await sendJson<Result>('POST', path, body))}
+      onClose={onClose}
+    >
+      <FormField
+        label={`The previous ${title} expires`}
+        hint={hint}
+        choices={OVERLAP_CHOICES}
+        value={overlapMs}
+        onChange={setOverlapMs}
+      />
+    </FormDialog>
+  )
+}

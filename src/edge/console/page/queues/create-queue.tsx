@@ -1,0 +1,113 @@
+// A dialog that creates a queue and then opens it. Settings that are left empty get the broker's defaults.
+
+import { useState } from 'preact/hooks'
+import type { Queue, QueuePage } from '../../../../../openapi/client/types.gen.ts'
+import { buildJsonCurlCommand } from '../api/curl.ts'
+import { fetchJson, sendJson } from '../api/request.ts'
+import { withQueryParams } from '../api/urls.ts'
+import { Dialog } from '../parts/dialog.tsx'
+import { FormDialog } from '../parts/form-dialog.tsx'
+import { FormField, NAME_HINT, NAME_PATTERN } from '../parts/form-field.tsx'
+import { navigateTo } from '../router.ts'
+import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
+import { QUEUE_SETTINGS } from './setting-fields.ts'
+
+const OPTIONAL_SETTINGS = QUEUE_SETTINGS.filter(({ name }) => ['attemptsMax', 'ratePerS', 'inFlightMax'].includes(name))
+
+/** If `topic` is null, the dialog asks for the topic. */
+export function CreateQueueDialog({ topic, onClose }: { topic: string | null; onClose: () => void }) {
+  const [name, setName] = useState<QueueName>({ topic: topic ?? '', queue: '' })
+  const [from, setFrom] = useState('earliest')
+  const [order, setOrder] = useState('none')
+  const [texts, setTexts] = useState<Readonly<Record<string, string>>>({})
+  const [warnings, setWarnings] = useState<readonly string[]>([])
+  const given = OPTIONAL_SETTINGS.filter((setting) => (texts[setting.name] ?? '') !== '')
+  const body = { from, order, ...Object.fromEntries(given.map((one) => [one.name, one.parse!(texts[one.name])])) }
+  const openQueue = (): void => {
+    onClose()
+    navigateTo(linkToQueue(name))
+  }
+  const submit = async (): Promise<void> => {
+    // PUT would change the settings of an existing queue.
+    if (await queueExists(name)) throw new Error(`Queue ${name.queue} already exists on topic ${name.topic}`)
+    const created = await sendJson<Queue>('PUT', queuePath(name), body)
+    if (created.warnings?.length) setWarnings(created.warnings)
+    else openQueue()
+  }
+  if (warnings.length > 0) {
+    return (
+      <Dialog title="Queue created with warnings" onClose={openQueue}>
+        {warnings.map((warning) => (
+          <p key={warning} class="notice warn">
+            {warning}
+          </p>
+        ))}
+      </Dialog>
+    )
+  }
+  return (
+    <FormDialog
+      title="New queue"
+      button="Create"
+      curl={name.topic === '' || name.queue === '' ? null : buildJsonCurlCommand('PUT', queuePath(name), body)}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <FormField
+        label="Name"
+        hint={NAME_HINT}
+        isRequired
+        pattern={NAME_PATTERN}
+        placeholder="send"
+        value={name.queue}
+        onChange={(queue) => setName({ ...name, queue })}
+      />
+      {topic === null && (
+        <FormField
+          label="Topic"
+          hint="Each record in this topic is a job. A missing topic is created if automatic creation is allowed."
+          isRequired
+          pattern={NAME_PATTERN}
+          placeholder="mail"
+          value={name.topic}
+          onChange={(text) => setName({ ...name, topic: text })}
+        />
+      )}
+      <FormField
+        label="Start with"
+        choices={{ earliest: 'All records in the topic', latest: 'New records only' }}
+        value={from}
+        onChange={setFrom}
+      />
+      <FormField
+        label="Delivery order"
+        hint="The order cannot be changed later."
+        choices={{ none: 'Any order', key: 'One record at a time for each key' }}
+        value={order}
+        onChange={setOrder}
+      />
+      <details>
+        <summary>Attempts and limits</summary>
+        <div class="stack">
+          {OPTIONAL_SETTINGS.map((setting) => (
+            <FormField
+              key={setting.name}
+              label={setting.name}
+              hint={setting.explanation}
+              pattern={setting.pattern}
+              placeholder="default"
+              value={texts[setting.name] ?? ''}
+              onChange={(text) => setTexts({ ...texts, [setting.name]: text })}
+            />
+          ))}
+        </div>
+      </details>
+    </FormDialog>
+  )
+}
+
+/** Searches the list of all queues, which also succeeds if the topic does not exist yet. */
+async function queueExists({ topic, queue }: QueueName): Promise<boolean> {
+  const { queues } = await fetchJson<QueuePage>(withQueryParams('v1/queues', { q: `${topic}/${queue}`, limit: 500 }))
+  return queues.some((one) => one.topic === topic && one.queue === queue)
+}

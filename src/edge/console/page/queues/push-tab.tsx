@@ -1,0 +1,219 @@
+// The Push tab of a queue. It shows the state of the endpoint, edits the push settings and rotates the signing secret.
+
+import { useState } from 'preact/hooks'
+import type { PushSecret, Queue, QueuePush } from '../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnTopic } from '../api/access.ts'
+import { buildJsonCurlCommand } from '../api/curl.ts'
+import { sendJson } from '../api/request.ts'
+import { LabeledValue } from '../parts/figure.tsx'
+import { FormDialog } from '../parts/form-dialog.tsx'
+import { FormField } from '../parts/form-field.tsx'
+import { escapeBidiControls, formatExactDuration, formatTimeOfDay } from '../parts/format.ts'
+import { EmptyState } from '../parts/notice.tsx'
+import { RotateDialog, SecretDialog } from '../parts/secret-dialog.tsx'
+import { SettingList } from '../parts/setting-list.tsx'
+import { RelativeTime } from '../parts/time.tsx'
+import { mayConfigureQueue, queuePath } from './queue-paths.ts'
+import { INTEGER_PATTERN } from './setting-fields.ts'
+
+const EXPLANATIONS = {
+  url: "Receives one POST request per record. The broker's --push-allow setting must allow the host.",
+  format: 'The request body: the exact value, the record as a JSON object, or a CloudEvent.',
+  concurrency: 'Maximum number of concurrent requests.',
+  timeoutMs: 'Time in milliseconds within which the endpoint must respond.',
+  headers: 'Additional request headers, such as Authorization. Their values are never shown again.',
+}
+
+export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => void }) {
+  const { push } = queue
+  const [dialog, setDialog] = useState<'edit' | 'rotate' | 'stop' | null>(null)
+  const [secret, setSecret] = useState<string | null>(null)
+  const mayChange = mayConfigureQueue(queue) && isAllowedOnTopic('push', queue.topic)
+  const finish = (newSecret?: string): void => {
+    setDialog(null)
+    setSecret(newSecret ?? null)
+    onChange()
+  }
+  const path = queuePath(queue)
+  return (
+    <>
+      {push === undefined ? (
+        <EmptyState title="This queue does not push">
+          <p>
+            With push, the broker sends each record to your URL as a signed POST request, so you need no worker. A 2xx
+            response completes the job, and any other response is a failed attempt.
+          </p>
+          <p>
+            {mayChange ? (
+              <button type="button" class="primary" onClick={() => setDialog('edit')}>
+                Push to a URL…
+              </button>
+            ) : (
+              'Enabling push requires the push permission on the topic.'
+            )}
+          </p>
+        </EmptyState>
+      ) : (
+        <>
+          <EndpointStatus status={push.status} />
+          <PushSettings push={push} />
+          {mayChange && (
+            <div class="tools after">
+              <button type="button" onClick={() => setDialog('edit')}>
+                Edit…
+              </button>
+              <button type="button" onClick={() => setDialog('rotate')}>
+                Rotate secret…
+              </button>
+              <button type="button" class="danger quiet" onClick={() => setDialog('stop')}>
+                Stop pushing…
+              </button>
+            </div>
+          )}
+        </>
+      )}
+      {dialog === 'edit' && <PushDialog queue={queue} onSaved={finish} onClose={() => setDialog(null)} />}
+      {dialog === 'rotate' && (
+        <RotateDialog
+          title="signing secret"
+          path={`${path}/rotate-secret`}
+          overlapField="graceMs"
+          hint="Until then, each request is signed with both secrets, so that you can update the endpoint."
+          onRotated={(rotated: PushSecret) => finish(rotated.secret)}
+          onClose={() => setDialog(null)}
+        />
+      )}
+      {dialog === 'stop' && (
+        <FormDialog
+          title="Stop pushing"
+          button="Stop pushing"
+          isDestructive
+          curl={buildJsonCurlCommand('PUT', path, { push: null })}
+          onSubmit={() => sendJson('PUT', path, { push: null }).then(() => finish())}
+          onClose={() => setDialog(null)}
+        >
+          <p>This deletes the push settings and the signing secret. To interrupt delivery, pause the queue instead.</p>
+        </FormDialog>
+      )}
+      {secret !== null && (
+        <SecretDialog title="signing secret" secret={secret} onClose={() => setSecret(null)}>
+          Your endpoint verifies each request with this secret and a Standard Webhooks library.
+        </SecretDialog>
+      )}
+    </>
+  )
+}
+
+function EndpointStatus({ status }: { status: QueuePush['status'] }) {
+  const { state, inFlight, lastSuccessAt, lastFailureAt, lastFailure, downSince, nextProbeAt } = status
+  const timeOrNone = (at: string | null) => (at === null ? 'none' : <RelativeTime at={at} />)
+  return (
+    <>
+      <div class="figures">
+        <LabeledValue name="Endpoint" value={<span class={state === 'up' ? 'good' : 'bad'}>{state}</span>} />
+        <LabeledValue name="Requests in flight" value={inFlight} />
+        <LabeledValue name="Last success" value={timeOrNone(lastSuccessAt)} />
+        <LabeledValue name="Last failure" value={timeOrNone(lastFailureAt)} />
+        {downSince !== null && <LabeledValue name="Outage began" value={timeOrNone(downSince)} />}
+        {nextProbeAt !== null && (
+          <LabeledValue name="Next request" value={formatTimeOfDay(Date.parse(nextProbeAt)).slice(0, 8)} />
+        )}
+      </div>
+      {lastFailure !== null && (
+        <p class={state === 'down' ? 'notice bad' : 'notice warn'}>Last failure: {escapeBidiControls(lastFailure)}</p>
+      )}
+    </>
+  )
+}
+
+function PushSettings({ push }: { push: QueuePush }) {
+  const values: Readonly<Record<string, string | number>> = {
+    url: escapeBidiControls(push.url),
+    format: push.format,
+    concurrency: push.concurrency,
+    timeoutMs: formatExactDuration(push.timeoutMs),
+    headers: push.headerNames.join(', ') || 'none',
+  }
+  const settings = Object.entries(EXPLANATIONS).map(([name, explanation]) => ({
+    name,
+    explanation,
+    value: values[name],
+    onEdit: null,
+  }))
+  return <SettingList settings={settings} />
+}
+
+interface PushDialogProps {
+  readonly queue: Queue
+  /** Receives the signing secret if the request enabled push. */
+  readonly onSaved: (secret: string | undefined) => void
+  readonly onClose: () => void
+}
+
+function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
+  const { push } = queue
+  const [url, setUrl] = useState(push?.url ?? '')
+  const [format, setFormat] = useState<string>(push?.format ?? 'value')
+  const [concurrency, setConcurrency] = useState(String(push?.concurrency ?? ''))
+  const [timeoutMs, setTimeoutMs] = useState(String(push?.timeoutMs ?? ''))
+  const hasStoredHeaders = (push?.headerNames.length ?? 0) > 0
+  const [headerMode, setHeaderMode] = useState(hasStoredHeaders ? 'keep' : 'replace')
+  const [headerText, setHeaderText] = useState('')
+  const headers = parseHeaderLines(headerText)
+  const body = {
+    push: {
+      url: url.trim(),
+      format,
+      ...(concurrency !== '' && { concurrency: Number(concurrency) }),
+      ...(timeoutMs !== '' && { timeoutMs: Number(timeoutMs) }),
+      ...(headerMode === 'replace' && { headers }),
+    },
+  }
+  const isValid = headerMode === 'keep' || headers !== null
+  const submit = async (): Promise<void> => {
+    if (!isValid) throw new Error('Write each header on its own line as "name: value"')
+    onSaved((await sendJson<Queue>('PUT', queuePath(queue), body)).push?.secret)
+  }
+  const integer = { pattern: INTEGER_PATTERN, placeholder: 'default', isRequired: push !== undefined }
+  return (
+    <FormDialog
+      title="Push to a URL"
+      button="Save"
+      curl={url === '' || !isValid ? null : buildJsonCurlCommand('PUT', queuePath(queue), body)}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <FormField label="URL" hint={EXPLANATIONS.url} isRequired placeholder="https://example.org/jobs" value={url} onChange={setUrl} />
+      <FormField
+        label="Format"
+        hint={EXPLANATIONS.format}
+        choices={{ value: 'value', record: 'record', cloudevents: 'cloudevents' }}
+        value={format}
+        onChange={setFormat}
+      />
+      <FormField label="Concurrency" hint={EXPLANATIONS.concurrency} {...integer} value={concurrency} onChange={setConcurrency} />
+      <FormField label="Timeout" hint={EXPLANATIONS.timeoutMs} {...integer} value={timeoutMs} onChange={setTimeoutMs} />
+      {hasStoredHeaders && (
+        <FormField
+          label="Stored headers"
+          hint="The broker deletes the stored headers if the scheme, host or port of the URL changes."
+          choices={{ keep: 'Keep', replace: 'Replace or remove' }}
+          value={headerMode}
+          onChange={setHeaderMode}
+        />
+      )}
+      {headerMode === 'replace' && (
+        <FormField label="Headers" hint={EXPLANATIONS.headers} isMultiline placeholder="name: value" value={headerText} onChange={setHeaderText} />
+      )}
+    </FormDialog>
+  )
+}
+
+/** Parses one `name: value` pair per line. Returns null if a line has no name. */
+function parseHeaderLines(text: string): Record<string, string> | null {
+  const lines = text.split('\n').filter((line) => line.trim() !== '')
+  if (lines.some((line) => line.indexOf(':') < 1)) return null
+  return Object.fromEntries(
+    lines.map((line) => [line.slice(0, line.indexOf(':')).trim(), line.slice(line.indexOf(':') + 1).trim()]),
+  )
+}

@@ -1,0 +1,23 @@
+// The API path, the console link and the permission check for a queue.
+
+import { isAllowedOnGroup, isAllowedOnTopic } from '../api/access.ts'
+import { apiPath } from '../api/urls.ts'
+import { buildRouteLink } from '../router.ts'
+
+export interface QueueName {
+  readonly topic: string
+  readonly queue: string
+}
+
+export function queuePath({ topic, queue }: QueueName): string {
+  return apiPath`v1/topics/${topic}/queues/${queue}`
+}
+
+export function linkToQueue({ topic, queue }: QueueName, tab?: string): string {
+  return buildRouteLink(['queues', topic, queue, ...(tab === undefined ? [] : [tab])])
+}
+
+/** Returns true if the user may change the queue's settings. Grants match queue names against their group patterns. */
+export function mayConfigureQueue({ topic, queue }: QueueName): boolean {
+  return isAllowedOnTopic('read', topic) && isAllowedOnGroup('consume', queue)
+}

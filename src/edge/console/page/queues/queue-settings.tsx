@@ -1,0 +1,92 @@
+// The Settings tab of a queue. It explains and edits each setting, and deletes the queue.
+
+import { useState } from 'preact/hooks'
+import type { Queue } from '../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnTopic } from '../api/access.ts'
+import { buildCurlCommand, buildJsonCurlCommand } from '../api/curl.ts'
+import { sendJson } from '../api/request.ts'
+import { ConfirmDialog } from '../parts/confirm.tsx'
+import { FormDialog } from '../parts/form-dialog.tsx'
+import { FormField } from '../parts/form-field.tsx'
+import { formatCountWithNoun } from '../parts/format.ts'
+import { SettingList } from '../parts/setting-list.tsx'
+import { buildRouteLink, navigateTo } from '../router.ts'
+import { mayConfigureQueue, queuePath } from './queue-paths.ts'
+import { QUEUE_SETTINGS, type QueueSetting } from './setting-fields.ts'
+
+export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: () => void }) {
+  const [edited, setEdited] = useState<QueueSetting | null>(null)
+  const [isDeleting, setDeleting] = useState(false)
+  const close = (): void => {
+    setEdited(null)
+    onChange()
+  }
+  return (
+    <div>
+      <SettingList
+        settings={QUEUE_SETTINGS.map((setting) => ({
+          name: setting.name,
+          explanation: setting.explanation,
+          value: setting.format(queue),
+          onEdit: setting.parse !== undefined && mayConfigureQueue(queue) ? () => setEdited(setting) : null,
+        }))}
+      />
+      {isAllowedOnTopic('alter', queue.topic) && (
+        <p class="after">
+          <button type="button" class="danger quiet" onClick={() => setDeleting(true)}>
+            Delete queue…
+          </button>
+        </p>
+      )}
+      {edited !== null && <EditSettingDialog queue={queue} setting={edited} onClose={close} />}
+      {isDeleting && (
+        <ConfirmDialog
+          title={`Delete queue ${queue.queue}`}
+          name={queue.queue}
+          button="Delete queue"
+          curl={buildCurlCommand(queuePath(queue), { method: 'DELETE' })}
+          act={async () => {
+            await sendJson('DELETE', queuePath(queue))
+            navigateTo(buildRouteLink(['queues']))
+          }}
+          onClose={() => setDeleting(false)}
+        >
+          <p>
+            This deletes the queue, its progress and its list of{' '}
+            <strong>{formatCountWithNoun(queue.dead, 'dead record')}</strong>. The records remain in the topic.
+          </p>
+        </ConfirmDialog>
+      )}
+    </div>
+  )
+}
+
+function EditSettingDialog({ queue, setting, onClose }: { queue: Queue; setting: QueueSetting; onClose: () => void }) {
+  const { name, explanation, parse, pattern, choices, isOptional = false } = setting
+  const [initialText] = useState(() => [queue[name] as string | number | boolean | null].flat().join(', '))
+  const [text, setText] = useState(initialText)
+  const body = { [name]: parse!(text) }
+  return (
+    <FormDialog
+      title={`Edit ${name}`}
+      button="Save"
+      canSubmit={text !== initialText}
+      curl={buildJsonCurlCommand('PUT', queuePath(queue), body)}
+      onSubmit={async () => {
+        await sendJson('PUT', queuePath(queue), body)
+        onClose()
+      }}
+      onClose={onClose}
+    >
+      <FormField
+        label={name}
+        hint={isOptional ? `${explanation} Leave empty to turn this off.` : explanation}
+        isRequired={!isOptional}
+        pattern={pattern}
+        choices={choices}
+        value={text}
+        onChange={setText}
+      />
+    </FormDialog>
+  )
+}

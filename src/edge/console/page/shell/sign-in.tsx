@@ -1,0 +1,58 @@
+// The sign-in form. It replaces the console if the broker requires an API key, or rejects the current one because it has
+// expired or was revoked.
+
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { currentUser } from '../api/access.ts'
+import { setApiKey, signInPrompt } from '../api/key.ts'
+import { verifyApiKey } from '../api/request.ts'
+import { useAsyncAction } from '../parts/action.ts'
+import { DialogForm } from '../parts/form-dialog.tsx'
+import { ErrorNotice } from '../parts/notice.tsx'
+import { Logo } from './navigation.tsx'
+
+export function SignInScreen({ rejection }: { rejection: string | null }) {
+  const [text, setText] = useState('')
+  const input = useRef<HTMLInputElement>(null)
+  useEffect(() => input.current!.focus(), [])
+  const { isBusy, error, run } = useAsyncAction(async () => {
+    await verifyApiKey(text.trim())
+    setApiKey(text.trim())
+  })
+  const mayContinueAnonymously = rejection === null && (currentUser.value?.grants.length ?? 0) > 0
+  return (
+    <main class="sign-in">
+      <DialogForm onSubmit={run}>
+        <h1>
+          <Logo /> Sign in to Naru
+        </h1>
+        {rejection !== null && error === null && <p class="notice warn">You were signed out. {rejection}</p>}
+        <label>
+          API key or JWT
+          <input
+            ref={input}
+            type="password"
+            required
+            autocomplete="off"
+            spellcheck={false}
+            placeholder="naru_…"
+            value={text}
+            onInput={({ currentTarget }) => setText(currentTarget.value)}
+          />
+        </label>
+        <ErrorNotice error={error} />
+        <button class="primary" disabled={isBusy}>
+          Sign in
+        </button>
+        <p class="hint">
+          This browser tab stores the key until you sign out or close the tab. For a new cluster, use the key in the file
+          given to <code>--admin-key-file</code>.
+        </p>
+        {mayContinueAnonymously && (
+          <a href="#/" onClick={() => (signInPrompt.value = null)}>
+            Continue without a key
+          </a>
+        )}
+      </DialogForm>
+    </main>
+  )
+}

@@ -1,0 +1,129 @@
+// The Webhooks tab of a topic. It lists and creates inbound webhooks, and rotates or revokes their URLs.
+
+import { useState } from 'preact/hooks'
+import type { Webhook, WebhookList } from '../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnTopic } from '../api/access.ts'
+import { buildCurlCommand } from '../api/curl.ts'
+import { usePolledResource } from '../api/polling.ts'
+import { sendJson } from '../api/request.ts'
+import { apiPath, toAbsoluteUrl } from '../api/urls.ts'
+import { ConfirmDialog } from '../parts/confirm.tsx'
+import { escapeBidiControls, formatDateTime, timeZoneLabel } from '../parts/format.ts'
+import { EmptyState, ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
+import { RotateDialog, SecretDialog } from '../parts/secret-dialog.tsx'
+import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { CreateWebhookDialog, SIGNATURE_SCHEMES } from './webhook-dialog.tsx'
+
+type OpenDialog =
+  | { readonly kind: 'create' }
+  | { readonly kind: 'rotate' | 'revoke'; readonly name: string }
+  | { readonly kind: 'url'; readonly url: string }
+
+export function WebhooksTab({ topic }: { topic: string }) {
+  const { answer, problem, reload } = usePolledResource<WebhookList>(apiPath`v1/topics/${topic}/webhooks`)
+  const [dialog, setDialog] = useState<OpenDialog | null>(null)
+  if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
+  const mayRevoke = isAllowedOnTopic('alter', topic)
+  const mayCreate = mayRevoke && isAllowedOnTopic('write', topic)
+  const close = (): void => setDialog(null)
+  const pathOf = (name: string): string => apiPath`v1/topics/${topic}/webhooks/${name}`
+  const showUrl = ({ url }: Webhook): void => {
+    // The broker returns an absolute path. Resolving it as a relative one keeps the path prefix of a proxy.
+    setDialog(url === undefined ? null : { kind: 'url', url: toAbsoluteUrl(`.${url}`) })
+    reload()
+  }
+  const columns: readonly TableColumn<Webhook>[] = [
+    { title: 'Webhook', cell: (webhook) => <WebhookSummary webhook={webhook} /> },
+    { title: 'Signature check', cell: ({ verify }) => SIGNATURE_SCHEMES[verify?.scheme ?? 'none'] },
+    {
+      title: <span class="unseen">Actions</span>,
+      cell: ({ name }) => (
+        <span class="actions">
+          {mayCreate && (
+            <button type="button" class="link" onClick={() => setDialog({ kind: 'rotate', name })}>
+              Rotate…<span class="unseen"> {name}</span>
+            </button>
+          )}
+          {mayRevoke && (
+            <button type="button" class="link" onClick={() => setDialog({ kind: 'revoke', name })}>
+              Revoke…<span class="unseen"> {name}</span>
+            </button>
+          )}
+        </span>
+      ),
+    },
+  ]
+  return (
+    <>
+      {answer.webhooks.length === 0 ? (
+        <EmptyState title="No webhooks on this topic">
+          <p>
+            A webhook is a secret URL that appends each request body to this topic. Use it for senders that accept only a
+            URL, such as GitHub or Stripe.
+          </p>
+        </EmptyState>
+      ) : (
+        <div class="setting-list">
+          <DataTable label="Webhooks" columns={columns} rows={answer.webhooks} keyOf={({ name }) => name} />
+        </div>
+      )}
+      {mayCreate && (
+        <p>
+          <button type="button" onClick={() => setDialog({ kind: 'create' })}>
+            New webhook
+          </button>
+        </p>
+      )}
+      {dialog?.kind === 'create' && <CreateWebhookDialog topic={topic} onCreated={showUrl} onClose={close} />}
+      {dialog?.kind === 'rotate' && (
+        <RotateDialog
+          title="webhook URL"
+          path={`${pathOf(dialog.name)}/rotate`}
+          overlapField="overlapMs"
+          hint="Until then, both URLs work, so that you can update the sender. If the URL has leaked, choose Immediately."
+          onRotated={showUrl}
+          onClose={close}
+        />
+      )}
+      {dialog?.kind === 'revoke' && (
+        <ConfirmDialog
+          title={`Revoke webhook ${dialog.name}`}
+          name={dialog.name}
+          button="Revoke webhook"
+          curl={buildCurlCommand(pathOf(dialog.name), { method: 'DELETE' })}
+          act={async () => {
+            await sendJson('DELETE', pathOf(dialog.name))
+            close()
+            reload()
+          }}
+          onClose={close}
+        >
+          <p>The URL stops working immediately. The records that it has stored remain in the topic.</p>
+        </ConfirmDialog>
+      )}
+      {dialog?.kind === 'url' && (
+        <SecretDialog title="webhook URL" secret={dialog.url} onClose={close}>
+          Enter this URL in the sender. The URL is a credential that allows appending to this topic.
+        </SecretDialog>
+      )}
+    </>
+  )
+}
+
+function WebhookSummary({ webhook }: { webhook: Webhook }) {
+  const { name, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders, previousUrlExpiresAt } = webhook
+  const settings = Object.entries({ keyPointer, tagPointer, tagHeader, idHeader, keepHeaders: keepHeaders.join(', ') })
+    .filter(([, value]) => value !== null && value !== '')
+    .map(([field, value]) => `${field} ${value}`)
+  return (
+    <>
+      <strong>{name}</strong>
+      <p class="hint">{escapeBidiControls(settings.join(' · '))}</p>
+      {previousUrlExpiresAt !== null && (
+        <p class="hint">
+          The previous URL is valid until {formatDateTime(previousUrlExpiresAt).slice(0, 16)} {timeZoneLabel()}.
+        </p>
+      )}
+    </>
+  )
+}
