@@ -5519,6 +5519,10 @@ export type ListGroupsData = {
          */
         q?: string;
         /**
+         * Return only groups that subscribe to this topic or have a committed offset in it.
+         */
+        topic?: string;
+        /**
          * Include the lag of each group.
          */
         stats?: boolean;

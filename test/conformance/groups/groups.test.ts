@@ -322,7 +322,9 @@ forEachTarget((target) => {
     const [{ topic }, other] = [await grouped(1), await grouped(1)]
     const prefix = `topic-${uniqueGroupName()}-`
     await new GroupTestClient(target, `${prefix}a`).join('me', { topics: [topic] })
-    expectOk(await new GroupTestClient(target, `${prefix}b`).putOffsets({ offsets: [{ topic, partition: 0, nextOffset: 0 }] }))
+    expectOk(
+      await new GroupTestClient(target, `${prefix}b`).putOffsets({ offsets: [{ topic, partition: 0, nextOffset: 0 }] }),
+    )
     await new GroupTestClient(target, `${prefix}c`).join('me', { topics: [other.topic] })
     const list = async (name: string): Promise<string[]> => {
       const { json } = await sendGet(target(), `/v1/groups?topic=${name}`)

@@ -47,7 +47,11 @@ afterAll(async () => {
 
 async function call<Result>(method: string, path: string, body?: unknown): Promise<Result> {
   const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
-  const response = await fetch(broker.url + path, { method, headers, ...(body !== undefined && { body: JSON.stringify(body) }) })
+  const response = await fetch(broker.url + path, {
+    method,
+    headers,
+    ...(body !== undefined && { body: JSON.stringify(body) }),
+  })
   if (!response.ok) throw new Error(`${method} ${path}: ${await response.text()}`)
   return (await response.json()) as Result
 }
@@ -55,7 +59,8 @@ async function call<Result>(method: string, path: string, body?: unknown): Promi
 const open = (route: string): Promise<unknown> => page.goto(`${broker.url}/#/${route}`)
 const rows = () => page.locator('tbody tr[data-key]')
 const click = (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click()
-const fill = (label: string, text: string): Promise<void> => page.getByRole('dialog').getByLabel(label, { exact: true }).fill(text)
+const fill = (label: string, text: string): Promise<void> =>
+  page.getByRole('dialog').getByLabel(label, { exact: true }).fill(text)
 
 async function signIn(key: string): Promise<void> {
   await page.getByLabel('API key or JWT').fill(key)
@@ -64,7 +69,7 @@ async function signIn(key: string): Promise<void> {
 
 /** Receives up to `limit` jobs and marks them as dead. */
 async function failJobs(queue: string, limit: number, reason: string): Promise<void> {
-  for (let left = limit; left > 0; ) {
+  for (let left = limit; left > 0;) {
     const { records } = await call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?limit=${left}&wait=5s`)
     await call('POST', `${queue}/nack`, { receipts: records.map(({ receipt }) => receipt), dead: true, reason })
     left -= records.length
@@ -133,7 +138,9 @@ test(
     await page.keyboard.type('sen')
     await page.getByRole('option', { name: 'mail/send' }).click()
     await page.getByText('No records in this state.').waitFor()
-    await call('POST', '/v1/topics/mail/records', { records: ['ann', 'bob', '<b>eve</b>'].map((to) => ({ value: { to } })) })
+    await call('POST', '/v1/topics/mail/records', {
+      records: ['ann', 'bob', '<b>eve</b>'].map((to) => ({ value: { to } })),
+    })
     await failJobs(QUEUE, 3, 'no <b>such</b> user\u202E')
     await page.locator('figure', { hasText: 'Failures per second' }).locator('canvas').waitFor()
     await rows().nth(2).waitFor()
@@ -164,7 +171,10 @@ test(
   async () => {
     await call('PUT', '/v1/topics/wide', { partitions: 3 })
     await call('PUT', '/v1/topics/wide/queues/all', { deadLetter: null })
-    for (const [partition, length] of [[0, 200], [2, 1]]) {
+    for (const [partition, length] of [
+      [0, 200],
+      [2, 1],
+    ]) {
       const records = Array.from({ length }, (_, value) => ({ value }))
       await call('POST', `/v1/topics/wide/partitions/${partition}/records`, { records })
     }

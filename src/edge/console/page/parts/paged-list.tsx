@@ -37,7 +37,13 @@ export function PagedList<Result extends { readonly after: string | null }, Row>
   const { query } = currentRoute.value
   const [q, sort, after] = ['q', 'sort', 'after'].map((name) => query.get(name) ?? '')
   const { answer, problem, reload } = usePolledResource<Result>(
-    withQueryParams(path, { stats: props.hasStatsParameter === false ? undefined : 'true', q, sort, after, limit: PAGE_ROWS }),
+    withQueryParams(path, {
+      stats: props.hasStatsParameter === false ? undefined : 'true',
+      q,
+      sort,
+      after,
+      limit: PAGE_ROWS,
+    }),
     sort === '' ? undefined : SORTED_LIST_POLL_INTERVAL_MS,
   )
   // Keep the previous response until the next arrives, so that the list does not flicker while the user types.

@@ -42,7 +42,14 @@ interface RotateDialogProps<Result> {
   readonly onClose: () => void
 }
 
-export function RotateDialog<Result>({ title, path, overlapField, hint, onRotated, onClose }: RotateDialogProps<Result>) {
+export function RotateDialog<Result>({
+  title,
+  path,
+  overlapField,
+  hint,
+  onRotated,
+  onClose,
+}: RotateDialogProps<Result>) {
   const [overlapMs, setOverlapMs] = useState('86400000')
   const body = { [overlapField]: Number(overlapMs) }
   return (

@@ -59,7 +59,10 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
   const body = { records: [{ partition, offset }] }
   const settle = async (action: 'redrive' | 'discard', message: string): Promise<void> => {
     const { count } = await sendJson<Settled>('POST', `${path}/${action}`, body)
-    setOutcome({ outcome: count === 0 ? 'The job was not changed, because it is no longer dead.' : message, settledAnswer: answer })
+    setOutcome({
+      outcome: count === 0 ? 'The job was not changed, because it is no longer dead.' : message,
+      settledAnswer: answer,
+    })
     setDiscarding(false)
     reload()
     onChange()
@@ -81,7 +84,7 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
       </p>
       {answer === null && problem === null && <LoadingIndicator />}
       {answer !== null && job === undefined && outcome === '' && (
-<p>This job is not in the state “{JOB_STATES[state]}”. It may have been retried, completed or discarded.</p>
+        <p>This job is not in the state “{JOB_STATES[state]}”. It may have been retried, completed or discarded.</p>
       )}
       {job?.reason !== undefined && (
         <section>
@@ -101,7 +104,9 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
       )}
       {job !== undefined && <JobDetails queue={queue} job={job} />}
       <p>
-        <a href={buildRouteLink(['topics', queue.topic], { partition, from: offset, at })}>View the record in its topic</a>
+        <a href={buildRouteLink(['topics', queue.topic], { partition, from: offset, at })}>
+          View the record in its topic
+        </a>
       </p>
       {isDiscarding && (
         <FormDialog
@@ -112,7 +117,9 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
           onSubmit={() => settle('discard', 'The job was discarded.')}
           onClose={() => setDiscarding(false)}
         >
-          <p>This removes the job from the queue, so that it can no longer be retried. The record remains in the topic.</p>
+          <p>
+            This removes the job from the queue, so that it can no longer be retried. The record remains in the topic.
+          </p>
         </FormDialog>
       )}
     </aside>

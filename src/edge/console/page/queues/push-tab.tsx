@@ -183,7 +183,14 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
       onSubmit={submit}
       onClose={onClose}
     >
-      <FormField label="URL" hint={EXPLANATIONS.url} isRequired placeholder="https://example.org/jobs" value={url} onChange={setUrl} />
+      <FormField
+        label="URL"
+        hint={EXPLANATIONS.url}
+        isRequired
+        placeholder="https://example.org/jobs"
+        value={url}
+        onChange={setUrl}
+      />
       <FormField
         label="Format"
         hint={EXPLANATIONS.format}
@@ -191,7 +198,13 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
         value={format}
         onChange={setFormat}
       />
-      <FormField label="Concurrency" hint={EXPLANATIONS.concurrency} {...integer} value={concurrency} onChange={setConcurrency} />
+      <FormField
+        label="Concurrency"
+        hint={EXPLANATIONS.concurrency}
+        {...integer}
+        value={concurrency}
+        onChange={setConcurrency}
+      />
       <FormField label="Timeout" hint={EXPLANATIONS.timeoutMs} {...integer} value={timeoutMs} onChange={setTimeoutMs} />
       {hasStoredHeaders && (
         <FormField
@@ -203,7 +216,14 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
         />
       )}
       {headerMode === 'replace' && (
-        <FormField label="Headers" hint={EXPLANATIONS.headers} isMultiline placeholder="name: value" value={headerText} onChange={setHeaderText} />
+        <FormField
+          label="Headers"
+          hint={EXPLANATIONS.headers}
+          isMultiline
+          placeholder="name: value"
+          value={headerText}
+          onChange={setHeaderText}
+        />
       )}
     </FormDialog>
   )

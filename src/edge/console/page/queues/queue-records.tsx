@@ -54,7 +54,13 @@ export function QueueRecords({ queue, onChange }: { queue: Queue; onChange: () =
         </div>
         <ErrorNotice error={problem} onRetry={reload} />
         {answer !== null && (
-          <JobTable state={state} jobs={answer.records} nextPage={findNextPage(queue, state, answer.records, partition, offset)} isFirstPage={partition === undefined} opened={opened} />
+          <JobTable
+            state={state}
+            jobs={answer.records}
+            nextPage={findNextPage(queue, state, answer.records, partition, offset)}
+            isFirstPage={partition === undefined}
+            opened={opened}
+          />
         )}
       </div>
       {opened !== null && <JobPanel key={opened} queue={queue} at={opened} state={state} onChange={reloadAll} />}
@@ -122,7 +128,13 @@ function DeadRecordActions({ at, queue, onDone }: { at: string; queue: Queue; on
  * Returns the position at which the next page starts, or null if no jobs follow. The first page covers all partitions,
  * and each later page covers one, starting at `partition` and `offset`.
  */
-function findNextPage(queue: Queue, state: Job['state'], jobs: readonly Job[], partition?: string, offset?: string): string | null {
+function findNextPage(
+  queue: Queue,
+  state: Job['state'],
+  jobs: readonly Job[],
+  partition?: string,
+  offset?: string,
+): string | null {
   const last = jobs.at(-1)
   if (last === undefined && partition === undefined) return null
   const current = last?.partition ?? Number(partition)

@@ -83,11 +83,24 @@ function QueueSummary({ queue, samples }: { queue: Queue; samples: readonly Queu
         <LabeledValue name="Backlog" value={formatBacklog(queue)} />
         <LabeledValue name="Completed" value={formatCount(queue.completed)} />
         <LabeledValue name="Failed attempts" value={formatCount(queue.failed)} />
-        <LabeledValue name="Oldest job" value={queue.oldestAt === null ? 'none' : <RelativeTime at={queue.oldestAt} />} />
+        <LabeledValue
+          name="Oldest job"
+          value={queue.oldestAt === null ? 'none' : <RelativeTime at={queue.oldestAt} />}
+        />
       </div>
       <div class="charts">
-        <TimeSeriesChart title="Completed per second" names={['']} unit="count" lines={buildRateSeries(samples, 'completed')} />
-        <TimeSeriesChart title="Failures per second" names={['']} unit="count" lines={buildRateSeries(samples, 'failed')} />
+        <TimeSeriesChart
+          title="Completed per second"
+          names={['']}
+          unit="count"
+          lines={buildRateSeries(samples, 'completed')}
+        />
+        <TimeSeriesChart
+          title="Failures per second"
+          names={['']}
+          unit="count"
+          lines={buildRateSeries(samples, 'failed')}
+        />
       </div>
     </>
   )

@@ -30,14 +30,16 @@ export const QUEUE_SETTINGS: readonly QueueSetting[] = [
   },
   {
     name: 'backoffMs',
-    explanation: 'Comma-separated delays in milliseconds before each retry. The last delay applies to all further retries.',
+    explanation:
+      'Comma-separated delays in milliseconds before each retry. The last delay applies to all further retries.',
     format: ({ backoffMs }) => backoffMs.map(formatExactDuration).join(', '),
     parse: (text) => splitCommaList(text).map(Number),
     pattern: String.raw`\d{1,15}( *, *\d{1,15})*`,
   },
   {
     name: 'leaseMs',
-    explanation: 'Time in milliseconds that a worker has to acknowledge a record or extend its lease before the attempt fails.',
+    explanation:
+      'Time in milliseconds that a worker has to acknowledge a record or extend its lease before the attempt fails.',
     format: ({ leaseMs }) => formatExactDuration(leaseMs),
     parse: Number,
     pattern: INTEGER_PATTERN,
@@ -60,7 +62,8 @@ export const QUEUE_SETTINGS: readonly QueueSetting[] = [
   },
   {
     name: 'order',
-    explanation: 'With "key", records with the same key are delivered one at a time, in order. It cannot be changed later.',
+    explanation:
+      'With "key", records with the same key are delivered one at a time, in order. It cannot be changed later.',
     format: ({ order }) => order,
   },
   {
@@ -85,7 +88,8 @@ export const QUEUE_SETTINGS: readonly QueueSetting[] = [
   },
   {
     name: 'deleteDone',
-    explanation: 'If true, a record is deleted from the topic once all its queues and consumer groups have processed it.',
+    explanation:
+      'If true, a record is deleted from the topic once all its queues and consumer groups have processed it.',
     format: ({ deleteDone }) => String(deleteDone),
     ...BOOLEAN,
   },

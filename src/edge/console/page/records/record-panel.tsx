@@ -108,39 +108,39 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
 export function RecordFacts({ record, children }: { record: ConsoleRecord; children?: preact.ComponentChildren }) {
   const { appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
   return (
-      <dl class="facts">
-{children}
-        <Fact name="Appended">
-          {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
+    <dl class="facts">
+      {children}
+      <Fact name="Appended">
+        {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
+      </Fact>
+      {timestamp !== appendedAt && (
+        <Fact name="Timestamp">
+          {formatDateTime(timestamp)} {timeZoneLabel()}
         </Fact>
-        {timestamp !== appendedAt && (
-          <Fact name="Timestamp">
-            {formatDateTime(timestamp)} {timeZoneLabel()}
-          </Fact>
-        )}
-        {key !== undefined && (
-          <Fact name="Key">
-            <code>{escapeBidiControls(key)}</code>
-          </Fact>
-        )}
-        {keyBase64 !== undefined && (
-          <Fact name="Key (Base64)">
-            <code>{keyBase64}</code>
-          </Fact>
-        )}
-        {tags.length > 0 && (
-          <Fact name="Tags">
-            {tags.map((tag) => (
-              <TagBadge key={tag} name={tag} />
-            ))}
-          </Fact>
-        )}
-        {Object.entries(headers).map(([name, value]) => (
-          <Fact key={name} name={name}>
-            <code>{escapeBidiControls(value)}</code>
-          </Fact>
-        ))}
-      </dl>
+      )}
+      {key !== undefined && (
+        <Fact name="Key">
+          <code>{escapeBidiControls(key)}</code>
+        </Fact>
+      )}
+      {keyBase64 !== undefined && (
+        <Fact name="Key (Base64)">
+          <code>{keyBase64}</code>
+        </Fact>
+      )}
+      {tags.length > 0 && (
+        <Fact name="Tags">
+          {tags.map((tag) => (
+            <TagBadge key={tag} name={tag} />
+          ))}
+        </Fact>
+      )}
+      {Object.entries(headers).map(([name, value]) => (
+        <Fact key={name} name={name}>
+          <code>{escapeBidiControls(value)}</code>
+        </Fact>
+      ))}
+    </dl>
   )
 }
 

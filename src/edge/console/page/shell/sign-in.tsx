@@ -44,8 +44,8 @@ export function SignInScreen({ rejection }: { rejection: string | null }) {
           Sign in
         </button>
         <p class="hint">
-          This browser tab stores the key until you sign out or close the tab. For a new cluster, use the key in the file
-          given to <code>--admin-key-file</code>.
+          This browser tab stores the key until you sign out or close the tab. For a new cluster, use the key in the
+          file given to <code>--admin-key-file</code>.
         </p>
         {mayContinueAnonymously && (
           <a href="#/" onClick={() => (signInPrompt.value = null)}>

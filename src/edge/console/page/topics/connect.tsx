@@ -87,7 +87,12 @@ function buildSnippets(topic: string): readonly Snippet[] {
       ].join('\n'),
     },
     ...(needsKey
-      ? [{ title: 'Create a ticket for a web page', text: buildJsonCurlCommand('POST', 'v1/tickets', { topics: [topic] }) }]
+      ? [
+          {
+            title: 'Create a ticket for a web page',
+            text: buildJsonCurlCommand('POST', 'v1/tickets', { topics: [topic] }),
+          },
+        ]
       : []),
     {
       title: 'Subscribe from a web page',

@@ -112,7 +112,11 @@ function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDi
       <FormField
         label={name}
         hint={choices.length > 0 ? explanation : `${explanation} Leave empty to use the default.`}
-        choices={choices.length > 0 ? { ...Object.fromEntries(choices.map((one) => [one, one])), '': 'Use the default' } : undefined}
+        choices={
+          choices.length > 0
+            ? { ...Object.fromEntries(choices.map((one) => [one, one])), '': 'Use the default' }
+            : undefined
+        }
         pattern={typeof value === 'number' ? '-?[0-9]*' : undefined}
         value={text}
         onChange={setText}

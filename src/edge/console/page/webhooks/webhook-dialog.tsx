@@ -8,7 +8,12 @@ import { apiPath } from '../api/urls.ts'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField, NAME_HINT, NAME_PATTERN, splitCommaList } from '../parts/form-field.tsx'
 
-export const SIGNATURE_SCHEMES = { none: 'None', github: 'GitHub', stripe: 'Stripe', 'standard-webhooks': 'Standard Webhooks' }
+export const SIGNATURE_SCHEMES = {
+  none: 'None',
+  github: 'GitHub',
+  stripe: 'Stripe',
+  'standard-webhooks': 'Standard Webhooks',
+}
 
 const RECORD_FIELDS = [
   ['keyPointer', '/repository/id', 'JSON Pointer that selects the record key from the body.'],
@@ -49,7 +54,15 @@ export function CreateWebhookDialog({ topic, onCreated, onClose }: CreateWebhook
       onSubmit={submit}
       onClose={onClose}
     >
-      <FormField label="Name" hint={NAME_HINT} isRequired pattern={NAME_PATTERN} placeholder="github" value={name} onChange={setName} />
+      <FormField
+        label="Name"
+        hint={NAME_HINT}
+        isRequired
+        pattern={NAME_PATTERN}
+        placeholder="github"
+        value={name}
+        onChange={setName}
+      />
       <FormField
         label="Signature check"
         hint="With a signature check, the broker rejects deliveries that the sender has not signed."
@@ -58,7 +71,13 @@ export function CreateWebhookDialog({ topic, onCreated, onClose }: CreateWebhook
         onChange={setScheme}
       />
       {scheme !== 'none' && (
-        <FormField label="Signing secret" hint="Enter the secret exactly as the sender shows it." isRequired value={secret} onChange={setSecret} />
+        <FormField
+          label="Signing secret"
+          hint="Enter the secret exactly as the sender shows it."
+          isRequired
+          value={secret}
+          onChange={setSecret}
+        />
       )}
       <details>
         <summary>Keys, tags and headers</summary>

@@ -58,8 +58,8 @@ export function WebhooksTab({ topic }: { topic: string }) {
       {answer.webhooks.length === 0 ? (
         <EmptyState title="No webhooks on this topic">
           <p>
-            A webhook is a secret URL that appends each request body to this topic. Use it for senders that accept only a
-            URL, such as GitHub or Stripe.
+            A webhook is a secret URL that appends each request body to this topic. Use it for senders that accept only
+            a URL, such as GitHub or Stripe.
           </p>
         </EmptyState>
       ) : (
