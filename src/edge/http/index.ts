@@ -58,6 +58,7 @@ export {
 export type { ControlRequestContext, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
 export { relayToBroker, fanOutToBrokers, BROKER_ID_MAX, isForwardedRequest, brokerNotLiveProblem } from './fan-out.ts'
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
+export { takeAuditedSettings, withAuditedSettings } from './audited-settings.ts'
 export { QueryParams } from './query.ts'
 export { RequestSpan } from './span.ts'
 export {

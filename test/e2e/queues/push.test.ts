@@ -204,6 +204,24 @@ test('an outage is reported, and no report or file outside the data folder conta
   await broker.call('DELETE', queuePath('outage'))
 })
 
+test('setting or removing push and enabling deleteDone write audit lines, but declaring a queue does not', async () => {
+  using endpoint = new PushEndpoint()
+  await createQueue('audited', { url: `${endpoint.url}/path-token` })
+  for (const body of [{}, { leaseMs: 5_000 }, { push: null }, { deleteDone: true }]) {
+    const response = await fetch(broker.url + queuePath('audited'), {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    })
+    expect([response.status, response.headers.has('naru-audited-settings')]).toEqual([200, false])
+  }
+  const lines = Bun.JSONL.parse(readFileSync(AUDIT_FILE, 'utf8')) as { action: string; resource: { topic?: string } }[]
+  const audited = lines.filter(({ action, resource }) => action === 'putQueue' && resource.topic === 'audited')
+  expect(audited.map(({ resource }) => resource)).toEqual(
+    [{ push: endpoint.url }, { push: 'off' }, { deleteDone: 'true' }].map((setting) => ({ topic: 'audited', queue: 'q', ...setting })),
+  )
+})
+
 test('rejects invalid push settings with the field at fault, and creates no queue', async () => {
   using endpoint = new PushEndpoint()
   const { url } = endpoint

@@ -1,7 +1,7 @@
 // Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
-import type { DeadRecordSelection, QueueServiceRefusal, QueueSettlement } from '../../../core/queues/index.ts'
+import { type DeadRecordSelection, pushOrigin, type QueueServiceRefusal, type QueueSettlement } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   Problem,
@@ -41,6 +41,7 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  withAuditedSettings,
 } from '../../http/index.ts'
 
 const QUEUE_PATH = '/v1/topics/{topic}/queues/{queue}'
@@ -356,7 +357,10 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   const view = buildQueueView(broker, caller, topic, put.queue, put.isPushNew ? push?.secretIfNew : undefined)
   if (put.isNew && settings.deadLetter === undefined && unfit !== null)
     view.warnings = [missingDeadLetterWarning(caller, own)]
-  return jsonResponse(view, put.isNew ? 201 : 200)
+  return withAuditedSettings(jsonResponse(view, put.isNew ? 201 : 200), {
+    ...(push !== undefined && { push: push === null ? 'off' : pushOrigin(push.url) }),
+    ...(settings.deleteDone === true && { deleteDone: 'true' }),
+  })
 }
 
 /** Explains that a new queue has no dead-letter topic because the caller lacks a permission on the default one. */

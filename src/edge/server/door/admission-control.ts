@@ -11,7 +11,7 @@ import type {
   TrustedProxies,
 } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
-import { type RouteLabel, type HttpRequestContext, FORWARDED_HEADER } from '../../http/index.ts'
+import { type RouteLabel, type HttpRequestContext, FORWARDED_HEADER, takeAuditedSettings } from '../../http/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
 import {
@@ -93,18 +93,20 @@ export class AdmissionController {
     code: string | null,
   ): void {
     const { audit } = this.#deps
-    if (audit === null || headers[FORWARDED_HEADER] !== undefined) return
+    if (headers[FORWARDED_HEADER] !== undefined) return
+    const settings = found?.route.method === 'PUT' ? takeAuditedSettings(response) : null
+    if (audit === null) return
     const { status } = response
     const isRefused = DENIAL_STATUSES.has(status)
-    if (!isRefused && !(request.method !== 'GET' && request.method !== 'HEAD' && status < 400 && isAudited(found)))
-      return
+    const isChange = request.method !== 'GET' && request.method !== 'HEAD' && status < 400
+    if (!isRefused && !(isChange && (settings !== null || isAudited(found)))) return
     const location = response.headers.get('location')
     const requestId = response.headers.get(REQUEST_ID_HEADER)
     const audited = {
       principal: caller.principal,
       address: this.#clientAddressOf({ request, connection }),
       action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
-      resource: { ...resourceOf(found), ...(location !== null && { made: location }) },
+      resource: { ...resourceOf(found), ...settings, ...(location !== null && { made: location }) },
       status,
       ...(code !== null && { code }),
       ...(requestId !== null && { requestId }),
