@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
 import { S3_TEST_BUCKET, S3_TEST_CREDENTIALS, S3Server } from '../archive/s3-server.ts'
 import { backupJson, listFiles, readTopic, runBackup, spawnBackup, startProxy } from './support.ts'
@@ -112,6 +113,35 @@ test('restored API keys work, and a key without the access permission cannot tak
   expect((await fetch(`${target.url}/v1/topics/orders`)).status).toBe(401)
   const denied = await runBackup('create', inScratch('denied'), '--server', target.url, '--key-file', operator)
   expect(denied).toMatchObject({ code: 4, stderr: expect.stringContaining('does not have the access permission') })
+})
+
+test('a restored queue stays paused, and then pushes its remaining records with the original secret and headers', async () => {
+  using endpoint = new PushEndpoint()
+  const original = await startBroker('pushing')
+  const queue = '/v1/topics/events/queues/forward'
+  const push = { url: `${endpoint.url}/hook`, headers: { 'x-key': 'header-token' } }
+  const { secret } = (await original.call<{ push: { secret: string } }>('PUT', queue, { push })).push
+  const waitForCompleted = (broker: BrokerProcess, count: number): Promise<void> =>
+    pollUntilTrue(Date.now() + 30_000, async () => {
+      return (await broker.call<{ completed: number }>('GET', queue)).completed >= count
+    })
+  await produce(original, 'events', ['before'])
+  await waitForCompleted(original, 1)
+  await original.call('POST', `${queue}/pause`)
+  await produce(original, 'events', ['pending'])
+  await backupJson('create', inScratch('pushing'), '--server', original.url)
+
+  const restored = await startBroker('pushing-restored')
+  await backupJson('restore', inScratch('pushing'), '--server', restored.url)
+  expect(await restored.call('GET', queue)).toMatchObject({ paused: true, push: { url: push.url } })
+  await restored.call('POST', `${queue}/resume`)
+  await waitForCompleted(restored, 2)
+  expect(
+    endpoint.requests.map((request) => [String(request.body), request.headers['x-key'], hasValidSignature(request, secret)]),
+  ).toEqual([
+    ['"before"', 'header-token', true],
+    ['"pending"', 'header-token', true],
+  ])
 })
 
 test('verify and restore report a flipped bit in any file, and the cluster stays empty', async () => {
