@@ -137,7 +137,11 @@ test('a restored queue stays paused, and then pushes its remaining records with 
   await restored.call('POST', `${queue}/resume`)
   await waitForCompleted(restored, 2)
   expect(
-    endpoint.requests.map((request) => [String(request.body), request.headers['x-key'], hasValidSignature(request, secret)]),
+    endpoint.requests.map((request) => [
+      String(request.body),
+      request.headers['x-key'],
+      hasValidSignature(request, secret),
+    ]),
   ).toEqual([
     ['"before"', 'header-token', true],
     ['"pending"', 'header-token', true],

@@ -59,7 +59,9 @@ test('at feature level 5, each feature of level 6 fails with advice to upgrade, 
       await expect(broker.call(method, path, body)).rejects.toThrow(/feature level.*naru cluster upgrade/)
     expect(await broker.call('GET', queue)).toEqual(declared)
     expect(await runBackup(...createBackup)).toMatchObject({ code: 1, stderr: expect.stringContaining('need level 6') })
-    await expect(broker.call('POST', '/v1/backup/restore', { backup: '0123456789abcdef' })).rejects.toThrow('need level 6')
+    await expect(broker.call('POST', '/v1/backup/restore', { backup: '0123456789abcdef' })).rejects.toThrow(
+      'need level 6',
+    )
 
     await broker.call('POST', '/v1/cluster/upgrade', { level: 6 })
     for (const [method, path, body] of requests) await broker.call(method, path, body)

@@ -218,7 +218,11 @@ test('setting or removing push and enabling deleteDone write audit lines, but de
   const lines = Bun.JSONL.parse(readFileSync(AUDIT_FILE, 'utf8')) as { action: string; resource: { topic?: string } }[]
   const audited = lines.filter(({ action, resource }) => action === 'putQueue' && resource.topic === 'audited')
   expect(audited.map(({ resource }) => resource)).toEqual(
-    [{ push: endpoint.url }, { push: 'off' }, { deleteDone: 'true' }].map((setting) => ({ topic: 'audited', queue: 'q', ...setting })),
+    [{ push: endpoint.url }, { push: 'off' }, { deleteDone: 'true' }].map((setting) => ({
+      topic: 'audited',
+      queue: 'q',
+      ...setting,
+    })),
   )
 })
 

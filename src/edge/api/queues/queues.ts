@@ -1,7 +1,12 @@
 // Queue operations under /v1/topics/{topic}/queues. Record delivery is in queue-records.ts.
 
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
-import { type DeadRecordSelection, pushOrigin, type QueueServiceRefusal, type QueueSettlement } from '../../../core/queues/index.ts'
+import {
+  type DeadRecordSelection,
+  pushOrigin,
+  type QueueServiceRefusal,
+  type QueueSettlement,
+} from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   Problem,
