@@ -3,6 +3,7 @@
 //   <topicId>_<partition>.<offset>.<epoch>_<partition>.<offset>_…    followed by the next topic's id, and so on
 //   0.42_1.17                                                        written manually, for a single-topic route
 //   <topicId>_<partition>.<offset>-<read>.<epoch>                    returned by a group member's poll
+//   <topicId>_p.<packed positions>                                   a topic with many partitions (packed-cursor.ts)
 //
 // `offset` is the next offset to read. `epoch` is the leader epoch of the preceding record, used to detect log
 // divergence. An omitted partition starts at its first record, so entries at offset 0 are left out, except for the
@@ -11,8 +12,11 @@
 
 import { isTopicId, limits, type TopicId } from '../../core/base/index.ts'
 import type { CursorEntry } from '../../core/contracts/index.ts'
+import { PACKED_PREFIX, packPositions, unpackPositions } from './packed-cursor.ts'
 import { Problem } from './problems/problem.ts'
 
+/** Maximum size of a cursor in the plain form. Brokers that cannot read the packed form accept no longer cursor. */
+export const PLAIN_CURSOR_BYTES_MAX = 8 * 1024
 const INTEGER_PATTERN = '(0|[1-9][0-9]{0,15})'
 const POSITION_PATTERN = new RegExp(
   `^${INTEGER_PATTERN}\\.${INTEGER_PATTERN}(?:-${INTEGER_PATTERN})?(?:\\.${INTEGER_PATTERN})?$`,
@@ -28,17 +32,24 @@ export interface CursorPosition {
   readonly read?: number
 }
 
-/** Encodes positions as a cursor. Positions of the same topic must be adjacent, because its id is written only once. */
-export function writeCursor(positions: Iterable<CursorPosition>): string {
-  let text = ''
-  let topicId: TopicId | null = null
+/**
+ * Encodes positions as a cursor. Positions of the same topic must be adjacent, because its id is written only once. The
+ * packed form is used if `prefersPacked` is set or the plain form would be too long.
+ */
+export function writeCursor(positions: Iterable<CursorPosition>, prefersPacked = false): string {
+  const topics: CursorPosition[][] = []
   for (const position of positions) {
-    if (position.topicId !== topicId) {
-      topicId = position.topicId
-      text += text === '' ? topicId : `_${topicId}`
-    } else if (position.offset === 0) {
-      continue
-    }
+    const current = topics.at(-1)
+    if (current?.[0].topicId !== position.topicId) topics.push([position])
+    else if (position.offset !== 0) current.push(position)
+  }
+  const plain = prefersPacked ? null : topics.map(writePlainTopic).join('_')
+  return plain !== null && plain.length <= PLAIN_CURSOR_BYTES_MAX ? plain : topics.map(writeShortestTopic).join('_')
+}
+
+function writePlainTopic(positions: readonly CursorPosition[]): string {
+  let text: string = positions[0].topicId
+  for (const position of positions) {
     text += `_${position.partition}.${position.offset}`
     if (position.read !== undefined && position.read > 0) text += `-${position.read}`
     if (position.epoch !== null) text += `.${position.epoch}`
@@ -46,8 +57,16 @@ export function writeCursor(positions: Iterable<CursorPosition>): string {
   return text
 }
 
+/** Encodes a topic in the shorter of the two forms. The packed form cannot store the `read` count of a poll. */
+function writeShortestTopic(positions: readonly CursorPosition[]): string {
+  const plain = writePlainTopic(positions)
+  if (positions.some(({ read }) => read !== undefined)) return plain
+  const packed = `${positions[0].topicId}_${packPositions(positions)}`
+  return packed.length < plain.length ? packed : plain
+}
+
 export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | Problem {
-  if (text.length > limits.CURSOR_BYTES_MAX) return invalidCursorProblem(parameter, 'is longer than 8 KiB')
+  if (text.length > limits.CURSOR_BYTES_MAX) return invalidCursorProblem(parameter, 'is longer than 16 KiB')
   const entries: CursorEntry[] = []
   const seen = new Set<string>()
   let topicId: TopicId | null = null
@@ -60,12 +79,21 @@ export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | 
       isNamed = false
       continue
     }
-    const entry = parsePosition(part, topicId)
-    if (entry === null) return invalidCursorProblem(parameter, 'is truncated or malformed')
-    const position = `${topicId ?? ''}/${entry.partition}`
-    if (seen.has(position)) return invalidCursorProblem(parameter, `lists partition ${entry.partition} twice`)
-    seen.add(position)
-    entries.push(entry)
+    let parsed: CursorEntry[] | null
+    if (topicId !== null && part.startsWith(PACKED_PREFIX)) {
+      parsed = unpackPositions(part, topicId)
+      if (parsed === null) return invalidCursorProblem(parameter, 'has a truncated or malformed list of packed positions')
+    } else {
+      const entry = parsePosition(part, topicId)
+      if (entry === null) return invalidCursorProblem(parameter, 'is truncated or malformed')
+      parsed = [entry]
+    }
+    for (const entry of parsed) {
+      const position = `${topicId ?? ''}/${entry.partition}`
+      if (seen.has(position)) return invalidCursorProblem(parameter, `lists partition ${entry.partition} twice`)
+      seen.add(position)
+      entries.push(entry)
+    }
     isNamed = true
   }
   return isNamed ? entries : invalidCursorProblem(parameter, 'is truncated')

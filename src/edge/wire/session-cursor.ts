@@ -1,17 +1,19 @@
 // Encodes the position of a fetch session as a cursor for its client.
 
-import { limits } from '../../core/base/index.ts'
 import { lastReadEpoch } from '../../core/contracts/index.ts'
 import type { FetchSession } from '../../core/fetch/index.ts'
-import { type CursorPosition, writeCursor } from './cursor.ts'
+import { type CursorPosition, PLAIN_CURSOR_BYTES_MAX, writeCursor } from './cursor.ts'
+
+/** A session with more partitions uses packed cursors. Brokers that cannot read them do not serve such a fetch. */
+const PLAIN_CURSOR_PARTITIONS_MAX = 400
 
 /**
  * Returns the session's cursor. If `startOffsets` is given, the cursor also records how far each partition advanced. If
  * that exceeds the size limit, it lists only the partitions that advanced, which are the only ones to commit.
  */
 export function fetchSessionCursor(session: FetchSession, startOffsets: readonly number[] | null = null): string {
-  const cursor = writeCursor(cursorPositions(session, startOffsets))
-  if (startOffsets === null || cursor.length <= limits.CURSOR_BYTES_MAX) return cursor
+  const cursor = writeCursor(cursorPositions(session, startOffsets), session.positions.length > PLAIN_CURSOR_PARTITIONS_MAX)
+  if (startOffsets === null || cursor.length <= PLAIN_CURSOR_BYTES_MAX) return cursor
   return writeCursor([...cursorPositions(session, startOffsets)].filter(({ read }) => read !== 0))
 }
 

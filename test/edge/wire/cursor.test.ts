@@ -65,3 +65,34 @@ test('readCursor returns malformed for invalid text and never throws', () => {
     ),
   )
 })
+
+test('a packed cursor of 1,024 partitions round-trips within the size limit, and every truncation is rejected', () => {
+  const id = topicIdFromRandomBytes(new Uint8Array(20))
+  const cell = fc.record({
+    offset: fc.oneof(fc.constant(0), fc.nat(), fc.maxSafeNat()),
+    epoch: fc.option(fc.integer({ min: 0, max: 2 ** 32 - 1 }), { nil: null }),
+  })
+  fc.assert(
+    fc.property(fc.array(cell, { minLength: 1_024, maxLength: 1_024 }), fc.nat(), (cells, cut) => {
+      const positions = cells.map((one, partition) => ({ topicId: id, partition, ...one, offset: one.offset || partition }))
+      const text = writeCursor(positions)
+      expect(text).toMatch(/^[a-z2-7]+_p\.[A-Za-z0-9.-]+$/)
+      expect(readCursor(text)).toEqual(positions)
+      expect(readCursor(text.slice(0, cut % text.length))).toMatchObject({ code: 'malformed' })
+    }),
+    { numRuns: 20 },
+  )
+})
+
+test('a packed cursor omits partitions at offset 0, and needs 6 characters per partition for a billion records each', () => {
+  const id = topicIdFromRandomBytes(new Uint8Array(20))
+  const positions = Array.from({ length: 1_024 }, (_, partition) => ({
+    topicId: id,
+    partition,
+    offset: partition % 100 === 1 ? 0 : 1 + partition * 1_000_000,
+    epoch: partition % 20,
+  }))
+  const text = writeCursor(positions)
+  expect(text.length).toBeLessThan(6 * 1_024 + 64)
+  expect(readCursor(text)).toEqual(positions.filter(({ offset }) => offset > 0))
+})

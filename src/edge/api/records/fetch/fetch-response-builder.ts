@@ -30,6 +30,8 @@ const FILTERED_READ_BYTES = 1024 * 1024
  */
 const TICK_BYTES_MAX = 512 * 1024
 const TICK_INFLATED_BYTES_MAX = 1024 * 1024
+/** Every read checks all partitions of the session. Each check counts as this many bytes towards the tick's limit. */
+const PARTITION_CHECK_BYTES = 8
 /** Maximum number of bytes to write in one step. A larger batch is continued in the next event-loop tick. */
 const STEP_WRITTEN_BYTES = 512 * 1024
 
@@ -149,7 +151,7 @@ export class FetchResponseBuilder {
         await this.#inflate(this.#largeBatch)
         continue
       }
-      tickBytes += this.#stepBytes
+      tickBytes += this.#stepBytes + this.#session.positions.length * PARTITION_CHECK_BYTES
       const isPaused = this.#largeBatch !== null || this.#isStepFull
       if (isPaused || tickBytes >= TICK_BYTES_MAX || this.#inflatedBytes >= TICK_INFLATED_BYTES_MAX) {
         tickBytes = 0

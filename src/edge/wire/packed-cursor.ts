@@ -1,0 +1,73 @@
+// Encodes the positions of a topic with many partitions in a few characters each, so that the cursor fits in a URL:
+//
+//   p.<offsetBase>.<offsetDigits>.<epochBase>.<epochDigits>.<partitions>.<digits>
+//
+// `digits` has two fixed-width base-64 numbers for each partition, starting at partition 0. The first is
+// `offset - offsetBase + 1`, or 0 if the cursor omits the partition. The second is `epoch - epochBase + 1`, or 0 if the
+// epoch is unknown. The header determines the length of `digits`, so a truncated cursor is always detected.
+
+import { limits, type TopicId } from '../../core/base/index.ts'
+import type { CursorEntry } from '../../core/contracts/index.ts'
+
+export const PACKED_PREFIX = 'p.'
+const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-.'
+const PACKED_PATTERN = /^p\.(\d{1,16})\.([1-9])\.(\d{1,16})\.([1-9])\.(\d{1,4})\.([A-Za-z0-9.-]+)$/
+
+type PartitionPosition = Pick<CursorEntry, 'partition' | 'offset' | 'epoch'>
+
+/** Encodes the positions of one topic. The list must not be empty. */
+export function packPositions(positions: readonly PartitionPosition[]): string {
+  const offsets = measureRange(positions.map(({ offset }) => offset))
+  const epochs = measureRange(positions.map(({ epoch }) => epoch).filter((epoch) => epoch !== null))
+  const count = Math.max(...positions.map(({ partition }) => partition)) + 1
+  const cells = new Array<string>(count).fill(encodeNumber(0, offsets.digits + epochs.digits))
+  for (const { partition, offset, epoch } of positions) {
+    cells[partition] =
+      encodeNumber(offset - offsets.base + 1, offsets.digits) +
+      encodeNumber(epoch === null ? 0 : epoch - epochs.base + 1, epochs.digits)
+  }
+  return PACKED_PREFIX + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
+}
+
+/** Decodes the positions of one topic. Returns null if the text is invalid or contains no position. */
+export function unpackPositions(text: string, topicId: TopicId): CursorEntry[] | null {
+  const found = PACKED_PATTERN.exec(text)
+  if (found === null) return null
+  const [offsetBase, offsetDigits, epochBase, epochDigits, count] = found.slice(1, 6).map(Number)
+  const digits = found[6]
+  const width = offsetDigits + epochDigits
+  if (count > limits.PARTITIONS_PER_TOPIC_MAX || digits.length !== count * width) return null
+  const entries: CursorEntry[] = []
+  for (let partition = 0; partition < count; partition++) {
+    const offsetCode = decodeNumber(digits, partition * width, offsetDigits)
+    if (offsetCode === 0) continue
+    const epochCode = decodeNumber(digits, partition * width + offsetDigits, epochDigits)
+    const offset = offsetBase + (offsetCode - 1)
+    const epoch = epochCode === 0 ? null : epochBase + (epochCode - 1)
+    if (!Number.isSafeInteger(offset) || !Number.isSafeInteger(epoch ?? 0)) return null
+    entries.push({ topicId, partition, offset, epoch })
+  }
+  return entries.length === 0 ? null : entries
+}
+
+/** Returns the smallest of the values, and the number of digits needed for the largest. */
+function measureRange(values: readonly number[]): { base: number; digits: number } {
+  if (values.length === 0) return { base: 0, digits: 1 }
+  const base = Math.min(...values)
+  const largestCode = Math.max(...values) - base + 1
+  let digits = 1
+  while (64 ** digits <= largestCode) digits++
+  return { base, digits }
+}
+
+function encodeNumber(value: number, digits: number): string {
+  let text = ''
+  for (let rest = value; text.length < digits; rest = Math.floor(rest / 64)) text = DIGITS[rest % 64] + text
+  return text
+}
+
+function decodeNumber(text: string, at: number, digits: number): number {
+  let value = 0
+  for (let i = at; i < at + digits; i++) value = value * 64 + DIGITS.indexOf(text[i])
+  return value
+}
