@@ -178,6 +178,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       partition,
       from,
       read: parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse),
+      acceptsBatches: parse === undefined,
       tags: tags === undefined ? null : [...tags],
       keys: recordKeys === undefined ? null : [...recordKeys],
       isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},

@@ -2,8 +2,10 @@
 // so a slow consumer buffers no more than its prefetch limit. If the broker misses its heartbeat interval, the client
 // sends a ping and closes the socket if that also times out.
 
-import { isProblem } from '../brokers.ts'
-import type { Reset } from '../consumer/prefetch-buffer.ts'
+import { BATCHES_SUBPROTOCOL } from '../../core/record/index.ts'
+import { errorMessageOf, isProblem } from '../brokers.ts'
+import { decodeBatchFrame } from '../consumer/batch-decoder.ts'
+import type { RecordBatch, Reset } from '../consumer/prefetch-buffer.ts'
 import { NaruError } from '../naru-error.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
 import type { BrokerHangDetector } from '../hang-detector.ts'
@@ -94,8 +96,11 @@ class WebSocketSession {
       RESPONSE_TIMEOUT_MS,
     )
     const url = `${context.brokers.url.replace(/^http/, 'ws')}/v1/ws`
-    this.#socket = new WebSocket(url, [PROTOCOL, ...keyProtocols])
-    this.#socket.addEventListener('message', ({ data }) => this.#onMessage(String(data)))
+    // A broker that does not support stored batches selects the JSON subprotocol.
+    const protocols = context.acceptsBatches ? [PROTOCOL, BATCHES_SUBPROTOCOL] : [PROTOCOL]
+    this.#socket = new WebSocket(url, [...protocols, ...keyProtocols])
+    this.#socket.binaryType = 'arraybuffer'
+    this.#socket.addEventListener('message', ({ data }) => this.#onMessage(data as string | ArrayBuffer))
     this.#socket.addEventListener('error', () => this.end(new Error('the WebSocket connection failed')))
     this.#socket.addEventListener('close', ({ code, reason }) =>
       this.end(closeError(code, reason, context.brokers.canRenewKey)),
@@ -131,17 +136,34 @@ class WebSocketSession {
   }
 
   /** Handles a message. Every message resets the idle timeout. */
-  #onMessage(text: string): void {
+  #onMessage(data: string | ArrayBuffer): void {
     if (this.#hasEnded) return
     this.#watch?.recordActivity()
     this.#isPingPending = false
     this.#resetIdleTimer()
     // An exception thrown by an event handler would end the process.
     try {
-      this.#dispatch(this.#context.read(text) as Message, text)
+      if (typeof data === 'string') this.#dispatch(this.#context.read(data) as Message, data)
+      else this.#bufferStoredBatches(new Uint8Array(data))
     } catch (error) {
       this.end(error instanceof Error ? error : new Error(String(error)))
     }
+  }
+
+  /**
+   * Adds the records of a binary frame to the prefetch buffer. If the frame is corrupt, none are added, and the next
+   * connection reads them again as JSON. The broker then reports any corrupt stored batch as a reset.
+   */
+  #bufferStoredBatches(frame: Uint8Array): void {
+    const { inbox, membership } = this.#context
+    let batch: RecordBatch
+    try {
+      batch = decodeBatchFrame(frame)
+    } catch (cause) {
+      this.#context.acceptsBatches = false
+      throw new Error(`received a corrupt record batch (${errorMessageOf(cause)}); reconnecting`, { cause })
+    }
+    inbox.push({ kind: 'batch', batch, bytes: frame.length, stamp: membership?.stamp ?? 0 })
   }
 
   #dispatch(message: Message, text: string): void {

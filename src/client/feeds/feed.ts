@@ -30,6 +30,11 @@ export interface ConsumerTransportContext {
   /** Resolves when the consumer loop has stopped and has finished processing its last item. */
   readonly consumerStopped: Promise<void>
   readonly requestTimeoutMs: number
+  /**
+   * Whether a WebSocket asks for stored batches instead of JSON records. False with a custom parser, which needs JSON
+   * text, and after a batch could not be decoded.
+   */
+  acceptsBatches: boolean
   /** Parses a message from the broker. */
   read(text: string): unknown
   /**

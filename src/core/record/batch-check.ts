@@ -53,7 +53,7 @@ export function validateStoredBatch(
   bytes: Uint8Array,
   at: number,
   end: number,
-  codec: Codec,
+  codec: Pick<Codec, 'crc32'>,
 ): BatchValidationError | null {
   const frame = validateBatchFrame(bytes, at, end)
   if (frame !== null) return frame

@@ -1,6 +1,14 @@
 export { validateClientBatch, validateClientBatchAsync, type TransactionIdentity } from './batch-admission.ts'
 export { BatchBuilder, type BatchCompression, type BatchHeaderOptions, type BatchWriterCodec } from './batch-builder.ts'
 export { validateBatchFrame, validateStoredBatch } from './batch-check.ts'
+export {
+  BATCHES_SUBPROTOCOL,
+  type BatchFrameSection,
+  FRAME_LENGTH_BYTES,
+  FRAME_SECTION_HEADER_BYTES,
+  splitBatchFrame,
+  writeFrameSectionHeader,
+} from './batch-frame.ts'
 export type { BatchValidationError } from './batch/batch-error.ts'
 export {
   createEmptyBatch,

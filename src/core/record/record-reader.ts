@@ -48,7 +48,7 @@ export class RecordReader {
    * Starts reading the batch at `at`. Returns false if it is unreadable, and `next` then returns no records. Pass
    * `records` if they are already decompressed; they are ignored for an uncompressed batch.
    */
-  open(bytes: Uint8Array, at: number, codec: Codec, records: Uint8Array | null = null): boolean {
+  open(bytes: Uint8Array, at: number, codec: Pick<Codec, 'inflate'>, records: Uint8Array | null = null): boolean {
     this.ordinal = -1
     this.isDamaged = true
     this.#recordCount = 0
@@ -114,7 +114,7 @@ export class RecordReader {
     return null
   }
 
-  #openRecords(bytes: Uint8Array, at: number, codec: Codec, records: Uint8Array | null): boolean {
+  #openRecords(bytes: Uint8Array, at: number, codec: Pick<Codec, 'inflate'>, records: Uint8Array | null): boolean {
     const codecId = codecOf(bytes, at)
     if (codecId === BatchCodec.none) {
       this.#records = bytes

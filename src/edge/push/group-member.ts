@@ -275,7 +275,8 @@ export class PushGroupMember implements ActiveSubscription {
     this.#assigned.rewind()
     const key = `member ${this.group} ${this.member}`
     const jumps = membership.settings.from !== 'none'
-    this.#reader = new ChunkReader(this.#context.drafts, session, tags, { key, sub: this.name, jumps })
+    const { acceptsBatches = false } = this.#outlet
+    this.#reader = new ChunkReader(this.#context.drafts, session, tags, { key, sub: this.name, jumps, acceptsBatches })
   }
 
   /** Sends a chunk with at-most-once delivery, by committing its end offsets first. */

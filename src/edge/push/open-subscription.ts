@@ -53,22 +53,25 @@ export function createSubscription(
   request: PushSubscriptionRequest,
   opened: OpenedPushSession,
 ): Subscription {
+  const { acceptsBatches = false } = outlet
   const reader = new ChunkReader(context.drafts, opened.session, request.tags, {
-    key: readKey(request, opened),
+    key: readKey(request, opened, acceptsBatches),
+    acceptsBatches,
     sub: name,
     match: RecordMatcher.ofKeys(request.keys),
   })
   return new Subscription(name, credit, reader, outlet, context)
 }
 
-/** Returns a key that is equal for subscriptions that read the same partitions with the same filter and read mode. */
+/** Returns a key that is equal for subscriptions that read the same partitions with the same filter, read mode and encoding. */
 function readKey(
   { partition, keys, tags, isNearest, isUncommitted }: PushSubscriptionRequest,
   { session }: OpenedPushSession,
+  acceptsBatches: boolean,
 ): string {
   const ids = new Set(session.positions.map(({ topic }) => topic.id))
   const wanted = [keys, tags].map((set) => set && [...set].sort())
-  return JSON.stringify([[...ids], partition, wanted, isNearest, isUncommitted])
+  return JSON.stringify([[...ids], partition, wanted, isNearest, isUncommitted, acceptsBatches])
 }
 
 function toFetchRequest(

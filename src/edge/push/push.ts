@@ -4,6 +4,7 @@
 import { InvariantViolationError, limits, yieldToEventLoop } from '../../core/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import { type Clock, type EventLogger, type Meter, NO_PEER_NETWORK, type PeerNetwork } from '../../core/ports/index.ts'
+import { BATCHES_SUBPROTOCOL } from '../../core/record/index.ts'
 import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import {
   fetchSessionCursor,
@@ -56,6 +57,8 @@ export interface PushSocketData {
   readonly caller: AuthenticatedCaller
   /** The client's address according to a trusted proxy. Absent if no proxies are trusted. */
   readonly clientAddress?: string | undefined
+  /** True if the client negotiated the subprotocol that carries stored batches. */
+  readonly acceptsBatches?: boolean
   socket: PushSocket | null
 }
 
@@ -149,7 +152,8 @@ export class PushServer {
     const headers = protocol === '' ? {} : { headers: { 'sec-websocket-protocol': protocol } }
     const { proxies } = this.#options
     const clientAddress = proxies?.resolveClientAddress(server.requestIP?.(request)?.address ?? '', request.headers)
-    if (server.upgrade(request, { data: { caller, clientAddress, socket: null }, ...headers })) return null
+    const data = { caller, clientAddress, acceptsBatches: protocol === BATCHES_SUBPROTOCOL, socket: null }
+    if (server.upgrade(request, { data, ...headers })) return null
     return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
   }
 
@@ -224,8 +228,8 @@ export class PushServer {
     return {
       ...createWebSocketSettings(idleS),
       open: (raw) => {
-        const { caller, clientAddress } = raw.data
-        const socket = new PushSocket(this.#context, caller, raw, clientAddress)
+        const { caller, clientAddress, acceptsBatches } = raw.data
+        const socket = new PushSocket(this.#context, caller, raw, clientAddress, acceptsBatches)
         raw.data.socket = socket
         this.#sockets.add(socket)
         this.#context.pulse.start()

@@ -37,6 +37,8 @@ export interface SubscriptionSink {
    */
   readonly isWritable: boolean
   readonly transport: Extract<DeliveryMode, 'ws' | 'sse'>
+  /** True if the client decodes stored batches. Otherwise all records are sent as JSON. */
+  readonly acceptsBatches?: boolean
   /**
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error to the client and
    * returns -1.

@@ -87,6 +87,6 @@ export function isLeaderHeaderIntact(bytes: Uint8Array, at: number): boolean {
 }
 
 /** Returns true if the body checksum matches. `bytes` must contain the complete batch. */
-export function isBatchBodyIntact(bytes: Uint8Array, at: number, codec: Codec): boolean {
+export function isBatchBodyIntact(bytes: Uint8Array, at: number, codec: Pick<Codec, 'crc32'>): boolean {
   return readU32(bytes, at + 24) === codec.crc32(bytes.subarray(at + 28, at + batchBytesOf(bytes, at)))
 }

@@ -1,6 +1,6 @@
 // Reads a fetch session in chunks. A chunk collects stored batches from the partitions of one topic, encoded as JSON,
 // until the frame is large enough to send. A batch is split only if it does not fit in a frame, so that its bytes are
-// normally read once.
+// normally read once. If the subscriber decodes stored batches and has no filter, batches are copied instead of encoded.
 //
 // If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
 // has been deleted, the reader ends.
@@ -27,6 +27,7 @@ import {
 } from '../../wire/index.ts'
 import { type ChunkOffsetRange, ChunkCache } from './chunk-cache.ts'
 import { recordsFramePrefix, recordsFrameSuffix, RecordChunk } from './chunk.ts'
+import { appendStoredBatches } from './stored-batches.ts'
 
 /** Target size of one read. A read returns complete batches up to this size, or a single larger batch. */
 const READ_BYTES = 128 * 1024
@@ -37,6 +38,15 @@ const SCAN_BYTES_MAX = 2 * 1024 * 1024
 /** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
 const INFLATED_BYTES_MAX = 1024 * 1024
 const POOLED_BUFFERS_MAX = 16
+/** A smaller read is always sent as JSON, which is cheaper to decode for a few records. */
+const STORED_READ_BYTES_MIN = 2 * 1024
+/**
+ * Approximate size of a record's JSON fields. It counts towards the target size for stored batches too, so that both
+ * encodings put a similar number of records in a chunk.
+ */
+const RECORD_FIELDS_BYTES = 80
+/** Limits reads times partitions for one chunk, because every read checks all partitions of the session. */
+const PARTITION_CHECKS_MAX = 64 * 1024
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
@@ -61,8 +71,14 @@ interface ChunkDraft {
   /** The frame written so far. Its records start at `headBytes`. */
   out: ByteWriter
   headBytes: number
+  /** The sections of stored batches, or null until the first is added. */
+  sections: ByteWriter | null
+  /** Number of records in `sections`. */
+  storedRecordCount: number
+  readCount: number
   topicId: TopicId | null
   topic: string
+  /** Number of records in `out`. */
   recordCount: number
   scannedBytes: number
   inflatedBytes: number
@@ -86,10 +102,11 @@ export class SharedChunkEncodingResources {
 
   /** Returns an empty message to fill with records, reusing a pooled output buffer if one is available. */
   acquire(): ChunkDraft {
-    const out = this.#freeBuffers.pop() ?? new ByteWriter(CHUNK_TARGET_BYTES)
-    out.clear()
     return {
-      out,
+      out: this.acquireBuffer(),
+      sections: null,
+      storedRecordCount: 0,
+      readCount: 0,
       headBytes: 0,
       topicId: null,
       topic: '',
@@ -101,8 +118,19 @@ export class SharedChunkEncodingResources {
     }
   }
 
-  /** Returns the output buffer of a finished message to the pool. */
-  release({ out }: ChunkDraft): void {
+  acquireBuffer(): ByteWriter {
+    const buffer = this.#freeBuffers.pop() ?? new ByteWriter(CHUNK_TARGET_BYTES)
+    buffer.clear()
+    return buffer
+  }
+
+  /** Returns the output buffers of a finished message to the pool. */
+  release({ out, sections }: ChunkDraft): void {
+    this.#releaseBuffer(out)
+    if (sections !== null) this.#releaseBuffer(sections)
+  }
+
+  #releaseBuffer(out: ByteWriter): void {
     if (this.#freeBuffers.length < POOLED_BUFFERS_MAX && out.bytes.length <= 2 * this.chunkBytesMax)
       this.#freeBuffers.push(out)
   }
@@ -133,6 +161,8 @@ export class ChunkReader {
   readonly #match: RecordMatcher | null
   /** If true, the reader skips unreadable offsets and continues at the nearest readable record. */
   readonly #skipsUnreadable: boolean
+  /** If true, chunks may contain stored batches. */
+  readonly #sendsBatches: boolean
   readonly #unreportedJumps: OutOfRangeOffsetReset[] = []
   /** The read offset of each partition before the latest call to `next`. */
   #previousOffsets: number[] = []
@@ -150,7 +180,8 @@ export class ChunkReader {
       sub,
       jumps = true,
       match = null,
-    }: { key: string; sub: string; jumps?: boolean; match?: RecordMatcher | null },
+      acceptsBatches = false,
+    }: { key: string; sub: string; jumps?: boolean; match?: RecordMatcher | null; acceptsBatches?: boolean },
   ) {
     this.#skipsUnreadable = jumps
     this.key = key
@@ -159,6 +190,8 @@ export class ChunkReader {
     this.#session = session
     this.#tags = tags
     this.#match = match
+    // A stored batch would also reveal the records that a filter or a narrowed ticket excludes.
+    this.#sendsBatches = acceptsBatches && tags === null && match === null
   }
 
   /** The cursor after the records that the latest call to `next` read. */
@@ -211,6 +244,7 @@ export class ChunkReader {
       sub: this.#sub,
       jumps: this.#skipsUnreadable,
       match: this.#match,
+      acceptsBatches: this.#sendsBatches,
     })
   }
 
@@ -270,15 +304,43 @@ export class ChunkReader {
   }
 
   #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Borrowed<Uint8Array>): undefined {
-    const { topic, reader } = position
-    const { records, chunkBytesMax } = this.#drafts
-    const { out, recordCount } = draft
+    const { topic } = position
+    const { out } = draft
     if (draft.topicId === null) {
       draft.topicId = topic.id
       draft.topic = topic.name
       out.text(recordsFramePrefix(this.#sub, topic.name))
       draft.headBytes = out.length
     }
+    const copiesBatches = this.#sendsBatches && bytes.length >= STORED_READ_BYTES_MIN && this.#large === null
+    const copiedBytes = copiesBatches ? this.#appendStored(draft, position, bytes) : 0
+    if (copiedBytes < bytes.length) this.#appendJson(draft, position, copiedBytes === 0 ? bytes : bytes.subarray(copiedBytes))
+    draft.scannedBytes += bytes.length
+    draft.hasTtl ||= hasTtl(bytes)
+    draft.isFull ||=
+      payloadBytes(draft) + draft.storedRecordCount * RECORD_FIELDS_BYTES >= CHUNK_TARGET_BYTES ||
+      draft.scannedBytes >= SCAN_BYTES_MAX ||
+      draft.inflatedBytes >= INFLATED_BYTES_MAX ||
+      ++draft.readCount * this.positions.length >= PARTITION_CHECKS_MAX
+  }
+
+  /** Copies the leading batches that can be sent as stored, and returns the number of bytes consumed. */
+  #appendStored(draft: ChunkDraft, position: FetchPosition, bytes: Uint8Array): number {
+    draft.sections ??= this.#drafts.acquireBuffer()
+    const { consumedBytes, recordCount, nextOffset } = appendStoredBatches(draft.sections, bytes, position, {
+      recordsBefore: draft.recordCount,
+      bytesMax: this.#drafts.chunkBytesMax - payloadBytes(draft),
+    })
+    draft.storedRecordCount += recordCount
+    this.#session.advance(position, { nextOffset, corruptUntilOffset: -1 })
+    return consumedBytes
+  }
+
+  #appendJson(draft: ChunkDraft, position: FetchPosition, bytes: Uint8Array): void {
+    const { reader } = position
+    const { records, chunkBytesMax } = this.#drafts
+    const { out, recordCount } = draft
+    const lengthBefore = out.length
     const written = records.write(out, bytes, {
       form: 'records',
       topic: null,
@@ -286,31 +348,32 @@ export class ChunkReader {
       fromOffset: position.offset,
       untilOffset: position.untilOffset,
       recordsMax: Number.POSITIVE_INFINITY,
-      bytesMax: draft.headBytes + chunkBytesMax - out.length,
+      bytesMax: chunkBytesMax - payloadBytes(draft),
       recordsBefore: recordCount,
       wantedTags: this.#tags,
       match: this.#match,
       inflatedBytesMax: INFLATED_BYTES_MAX - draft.inflatedBytes,
       inflated: this.#large?.position === position ? this.#large.inflated : null,
     })
+    // The first JSON record is written even if it does not fit. After stored batches, it must wait for the next chunk.
+    if (draft.storedRecordCount > 0 && payloadBytes(draft) > chunkBytesMax) {
+      out.length = lengthBefore
+      draft.isFull = true
+      return
+    }
     // If a frame ends in the middle of a large batch, the batch is retained for the next frame.
     if (written.largeBatch !== null) this.#large = { position, batch: written.largeBatch, inflated: null }
     else if (!written.isFull) this.#large = null
     draft.inflatedBytes += written.inflatedBytes
     draft.recordCount += written.recordCount
-    draft.scannedBytes += bytes.length
-    draft.hasTtl ||= hasTtl(bytes)
     this.#session.advance(position, written)
-    draft.isFull =
-      written.isFull ||
-      out.length >= draft.headBytes + CHUNK_TARGET_BYTES ||
-      draft.scannedBytes >= SCAN_BYTES_MAX ||
-      draft.inflatedBytes >= INFLATED_BYTES_MAX
+    draft.isFull = written.isFull
   }
 
   /** Completes the frame and returns the chunk. A chunk with no matching records still advances the cursor. */
   #finish(draft: ChunkDraft): ChunkReadResult | null {
-    const { out, topic, recordCount, scannedBytes } = draft
+    const { out, topic, storedRecordCount, scannedBytes } = draft
+    const recordCount = draft.recordCount + storedRecordCount
     if (scannedBytes === 0) {
       this.#drafts.release(draft)
       return this.#nextResetOrEnd()
@@ -321,8 +384,9 @@ export class ChunkReader {
     const recordsBytes = out.length - draft.headBytes
     out.text(recordsFrameSuffix(cursor, isCaughtUp))
     const frame = recordCount === 0 ? '' : decoder.decode(out.view())
+    const sections = storedRecordCount === 0 ? null : draft.sections!.view()
+    const chunk = new RecordChunk({ topic, sub: this.#sub, frame, sections, recordsBytes, recordCount, cursor, isCaughtUp })
     this.#drafts.release(draft)
-    const chunk = new RecordChunk({ topic, sub: this.#sub, frame, recordsBytes, recordCount, cursor, isCaughtUp })
     if (recordCount > 0 && !draft.hasTtl)
       this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk, moves: this.#listAdvances() })
     return chunk
@@ -355,6 +419,11 @@ export class ChunkReader {
     }
     return null
   }
+}
+
+/** Returns the size of the JSON records and stored batches in a partly built message. */
+function payloadBytes({ out, headBytes, sections }: ChunkDraft): number {
+  return out.length - headBytes + (sections?.length ?? 0)
 }
 
 /**

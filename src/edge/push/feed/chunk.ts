@@ -1,7 +1,10 @@
 // A chunk is the data sent to a subscriber in one message: records of one topic as JSON, and the cursor after them. All
-// subscribers at the same position share one chunk, and subscriptions with the same name share its frame text.
+// subscribers at the same position share one chunk, and subscriptions with the same name share its frame text. For a
+// subscriber that decodes stored batches, a chunk may also contain such batches. Its frame is then binary.
 
-import { assert } from '../../../core/base/index.ts'
+import { Buffer } from 'node:buffer'
+import { assert, writeU32 } from '../../../core/base/index.ts'
+import { FRAME_LENGTH_BYTES } from '../../../core/record/index.ts'
 
 const encoder = new TextEncoder()
 const CACHED_FRAMES_MAX = 16
@@ -10,7 +13,10 @@ export interface RecordChunkContent {
   readonly topic: string
   /** Name of the subscription for which `frame` was encoded. */
   readonly sub: string
+  /** The JSON message. */
   readonly frame: string
+  /** The sections of stored batches, or null if all records are in the JSON message. The chunk copies them. */
+  readonly sections: Uint8Array | null
   /** Size in bytes of the comma-separated records within the frame. */
   readonly recordsBytes: number
   /** Number of records. It is 0 if the filter excluded all records that were read, so that only the cursor advanced. */
@@ -23,6 +29,8 @@ export class RecordChunk {
   readonly kind = 'unit'
   readonly #content: RecordChunkContent
   readonly #tail: string
+  /** The binary frame for the subscription `#content.sub`, or null if the chunk has no stored batches. */
+  readonly #binaryFrame: Uint8Array | null = null
   #records: string | null = null
   #frames: Map<string, string> | null = null
   #event: Uint8Array | null = null
@@ -30,7 +38,13 @@ export class RecordChunk {
   #toggledCopy: RecordChunk | null = null
 
   constructor(content: RecordChunkContent) {
-    this.#content = content
+    const { frame, sections } = content
+    if (sections === null) {
+      this.#content = content
+    } else {
+      this.#binaryFrame = encodeBinaryFrame(frame, sections)
+      this.#content = { ...content, sections: this.#binaryFrame.subarray(-sections.length) }
+    }
     this.#tail = recordsFrameSuffix(content.cursor, content.isCaughtUp)
   }
 
@@ -48,7 +62,7 @@ export class RecordChunk {
 
   /** Estimated memory use of the chunk with one frame. */
   get memoryBytes(): number {
-    return 2 * this.#content.recordsBytes + 512
+    return 2 * this.#content.recordsBytes + (this.#binaryFrame?.length ?? 0) + 512
   }
 
   /** Returns a version of this chunk with the given `caughtUp` flag. */
@@ -62,7 +76,13 @@ export class RecordChunk {
   }
 
   /** Returns the WebSocket frame for the subscription named `sub`. */
-  frame(sub: string): string {
+  frame(sub: string): string | Uint8Array {
+    const { sections } = this.#content
+    if (sections === null) return this.#textFrame(sub)
+    return sub === this.#content.sub ? this.#binaryFrame! : encodeBinaryFrame(this.#textFrame(sub), sections)
+  }
+
+  #textFrame(sub: string): string {
     if (sub === this.#content.sub) return this.#content.frame
     const known = this.#frames?.get(sub)
     if (known !== undefined) return known
@@ -73,7 +93,8 @@ export class RecordChunk {
   }
 
   /** Returns the UTF-8 size of one of this chunk's frames. All text outside the records is ASCII. */
-  bytesOf(frame: string): number {
+  bytesOf(frame: string | Uint8Array): number {
+    if (typeof frame !== 'string') return frame.length
     return frame.length - this.#recordsText.length + this.#content.recordsBytes
   }
 
@@ -103,6 +124,16 @@ export class RecordChunk {
     this.#records ??= frame.slice(this.#head(sub).length, frame.length - this.#tail.length)
     return this.#records
   }
+}
+
+/** Joins a JSON `records` message and the sections of stored batches into a binary frame. */
+function encodeBinaryFrame(message: string, sections: Uint8Array): Uint8Array {
+  const messageBytes = Buffer.byteLength(message)
+  const frame = Buffer.allocUnsafe(FRAME_LENGTH_BYTES + messageBytes + sections.length)
+  writeU32(frame, 0, messageBytes)
+  frame.write(message, FRAME_LENGTH_BYTES)
+  frame.set(sections, FRAME_LENGTH_BYTES + messageBytes)
+  return frame
 }
 
 /** Returns the text of a `records` frame up to its first record. The text is ASCII. */

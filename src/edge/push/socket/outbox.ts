@@ -10,6 +10,8 @@ export interface RawClientSocket {
   readonly remoteAddress: string
   /** Returns the number of bytes sent, -1 if the message was buffered, or 0 if it was dropped. */
   sendText(text: string): number
+  /** Returns the same values as `sendText`. */
+  sendBinary(bytes: Uint8Array): number
   cork(send: () => void): unknown
   getBufferedAmount(): number
   close(code: number, reason: string): void
@@ -27,7 +29,7 @@ export class SocketSendQueue implements Flushable {
   readonly #flushes: SocketFlushScheduler
   readonly #onStalled: () => void
   readonly #onDropped: () => void
-  #texts: string[] = []
+  #frames: (string | Uint8Array)[] = []
   #chars = 0
 
   constructor(raw: RawClientSocket, flushes: SocketFlushScheduler, onStalled: () => void, onDropped: () => void) {
@@ -38,31 +40,31 @@ export class SocketSendQueue implements Flushable {
   }
 
   /** Queues a message. Messages queued before the next microtask flush are sent together. */
-  send(text: string): void {
-    this.#texts.push(text)
-    this.#chars += text.length
+  send(frame: string | Uint8Array): void {
+    this.#frames.push(frame)
+    this.#chars += frame.length
     if (this.#chars >= FLUSH_THRESHOLD_CHARS) this.flush()
-    else if (this.#texts.length === 1) this.#flushes.schedule(this)
+    else if (this.#frames.length === 1) this.#flushes.schedule(this)
   }
 
   /** Sends the queued messages, in one system call if possible. */
   flush(): void {
-    const texts = this.#texts
-    if (texts.length === 0) return
-    this.#texts = []
+    const frames = this.#frames
+    if (frames.length === 0) return
+    this.#frames = []
     this.#chars = 0
-    if (texts.length === 1) this.#sendNow(texts[0])
-    else this.#raw.cork(() => texts.forEach((text) => this.#sendNow(text)))
+    if (frames.length === 1) this.#sendNow(frames[0])
+    else this.#raw.cork(() => frames.forEach((frame) => this.#sendNow(frame)))
   }
 
   /** Discards the queued messages. */
   clear(): void {
-    this.#texts = []
+    this.#frames = []
     this.#chars = 0
   }
 
-  #sendNow(text: string): void {
-    const sent = this.#raw.sendText(text)
+  #sendNow(frame: string | Uint8Array): void {
+    const sent = typeof frame === 'string' ? this.#raw.sendText(frame) : this.#raw.sendBinary(frame)
     if (sent > 0) return
     if (sent === 0) {
       this.#onDropped()

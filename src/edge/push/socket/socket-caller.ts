@@ -59,9 +59,9 @@ export class SocketAuthContext {
   }
 
   /** Charges an outgoing message to the caller's quota and returns it unchanged. */
-  chargeQuota(text: string): string {
-    this.#throttle.spend(text.length)
-    return text
+  chargeQuota<Frame extends string | Uint8Array>(frame: Frame): Frame {
+    this.#throttle.spend(frame.length)
+    return frame
   }
 
   welcome(): string {

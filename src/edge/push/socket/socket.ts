@@ -55,6 +55,7 @@ import { handleSocketProduce } from './socket-produce.ts'
 
 export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection {
   readonly transport = 'ws'
+  readonly acceptsBatches: boolean
   readonly #context: PushContext
   readonly #caller: SocketAuthContext
   readonly #raw: RawClientSocket
@@ -76,7 +77,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #stalledAtMs = 0
   #stalledBytes = 0
 
-  constructor(context: PushContext, caller: AuthenticatedCaller, raw: RawClientSocket, address = raw.remoteAddress) {
+  constructor(context: PushContext, caller: AuthenticatedCaller, raw: RawClientSocket, address = raw.remoteAddress, acceptsBatches = false) {
+    this.acceptsBatches = acceptsBatches
     this.#context = context
     this.#caller = new SocketAuthContext(context, caller, address, () => this.reauthorize())
     this.#raw = raw
@@ -488,9 +490,9 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#context.slow.add(this, this.#stalledBytes)
   }
 
-  #send(text: string): void {
+  #send(frame: string | Uint8Array): void {
     if (this.#isClosed) return
-    this.#sendQueue.send(text)
+    this.#sendQueue.send(frame)
     if (this.#sendQueue.isStalled) this.#updateBackpressure()
   }
 

@@ -1,5 +1,6 @@
 // Negotiates the subprotocol of GET /v1/ws before the upgrade. By default, Bun would accept the first one offered.
 
+import { BATCHES_SUBPROTOCOL } from '../../../core/record/index.ts'
 import { Problem } from '../../wire/index.ts'
 
 const JSON_PROTOCOL = 'naru.v1.json'
@@ -15,6 +16,7 @@ export function negotiateSubprotocol(offered: string | undefined): string | Prob
     .split(',')
     .map((name) => name.trim())
     .filter((name) => !name.startsWith('bearer.'))
+  if (names.includes(BATCHES_SUBPROTOCOL)) return BATCHES_SUBPROTOCOL
   if (names.includes(JSON_PROTOCOL)) return JSON_PROTOCOL
   if (names.some((name) => name.startsWith('naru.'))) {
     return new Problem('unsupported', `The requested subprotocol is not supported. Use ${JSON_PROTOCOL}.`)

@@ -1,0 +1,160 @@
+// Decodes the binary `records` messages of a WebSocket, which contain stored batches. It verifies their checksums and
+// produces the same records as the broker's JSON encoding.
+
+import type { Record as WireRecord } from '../../../openapi/client/index.ts'
+import { readVarint, varintEnd } from '../../core/base/index.ts'
+import {
+  appendedAtOf,
+  type BatchFrameSection,
+  batchBytesOf,
+  RecordAttribute,
+  type RecordFieldSpans,
+  RecordReader,
+  splitBatchFrame,
+  ttlMsOf,
+  validateStoredBatch,
+} from '../../core/record/index.ts'
+import { createTableCrc32, nativeCrc32 } from '../producer/crc32.ts'
+import { type ConsumedRecord, toConsumedRecord } from './consumed-record.ts'
+import type { RecordBatch } from './prefetch-buffer.ts'
+import { decodeUtf8OrNull } from './utf8.ts'
+
+type DraftRecord = { -readonly [Field in keyof ConsumedRecord]: ConsumedRecord[Field] } & { ttlMs?: number }
+
+const SPACE = 0x20
+const COMMA = 0x2c
+const OPEN_ARRAY = 0x5b
+const CLOSE_ARRAY = 0x5d
+/** From this length, `fill` is faster than a loop. */
+const NATIVE_FILL_BYTES = 48
+/** The broker sends only uncompressed batches, so a compressed one is invalid. */
+const NO_DECOMPRESSOR = { inflate: (): null => null }
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+let checksums: { crc32: (bytes: Uint8Array) => number } | null = null
+
+/** Decodes a binary `records` message and overwrites `frame` in the process. Throws if the frame is corrupt. */
+export function decodeBatchFrame(frame: Uint8Array): RecordBatch {
+  const parts = splitBatchFrame(frame)
+  if (parts === null) throw new Error('the message is truncated')
+  const message = JSON.parse(decoder.decode(parts.message)) as Omit<RecordBatch, 'records'> & { records: WireRecord[] }
+  const { topic, cursor, caughtUp } = message
+  const builder = new RecordListBuilder(frame, topic)
+  let taken = 0
+  const takeJsonRecords = (until: number): void => {
+    while (taken < until) builder.records.push(toConsumedRecord(message.records[taken++], topic))
+  }
+  for (const section of parts.sections) {
+    takeJsonRecords(section.recordsBefore)
+    builder.addSection(section)
+  }
+  takeJsonRecords(message.records.length)
+  builder.parseJsonValues()
+  return { topic, records: builder.records, cursor, caughtUp }
+}
+
+/** Builds the records of one frame. JSON values are parsed last, all in one call. */
+class RecordListBuilder {
+  readonly records: ConsumedRecord[] = []
+  readonly #frame: Uint8Array
+  readonly #topic: string
+  readonly #reader = new RecordReader()
+  /** The records whose JSON values are not parsed yet. */
+  readonly #unparsed: DraftRecord[] = []
+  /** The start and end position of each unparsed value. */
+  readonly #spans: number[] = []
+
+  constructor(frame: Uint8Array, topic: string) {
+    this.#frame = frame
+    this.#topic = topic
+  }
+
+  addSection({ partition, start, end }: BatchFrameSection): void {
+    checksums ??= { crc32: nativeCrc32() ?? createTableCrc32() }
+    for (let at = start; at < end; at += batchBytesOf(this.#frame, at)) {
+      const error = validateStoredBatch(this.#frame, at, end, checksums)
+      if (error !== null) throw new Error(`partition ${partition}: ${error.detail}`)
+      this.#addBatch(at, partition)
+    }
+  }
+
+  /**
+   * Turns the frame into a JSON array by overwriting the bytes between the values with commas and spaces. Parsing it
+   * once is several times faster than parsing each value. At least one byte precedes and follows every value.
+   */
+  parseJsonValues(): void {
+    const frame = this.#frame
+    const spans = this.#spans
+    const unparsed = this.#unparsed
+    if (unparsed.length === 0) return
+    for (let i = 2; i < spans.length; i += 2) {
+      let at = spans[i - 1]
+      const end = spans[i]
+      frame[at++] = COMMA
+      if (end - at >= NATIVE_FILL_BYTES) frame.fill(SPACE, at, end)
+      else while (at < end) frame[at++] = SPACE
+    }
+    const start = spans[0] - 1
+    const end = spans[spans.length - 1]
+    frame[start] = OPEN_ARRAY
+    frame[end] = CLOSE_ARRAY
+    const values = JSON.parse(decoder.decode(frame.subarray(start, end + 1))) as unknown[]
+    if (values.length !== unparsed.length) throw new Error('a value is not valid JSON')
+    for (let i = 0; i < values.length; i++) unparsed[i].value = values[i]
+  }
+
+  #addBatch(at: number, partition: number): void {
+    const frame = this.#frame
+    const reader = this.#reader
+    const topic = this.#topic
+    reader.open(frame, at, NO_DECOMPRESSOR)
+    const { tags } = reader
+    const appendedAt = appendedAtOf(frame, at)
+    const ttlMs = ttlMsOf(frame, at)
+    for (let fields = reader.next(); fields !== null; fields = reader.next()) {
+      const { offset, timestamp, attributes, keyStart, valueStart, valueEnd } = fields
+      const key = keyStart < 0 ? undefined : decodeTextOrBytes(frame, keyStart, fields.keyEnd)
+      let record: DraftRecord
+      if ((attributes & RecordAttribute.tombstone) !== 0) {
+        const keyField = key === undefined ? null : { key }
+        record = { partition, offset, timestamp, appendedAt, ...keyField, tombstone: true, topic } as DraftRecord
+      } else {
+        const isJson = (attributes & RecordAttribute.json) !== 0
+        const value = isJson ? null : decodeTextOrBytes(frame, valueStart, valueEnd)
+        record =
+          key === undefined
+            ? { partition, offset, timestamp, appendedAt, value, topic }
+            : { partition, offset, timestamp, appendedAt, key, value, topic }
+        if (isJson) {
+          this.#unparsed.push(record)
+          this.#spans.push(valueStart, valueEnd)
+        }
+      }
+      if (fields.headerCount > 0) record.headers = decodeHeaders(fields)
+      const recordTags = tags?.tagsOf(reader.ordinal)
+      if (recordTags !== undefined && recordTags.length > 0) record.tags = recordTags
+      if (ttlMs > 0) record.ttlMs = ttlMs
+      this.records.push(record)
+    }
+    if (reader.isDamaged) throw new Error(`partition ${partition}: a record is malformed`)
+  }
+}
+
+/** Returns a string if the bytes are valid UTF-8, and otherwise a copy of the bytes. */
+function decodeTextOrBytes(bytes: Uint8Array, start: number, end: number): string | Uint8Array {
+  return decodeUtf8OrNull(bytes, start, end) ?? bytes.slice(start, end)
+}
+
+function decodeHeaders({ headers, headersStart, headersEnd, headerCount }: RecordFieldSpans): Record<string, string> {
+  let at = headersStart
+  const readText = (): string => {
+    const length = readVarint(headers, at, headersEnd)
+    at = varintEnd + length
+    const text = length < 0 || at > headersEnd ? null : decodeUtf8OrNull(headers, at - length, at)
+    if (text === null) throw new Error('a record header is malformed')
+    return text
+  }
+  const entries: [string, string][] = []
+  while (entries.length < headerCount) entries.push([readText(), readText()])
+  // Unlike an assignment, this also preserves a header named `__proto__`.
+  return Object.fromEntries(entries)
+}
