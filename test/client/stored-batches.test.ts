@@ -2,7 +2,14 @@
 // deliver the same records, cursors and resets.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Consumer, type ConsumedRecord, type ConsumerOptions, Producer, type ProducerRecord, type Reset } from '../../src/client/index.ts'
+import {
+  Consumer,
+  type ConsumedRecord,
+  type ConsumerOptions,
+  Producer,
+  type ProducerRecord,
+  type Reset,
+} from '../../src/client/index.ts'
 import { fillArchivedTopic, waitUntilArchived } from '../e2e/archive/archived-topic.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
@@ -34,6 +41,8 @@ const VALUES: readonly ProducerRecord[] = [
   { value: new Uint8Array(0) },
   { key: 'deleted', tombstone: true },
   { value: 'x'.repeat(300) },
+  { value: '\ufeff茶'.repeat(70) },
+  { value: 'a "long" line\n'.repeat(30) },
 ]
 const KEYS = [undefined, 'a', '', 'a key that is long: 鍵', new Uint8Array([0x80, 1]), 'é', undefined]
 const HEADERS = [undefined, { a: '1', é: '"茶"', empty: '' }, Object.fromEntries([['__proto__', 'x']])]
@@ -46,7 +55,12 @@ function variedRecord(n: number): ProducerRecord {
   return { ...Object.fromEntries(defined), timestamp: 1_700_000_000_000 - n, ...VALUES[n % VALUES.length] }
 }
 
-async function produce(topic: string, count: number, extra: ProducerRecord = {}, compression: 'none' | 'gzip' = 'none') {
+async function produce(
+  topic: string,
+  count: number,
+  extra: ProducerRecord = {},
+  compression: 'none' | 'gzip' = 'none',
+) {
   const producer = new Producer({ brokers: fixture.url, compression, batchBytes: 16 * 1024 })
   for (let n = 0; n < count; n++) await producer.add(topic, { ...variedRecord(n), ...extra })
   await producer.close()
@@ -63,9 +77,13 @@ beforeAll(async () => {
   fixture = await BrokerFixture.start(['--archive', `file://${archive.folder}`])
   const { broker } = fixture
   await fillArchivedTopic(broker, 'archived', 0, 1_000)
-  await broker.call('PUT', '/v1/topics/compacted', { partitions: 1, config: { cleanup: 'compact', segmentBytes: 65_536 } })
+  await broker.call('PUT', '/v1/topics/compacted', {
+    partitions: 1,
+    config: { cleanup: 'compact', segmentBytes: 65_536 },
+  })
   const producer = new Producer({ brokers: fixture.url, batchBytes: 16 * 1024 })
-  for (let n = 0; n < 3_000; n++) await producer.add('compacted', { ...variedRecord(n), key: `k${n % 3 === 0 ? n : 1}` })
+  for (let n = 0; n < 3_000; n++)
+    await producer.add('compacted', { ...variedRecord(n), key: `k${n % 3 === 0 ? n : 1}` })
   await producer.close()
 
   await broker.call('PUT', '/v1/topics/mixed', { partitions: 3 })
@@ -80,7 +98,8 @@ beforeAll(async () => {
   }
   await produce('mixed', 600, {}, 'gzip')
   await produce('mixed', 6_000)
-  await post('', 'last\n')
+  // Only a message with records reports `caughtUp`, so each partition ends with a record that matches every filter.
+  for (const partition of [0, 1, 2]) await produce('mixed', 1, { partition, key: 'a', tags: ['red'] })
 }, 60_000)
 
 afterAll(async () => {
@@ -97,7 +116,10 @@ async function readToEnd(options: ReadOptions, count = Infinity) {
   const resets: Reset[] = []
   const errors: unknown[] = []
   const checkpoints: { cursor: string; count: number }[] = []
-  const callbacks = { onReset: (reset: Reset) => void resets.push(reset), onInterrupted: (error: unknown) => void errors.push(error) }
+  const callbacks = {
+    onReset: (reset: Reset) => void resets.push(reset),
+    onInterrupted: (error: unknown) => void errors.push(error),
+  }
   for await (const batch of new Consumer({ brokers: fixture.url, ...options, ...callbacks }).batches()) {
     checkpoints.push({ cursor: batch.cursor, count: records.push(...batch.records) })
     if (batch.caughtUp || records.length >= count) break

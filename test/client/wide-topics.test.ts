@@ -39,7 +39,11 @@ test.each([[''], [`--follow --limit ${VALUES.length}`], ['--group cli'], ['--sea
 /** Consumes until at least `count` records have arrived. Returns their values and the cursor after them. */
 async function consume(count: number, options: Partial<ConsumerOptions<number>>) {
   const values: number[] = []
-  for await (const { records, cursor } of new Consumer({ brokers: fixture.url, topics: 'wide', ...options }).batches()) {
+  for await (const { records, cursor } of new Consumer({
+    brokers: fixture.url,
+    topics: 'wide',
+    ...options,
+  }).batches()) {
     if (values.push(...records.map(({ value }) => value)) >= count) return { values, cursor }
   }
   throw new Error('the consumer stopped early')
@@ -56,7 +60,10 @@ test.each(['websocket', 'events', 'poll'] as const)(
   },
 )
 
-test.each(['websocket', 'poll'] as const)('a group member reads 1,024 partitions with the %s transport', async (transport) => {
-  const { values } = await consume(VALUES.length, { transports: [transport], group: transport })
-  expect(sorted(values)).toEqual(VALUES)
-})
+test.each(['websocket', 'poll'] as const)(
+  'a group member reads 1,024 partitions with the %s transport',
+  async (transport) => {
+    const { values } = await consume(VALUES.length, { transports: [transport], group: transport })
+    expect(sorted(values)).toEqual(VALUES)
+  },
+)

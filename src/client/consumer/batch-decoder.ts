@@ -22,9 +22,13 @@ import { decodeUtf8OrNull } from './utf8.ts'
 type DraftRecord = { -readonly [Field in keyof ConsumedRecord]: ConsumedRecord[Field] } & { ttlMs?: number }
 
 const SPACE = 0x20
+const QUOTE = 0x22
+const BACKSLASH = 0x5c
 const COMMA = 0x2c
 const OPEN_ARRAY = 0x5b
 const CLOSE_ARRAY = 0x5d
+/** From this length, decoding a string separately is faster than parsing it with the other values. */
+const LONG_STRING_BYTES = 384
 /** From this length, `fill` is faster than a loop. */
 const NATIVE_FILL_BYTES = 48
 /** The broker sends only uncompressed batches, so a compressed one is invalid. */
@@ -119,12 +123,14 @@ class RecordListBuilder {
         record = { partition, offset, timestamp, appendedAt, ...keyField, tombstone: true, topic } as DraftRecord
       } else {
         const isJson = (attributes & RecordAttribute.json) !== 0
-        const value = isJson ? null : decodeTextOrBytes(frame, valueStart, valueEnd)
+        const value = isJson
+          ? decodeLongJsonString(frame, valueStart, valueEnd)
+          : decodeTextOrBytes(frame, valueStart, valueEnd)
         record =
           key === undefined
             ? { partition, offset, timestamp, appendedAt, value, topic }
             : { partition, offset, timestamp, appendedAt, key, value, topic }
-        if (isJson) {
+        if (value === null) {
           this.#unparsed.push(record)
           this.#spans.push(valueStart, valueEnd)
         }
@@ -137,6 +143,13 @@ class RecordListBuilder {
     }
     if (reader.isDamaged) throw new Error(`partition ${partition}: a record is malformed`)
   }
+}
+
+/** Decodes a long JSON string without escapes, which saves a copy. Returns null for any other JSON value. */
+function decodeLongJsonString(bytes: Uint8Array, start: number, end: number): string | null {
+  if (end - start < LONG_STRING_BYTES || bytes[start] !== QUOTE || bytes[end - 1] !== QUOTE) return null
+  const content = bytes.subarray(start + 1, end - 1)
+  return content.indexOf(BACKSLASH) < 0 ? decoder.decode(content) : null
 }
 
 /** Returns a string if the bytes are valid UTF-8, and otherwise a copy of the bytes. */

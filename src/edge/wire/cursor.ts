@@ -82,7 +82,8 @@ export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | 
     let parsed: CursorEntry[] | null
     if (topicId !== null && part.startsWith(PACKED_PREFIX)) {
       parsed = unpackPositions(part, topicId)
-      if (parsed === null) return invalidCursorProblem(parameter, 'has a truncated or malformed list of packed positions')
+      if (parsed === null)
+        return invalidCursorProblem(parameter, 'has a truncated or malformed list of packed positions')
     } else {
       const entry = parsePosition(part, topicId)
       if (entry === null) return invalidCursorProblem(parameter, 'is truncated or malformed')

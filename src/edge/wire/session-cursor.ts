@@ -12,7 +12,10 @@ const PLAIN_CURSOR_PARTITIONS_MAX = 400
  * that exceeds the size limit, it lists only the partitions that advanced, which are the only ones to commit.
  */
 export function fetchSessionCursor(session: FetchSession, startOffsets: readonly number[] | null = null): string {
-  const cursor = writeCursor(cursorPositions(session, startOffsets), session.positions.length > PLAIN_CURSOR_PARTITIONS_MAX)
+  const cursor = writeCursor(
+    cursorPositions(session, startOffsets),
+    session.positions.length > PLAIN_CURSOR_PARTITIONS_MAX,
+  )
   if (startOffsets === null || cursor.length <= PLAIN_CURSOR_BYTES_MAX) return cursor
   return writeCursor([...cursorPositions(session, startOffsets)].filter(({ read }) => read !== 0))
 }

@@ -74,7 +74,12 @@ test('a packed cursor of 1,024 partitions round-trips within the size limit, and
   })
   fc.assert(
     fc.property(fc.array(cell, { minLength: 1_024, maxLength: 1_024 }), fc.nat(), (cells, cut) => {
-      const positions = cells.map((one, partition) => ({ topicId: id, partition, ...one, offset: one.offset || partition }))
+      const positions = cells.map((one, partition) => ({
+        topicId: id,
+        partition,
+        ...one,
+        offset: one.offset || partition,
+      }))
       const text = writeCursor(positions)
       expect(text).toMatch(/^[a-z2-7]+_p\.[A-Za-z0-9.-]+$/)
       expect(readCursor(text)).toEqual(positions)

@@ -23,7 +23,11 @@ export function isWithinInflationLimits(recordsBytes: number, compressedBytes: n
 }
 
 /** Decompresses the records into a new buffer, or returns an error. The batch header must have been validated. */
-export function inflateRecords(bytes: Uint8Array, at: number, codec: Pick<Codec, 'inflate'>): Uint8Array | BatchValidationError {
+export function inflateRecords(
+  bytes: Uint8Array,
+  at: number,
+  codec: Pick<Codec, 'inflate'>,
+): Uint8Array | BatchValidationError {
   const stored = storedRecords(bytes, at)
   if ('kind' in stored) return stored
   return checkInflatedSize(stored, codec.inflate(stored.name, stored.bytes, stored.recordsBytes))

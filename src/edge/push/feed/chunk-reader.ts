@@ -314,7 +314,8 @@ export class ChunkReader {
     }
     const copiesBatches = this.#sendsBatches && bytes.length >= STORED_READ_BYTES_MIN && this.#large === null
     const copiedBytes = copiesBatches ? this.#appendStored(draft, position, bytes) : 0
-    if (copiedBytes < bytes.length) this.#appendJson(draft, position, copiedBytes === 0 ? bytes : bytes.subarray(copiedBytes))
+    if (copiedBytes < bytes.length)
+      this.#appendJson(draft, position, copiedBytes === 0 ? bytes : bytes.subarray(copiedBytes))
     draft.scannedBytes += bytes.length
     draft.hasTtl ||= hasTtl(bytes)
     draft.isFull ||=
@@ -385,7 +386,16 @@ export class ChunkReader {
     out.text(recordsFrameSuffix(cursor, isCaughtUp))
     const frame = recordCount === 0 ? '' : decoder.decode(out.view())
     const sections = storedRecordCount === 0 ? null : draft.sections!.view()
-    const chunk = new RecordChunk({ topic, sub: this.#sub, frame, sections, recordsBytes, recordCount, cursor, isCaughtUp })
+    const chunk = new RecordChunk({
+      topic,
+      sub: this.#sub,
+      frame,
+      sections,
+      recordsBytes,
+      recordCount,
+      cursor,
+      isCaughtUp,
+    })
     this.#drafts.release(draft)
     if (recordCount > 0 && !draft.hasTtl)
       this.#drafts.chunkCache.put(this.key, this.#cacheKey, { chunk, moves: this.#listAdvances() })

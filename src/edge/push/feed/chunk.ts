@@ -2,7 +2,6 @@
 // subscribers at the same position share one chunk, and subscriptions with the same name share its frame text. For a
 // subscriber that decodes stored batches, a chunk may also contain such batches. Its frame is then binary.
 
-import { Buffer } from 'node:buffer'
 import { assert, writeU32 } from '../../../core/base/index.ts'
 import { FRAME_LENGTH_BYTES } from '../../../core/record/index.ts'
 

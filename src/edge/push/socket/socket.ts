@@ -77,7 +77,13 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #stalledAtMs = 0
   #stalledBytes = 0
 
-  constructor(context: PushContext, caller: AuthenticatedCaller, raw: RawClientSocket, address = raw.remoteAddress, acceptsBatches = false) {
+  constructor(
+    context: PushContext,
+    caller: AuthenticatedCaller,
+    raw: RawClientSocket,
+    address = raw.remoteAddress,
+    acceptsBatches = false,
+  ) {
     this.acceptsBatches = acceptsBatches
     this.#context = context
     this.#caller = new SocketAuthContext(context, caller, address, () => this.reauthorize())

@@ -59,9 +59,10 @@ export function generateAsyncApiDocument(): string {
       socket: {
         host: 'localhost:7070',
         protocol: 'ws',
-        description: 'WebSocket endpoint of a broker. The subprotocol is `naru.v1.json`, which is also the default. ' +
- 'The TypeScript client also offers `naru.v1.batches`, in which a `records` message can be a binary frame with ' +
- 'stored batches.',
+        description:
+          'WebSocket endpoint of a broker. The subprotocol is `naru.v1.json`, which is also the default. ' +
+          'The TypeScript client also offers `naru.v1.batches`, in which a `records` message can be a binary frame with ' +
+          'stored batches.',
       },
       http: { host: 'localhost:7070', protocol: 'http', description: 'HTTP endpoint of a broker.' },
     },
