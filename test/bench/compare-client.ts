@@ -1,0 +1,114 @@
+// Runs the workloads of `scripts/compare` that use a JavaScript client: Naru's own, or BullMQ. Its arguments are a
+// LoadSpec as JSON and the npm prefix that contains BullMQ. Its output has the format of the Go load generator.
+
+import { Admin, Consumer, Producer, Worker } from '../../src/client/index.ts'
+import type { LoadSpec } from './peers/load.ts'
+import { HOST } from './peers/systems.ts'
+
+/** Runs a workload until `deadline` or until it has handled `limit` records, and returns the number of records. */
+type Phase = (deadline: number, limit: number) => Promise<number>
+
+/** The parts of BullMQ that this script uses. The package is not a dependency of the project. */
+interface BullMq {
+  Queue: new (name: string, options: object) => { addBulk(jobs: object[]): Promise<unknown> }
+  Worker: new (
+    name: string,
+    processor: () => Promise<void>,
+    options: object,
+  ) => { on(event: string, listener: (argument: unknown) => void): void }
+}
+
+const RECORDS_PER_CLOCK_CHECK = 100
+const JOBS_PER_BULK = 1_000
+
+const spec = JSON.parse(process.argv[2]) as LoadSpec
+const { topic, concurrency } = spec
+const brokers = `http://${HOST}:${spec.targets[0].port}`
+const value = Uint8Array.from({ length: spec.recordBytes }, () => 'a'.charCodeAt(0) + Math.random() * 26)
+const job = { text: new TextDecoder().decode(value.subarray('{"text":""}'.length)) }
+
+function fail(error: unknown): never {
+  console.error(error)
+  process.exit(1)
+}
+
+function prepareProducer(): Phase {
+  const producer = new Producer({ brokers, batchBytes: 1_000_000, onError: fail })
+  return async (deadline, limit) => {
+    let records = 0
+    while (records < limit && performance.now() < deadline) {
+      for (const end = records + RECORDS_PER_CLOCK_CHECK; records < end; records++) {
+        const backpressure = producer.add(topic, { value, partition: records % spec.partitions })
+        if (backpressure !== undefined) await backpressure
+      }
+    }
+    await producer.flush()
+    return records
+  }
+}
+
+/** Reads the topic from its start, and starts again with a new consumer whenever it reaches the end. */
+async function consume(deadline: number): Promise<number> {
+  let records = 0
+  while (performance.now() < deadline) {
+    const end = records + spec.records
+    const consumer = new Consumer<Uint8Array>({
+      brokers,
+      topics: topic,
+      prefetchRecords: 10_000,
+      prefetchBytes: 4 << 20,
+    })
+    for await (const batch of consumer.batches()) {
+      for (const record of batch.records) {
+        if (record.value.length !== spec.recordBytes) fail(`Record ${record.offset} has the wrong length`)
+      }
+      records += batch.records.length
+      if (records >= end || performance.now() >= deadline) break
+    }
+  }
+  return records
+}
+
+async function startNaruWorker(onCompleted: () => void): Promise<void> {
+  const queue = 'jobs'
+  await new Admin({ brokers }).putQueue(topic, queue, {})
+  const producer = new Producer({ brokers, onError: fail })
+  for (let added = 0; added < spec.records; added++) await producer.add(topic, { value: job })
+  await producer.close()
+  new Worker({ brokers, topic, queue, concurrency, onCompleted, onFailed: fail }).run(async () => {}).catch(fail)
+}
+
+async function startBullMqWorker(onCompleted: () => void): Promise<void> {
+  const bullMq = (await import(Bun.resolveSync('bullmq', process.argv[3]))) as BullMq
+  const connection = { host: HOST, port: spec.targets[0].port }
+  const queue = new bullMq.Queue(topic, { connection })
+  const bulk = Array.from({ length: JOBS_PER_BULK }, () => ({
+    name: 'job',
+    data: job,
+    opts: { removeOnComplete: true },
+  }))
+  for (let added = 0; added < spec.records; added += JOBS_PER_BULK) await queue.addBulk(bulk)
+  const worker = new bullMq.Worker(topic, async () => {}, { connection, concurrency })
+  worker.on('completed', onCompleted)
+  worker.on('error', fail)
+}
+
+/** Fills a queue and starts a worker. A job counts when the server has confirmed its completion. */
+async function prepareWorker(): Promise<Phase> {
+  let completed = 0
+  await (spec.system === 'naru' ? startNaruWorker : startBullMqWorker)(() => void completed++)
+  return async (deadline, limit) => {
+    const before = completed
+    while (completed < limit && performance.now() < deadline) await Bun.sleep(2)
+    return completed - before
+  }
+}
+
+const phase =
+  spec.workload === 'jobs' ? await prepareWorker() : spec.workload === 'batches' ? prepareProducer() : consume
+await phase(performance.now() + spec.warmupSeconds * 1_000, spec.records / 2)
+console.log('measuring')
+const startedAt = performance.now()
+const records = await phase(startedAt + spec.seconds * 1_000, spec.records)
+console.log(JSON.stringify({ records, seconds: (performance.now() - startedAt) / 1_000 }))
+process.exit(0)

@@ -1,0 +1,181 @@
+// Entry point of `scripts/compare`. Measures Naru and other systems in turn on one machine, and prints Markdown tables.
+
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { availableParallelism, cpus, totalmem } from 'node:os'
+import { basename, join, resolve } from 'node:path'
+import { Command, InvalidArgumentError } from 'commander'
+import { binaryPath } from '../support/broker-process.ts'
+import { drawChart } from './peers/chart.ts'
+import { installTools, type Peer } from './peers/install.ts'
+import { compareFailover, compareManyPartitions, compareStartup } from './peers/lifecycle.ts'
+import { killChildren } from './peers/processes.ts'
+import type { Results } from './peers/results.ts'
+import { ComparisonRun } from './peers/run.ts'
+import { defineNaru, definePeer } from './peers/systems.ts'
+import { formatTables } from './peers/tables.ts'
+import {
+  compareBatches,
+  compareBrokerCounts,
+  compareConsumers,
+  compareLatency,
+  compareReplication,
+  compareSingleRecords,
+  compareWorkers,
+} from './peers/throughput.ts'
+
+/** The scenarios of a group share their servers. All servers are stopped between groups. */
+const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] = [
+  {
+    single: compareSingleRecords,
+    batches: compareBatches,
+    consume: compareConsumers,
+    latency: compareLatency,
+    jobs: compareWorkers,
+  },
+  { replication: compareReplication, failover: compareFailover },
+  { start: compareStartup },
+  { partitions: compareManyPartitions },
+  { brokers: compareBrokerCounts },
+]
+const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
+const PEERS: Peer[] = ['kafka', 'nats', 'redis']
+const PAGE_SECTION = /(?<=<!-- comparison -->\n)[^]*(?=<!-- \/comparison -->)/
+
+interface Options {
+  only: string[]
+  peers: Peer[]
+  beside?: string
+  rounds: number
+  peerFailoverRounds?: number
+  seconds: number
+  warmup: number
+  cache: string
+  data?: string
+  json?: string
+  chart?: string
+  page?: string
+  from?: string[]
+}
+
+function parseNames(allowed: readonly string[]): (text: string) => string[] {
+  return (text) => {
+    const names = text === '' ? [] : text.split(',')
+    if (names.every((name) => allowed.includes(name))) return names
+    throw new InvalidArgumentError(`Choose from ${allowed.join(', ')}.`)
+  }
+}
+
+function parsePositive(text: string): number {
+  if (Number(text) > 0 && Number.isFinite(Number(text))) return Number(text)
+  throw new InvalidArgumentError('Expected a positive number.')
+}
+
+function parseCount(text: string): number {
+  if (/^[1-9]\d*$/.test(text)) return Number(text)
+  throw new InvalidArgumentError('Expected a positive integer.')
+}
+
+function parseExistingFile(path: string): string {
+  if (existsSync(path)) return resolve(path)
+  throw new InvalidArgumentError('The file does not exist.')
+}
+
+const program = new Command('scripts/compare')
+  .description(
+    'Measure dist/naru (or NARU_BINARY) beside Kafka, NATS JetStream, Redis and BullMQ. Run it on an idle Linux ' +
+      'machine that has Go, Java 17, Maven, micromamba and npm. Relative paths start at the repository root.',
+  )
+  .option('--only <names>', 'scenarios to run, separated by commas', parseNames(SCENARIOS), SCENARIOS)
+  .option('--peers <names>', 'systems to compare with, separated by commas', parseNames(PEERS), PEERS)
+  .option('--beside <file>', 'a second Naru executable to compare with', parseExistingFile)
+  .option('--rounds <count>', 'number of measurements of each system in each row', parseCount, 5)
+  .option('--peer-failover-rounds <count>', 'use fewer rounds for the failover of Kafka and NATS', parseCount)
+  .option('--seconds <seconds>', 'duration of one measurement', parsePositive, 2)
+  .option('--warmup <seconds>', "duration of Kafka's first warm-up; the others are fractions of it", parsePositive, 20)
+  .option('--cache <folder>', 'folder in which the other systems are installed', '.tools/compare')
+  .option('--data <folder>', 'parent of the data folders, on the disk to measure (default: the cache folder)')
+  .option('--json <file>', 'write the value of every round to this file')
+  .option('--chart <file>', 'write an SVG chart to this file')
+  .option('--page <file>', 'replace the tables between the comparison markers of this Markdown file', parseExistingFile)
+  .option(
+    '--from <files...>',
+    'report these JSON files instead of measuring; a later file replaces rows of an earlier one',
+  )
+  .parse()
+const options = program.opts<Options>()
+
+async function measure(): Promise<Results> {
+  const executable = resolve(binaryPath())
+  const tools = await installTools(resolve(options.cache), options.peers)
+  const naru = defineNaru('Naru', executable)
+  const beside = options.beside === undefined ? null : defineNaru(`\`${basename(options.beside)}\``, options.beside)
+  const peers = options.peers.map((peer) => definePeer(peer, tools))
+  const { rounds, seconds, warmup: warmupSeconds, peerFailoverRounds = rounds } = options
+  const results: Results = {
+    machine: `${availableParallelism()} cores (${cpus()[0].model}) and ${Math.round(totalmem() / 2 ** 30)} GiB of memory`,
+    rounds,
+    seconds,
+    systems: [naru, ...peers].map(({ name, durability }) => ({ name, ...durability })),
+    beside: beside?.name ?? null,
+    rows: [],
+    failures: [],
+  }
+  const dataParent = resolve(options.data ?? options.cache)
+  mkdirSync(dataParent, { recursive: true })
+  const dataFolder = mkdtempSync(join(dataParent, 'run-'))
+  const run = new ComparisonRun(
+    { tools, naru, beside, peers, dataFolder, rounds, peerFailoverRounds, seconds, warmupSeconds },
+    results,
+  )
+  const interrupted = new Promise<void>((resolve) => {
+    for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => resolve())
+  }).then(() => Promise.reject(new Error('The run was interrupted')))
+  try {
+    await Promise.race([runScenarios(run), interrupted])
+  } catch (error) {
+    results.failures.push(String(error))
+  }
+  // The process exits without another turn of the event loop, so an interrupted scenario starts no further servers.
+  killChildren()
+  rmSync(dataFolder, { recursive: true, force: true, maxRetries: 5 })
+  return results
+}
+
+async function runScenarios(run: ComparisonRun): Promise<void> {
+  for (const group of SCENARIO_GROUPS) {
+    for (const [name, scenario] of Object.entries(group).filter(([name]) => options.only.includes(name))) {
+      const startedAt = performance.now()
+      await scenario(run).catch((error: unknown) => run.results.failures.push(`${name}: ${String(error)}`))
+      console.error(`Finished ${name} in ${Math.round((performance.now() - startedAt) / 1_000)} s`)
+    }
+    await run.destroyDeployments()
+  }
+}
+
+/** Reads the results of earlier runs. The machine and the options are taken from the first file. */
+function readResults(files: readonly string[]): Results {
+  const runs = files.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Results)
+  const rows = new Map(runs.flatMap(({ rows }) => rows).map((row) => [`${row.section} ${row.label} ${row.unit}`, row]))
+  return { ...runs[0], rows: [...rows.values()], failures: runs.at(-1)!.failures }
+}
+
+function report(results: Results): void {
+  const tables = formatTables(results)
+  console.log(tables)
+  if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
+  if (options.chart !== undefined) writeFileSync(options.chart, drawChart(results))
+  if (options.page !== undefined) {
+    const page = readFileSync(options.page, 'utf8')
+    writeFileSync(
+      options.page,
+      page.replace(PAGE_SECTION, () => `${tables}\n\n`),
+    )
+  }
+}
+
+if (options.page !== undefined && !PAGE_SECTION.test(readFileSync(options.page, 'utf8'))) {
+  program.error(`error: ${options.page} has no section between <!-- comparison --> and <!-- /comparison -->`)
+}
+const results = options.from === undefined ? await measure() : readResults(options.from)
+report(results)
+process.exit(results.failures.length === 0 ? 0 : 1)

@@ -1,0 +1,121 @@
+// The scenarios that stop and start servers: failover, startup and the restart of a broker with many partitions.
+
+import { Admin, Producer } from '../../../src/client/index.ts'
+import type { Deployment } from './deployment.ts'
+import { readResidentMiB, runCommand } from './processes.ts'
+import type { Metric } from './results.ts'
+import type { ComparisonRun } from './run.ts'
+import type { System } from './systems.ts'
+import type { BenchTopic } from './topic.ts'
+
+const WIDE_TOPICS = 10
+const PARTITIONS_PER_WIDE_TOPIC = 1_000
+const IDLE_BEFORE_MEMORY_READING_MS = 5_000
+const SECTION = 'Startup and idle cost'
+
+function costMetric(section: string, label: string, unit: string, isCharted = false): Metric {
+  return { section, label, unit, better: 'lower', isCharted }
+}
+
+export async function compareFailover(run: ComparisonRun): Promise<void> {
+  const contenders = run.select('kafka', 'nats').map((system) => {
+    const rounds = system.protocol === 'naru' ? run.options.rounds : run.options.peerFailoverRounds
+    return { name: system.name, system, rounds }
+  })
+  const metric = costMetric('Replication', 'Write pause after the leader is killed', 'ms', true)
+  await run.interleave([metric], contenders, async ({ system }) => {
+    // A new topic has all three replicas in sync only after the server killed in the previous round has rejoined.
+    const topic = await run.createTopic(system, 3, 'synced')
+    const { deployment, leaders } = topic
+    const nodes = new Set([...leaders, ...deployment.nodes])
+    const targets = [...nodes].map(({ port }) => ({ port, partition: 0 }))
+    try {
+      const kill = (): Promise<void> => deployment.stop('SIGKILL', leaders)
+      return [(await topic.run('failover', { targets, warmupSeconds: 0.5 }, kill)).gapMs]
+    } finally {
+      await deployment.start()
+    }
+  })
+}
+
+interface Restart {
+  readonly topic: BenchTopic
+  /** The time from the start of the process until it acknowledged a write. */
+  readonly durationMs: number
+  readonly finishedAt: number
+}
+
+async function restart(topic: BenchTopic): Promise<Restart> {
+  await topic.deployment.stop('SIGTERM')
+  const { seconds } = await topic.run('first-write', {}, () => topic.deployment.spawn())
+  return { topic, durationMs: seconds * 1_000, finishedAt: performance.now() }
+}
+
+export async function compareStartup(run: ComparisonRun): Promise<void> {
+  const systems = run.select('beside', 'kafka', 'nats', 'redis')
+  const restarts = new Map<System, Restart>()
+  for (const system of systems) restarts.set(system, await restart(await run.createTopic(system, 1, 'synced')))
+  const metrics = [
+    costMetric(SECTION, 'Start until the first acknowledged write', 'ms', true),
+    costMetric(SECTION, 'Idle memory', 'MiB resident', true),
+  ]
+  await run.interleave(metrics, systems, async (system) => {
+    // Memory is read before the next restart, so a server can be idle while the others are measured.
+    const { topic, finishedAt } = restarts.get(system)!
+    await Bun.sleep(Math.max(0, finishedAt + IDLE_BEFORE_MEMORY_READING_MS - performance.now()))
+    const residentMiB = readResidentMiB(topic.deployment.pids[0])
+    restarts.set(system, await restart(topic))
+    return [restarts.get(system)!.durationMs, residentMiB]
+  })
+
+  await run.interleave([costMetric(SECTION, '`naru topic list`', 'ms')], run.select('beside'), async (system) => {
+    const { executable, url } = await run.deploy(system, 1, 'synced')
+    const startedAt = performance.now()
+    await runCommand([executable, 'topic', 'list', '--url', url])
+    return [performance.now() - startedAt]
+  })
+}
+
+export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
+  const filled = new Set<Deployment>()
+  const metrics = [
+    costMetric(SECTION, 'Restart with 10,000 partitions', 'ms'),
+    costMetric(SECTION, 'Idle CPU with 10,000 partitions', '% of a core'),
+  ]
+  await run.interleave(metrics, run.select('beside'), async (system) => {
+    const deployment = await run.deploy(system, 1, 'synced')
+    if (!filled.has(deployment)) {
+      await fillPartitions(deployment)
+      await deployment.stop('SIGTERM')
+      filled.add(deployment)
+    }
+    const startedAt = performance.now()
+    await deployment.start()
+    await writeToPartitions(deployment, WIDE_TOPICS - 1, [PARTITIONS_PER_WIDE_TOPIC - 1])
+    const restartMs = performance.now() - startedAt
+
+    await Bun.sleep(1_000 * run.options.seconds)
+    const idleSeconds = 2 * run.options.seconds
+    const cpuSecondsBefore = deployment.cpuSeconds
+    await Bun.sleep(1_000 * idleSeconds)
+    const idlePercent = (100 * (deployment.cpuSeconds - cpuSecondsBefore)) / idleSeconds
+    // A broker that stayed up would take CPU time from the other executable's restart.
+    await deployment.stop('SIGTERM')
+    return [restartMs, idlePercent]
+  })
+}
+
+/** Creates the wide topics, with one record in each partition. */
+async function fillPartitions(deployment: Deployment): Promise<void> {
+  const admin = new Admin({ brokers: deployment.url })
+  for (let topic = 0; topic < WIDE_TOPICS; topic++) {
+    await admin.createTopic(`wide-${topic}`, { partitions: PARTITIONS_PER_WIDE_TOPIC })
+    await writeToPartitions(deployment, topic, [...Array(PARTITIONS_PER_WIDE_TOPIC).keys()])
+  }
+}
+
+async function writeToPartitions({ url }: Deployment, topic: number, partitions: readonly number[]): Promise<void> {
+  await using producer = new Producer({ brokers: url })
+  for (const partition of partitions) await producer.add(`wide-${topic}`, { partition, value: 'record' })
+  await producer.flush()
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"log"
+	"net/http"
+)
+
+type naruDriver struct{}
+
+func (naruDriver) connect(s *socket, to target) (sender, error) {
+	path := "/v1/topics/" + spec.Topic + "/records"
+	if spec.Partitions > 1 {
+		path = fmt.Sprintf("/v1/topics/%s/partitions/%d/records", spec.Topic, to.Partition)
+	}
+	request := fmt.Appendf(nil, "POST %s HTTP/1.1\r\nHost: %s\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n",
+		path, to.address(), spec.RecordBytes)
+	headBytes := len(request)
+	return func(value []byte) error {
+		request = append(request[:headBytes], value...)
+		if _, err := s.Write(request); err != nil {
+			return err
+		}
+		return readHTTPResponse(s)
+	}, nil
+}
+
+// readHTTPResponse skips one response, and returns an error unless its status is 200. It uses less CPU than net/http,
+// which would take time from the server on a small machine.
+func readHTTPResponse(s *socket) error {
+	line, err := s.readLine()
+	isOK := bytes.HasPrefix(line, []byte("HTTP/1.1 200"))
+	bodyBytes := 0
+	for err == nil && len(line) > 0 {
+		line, err = s.readLine()
+		if name, value, _ := bytes.Cut(line, []byte(":")); bytes.EqualFold(name, []byte("content-length")) {
+			bodyBytes = parseInt(value)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	body, err := s.readBytes(bodyBytes)
+	if err == nil && !isOK {
+		return fmt.Errorf("produce request failed: %s", body)
+	}
+	return err
+}
+
+// tail passes each line of the NDJSON stream to onRecord. The line contains the record's value.
+func (naruDriver) tail(onRecord func([]byte)) {
+	url := fmt.Sprintf("http://%s/v1/topics/%s/records?follow=true", spec.Targets[0].address(), spec.Topic)
+	request := must(http.NewRequest(http.MethodGet, url, nil))
+	request.Header.Set("Accept", "application/x-ndjson")
+	transport := http.Transport{DisableCompression: true}
+	response := must(transport.RoundTrip(request))
+	lines := bufio.NewScanner(response.Body)
+	for lines.Scan() {
+		onRecord(lines.Bytes())
+	}
+	log.Fatalf("the record stream ended (status %d): %v", response.StatusCode, lines.Err())
+}

@@ -1,0 +1,175 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+type natsDriver struct{}
+
+func connectToNats() (*nats.Conn, error) {
+	return nats.Connect(spec.Targets[0].address(), nats.NoReconnect())
+}
+
+func (natsDriver) connect(s *socket, _ target) (sender, error) {
+	const options = `{"verbose":false,"protocol":1,"headers":true,"no_responders":true}`
+	inbox := nats.NewInbox()
+	_, err := fmt.Fprintf(s, "CONNECT %s\r\nSUB %s 1\r\n", options, inbox)
+	command := fmt.Appendf(nil, "PUB %s %s %d\r\n", spec.Topic, inbox, spec.RecordBytes)
+	prefixBytes := len(command)
+	return func(value []byte) error {
+		command = append(append(command[:prefixBytes], value...), "\r\n"...)
+		if _, err := s.Write(command); err != nil {
+			return err
+		}
+		return readPublishAck(s)
+	}, err
+}
+
+func readPublishAck(s *socket) error {
+	for {
+		line, err := s.readLine()
+		if err != nil {
+			return err
+		}
+		switch operation, _, _ := bytes.Cut(line, []byte(" ")); string(operation) {
+		case "INFO":
+		case "PING":
+			if _, err := fmt.Fprint(s, "PONG\r\n"); err != nil {
+				return err
+			}
+		case "MSG":
+			body, err := s.readBytes(parseInt(line[bytes.LastIndexByte(line, ' '):]) + len("\r\n"))
+			if err == nil && bytes.Contains(body, []byte(`"error"`)) {
+				return fmt.Errorf("publish failed: %s", body)
+			}
+			return err
+		default:
+			return fmt.Errorf("publish failed: %s", line)
+		}
+	}
+}
+
+// The operations and limits of JetStream's fast-ingest protocol, which acknowledges many messages with one reply.
+const (
+	ingestStart = 0
+	ingestAdd   = 1
+	// Ends the batch without storing the message that carries the operation.
+	ingestEnd = 3
+
+	ingestMessagesPerAckMax = 1000
+	ingestPendingAcksMax    = 4
+)
+
+// ingestReply is a flow-control acknowledgement or, if Stream is set, the final acknowledgement of a batch.
+type ingestReply struct {
+	Type, Stream string
+	Seq, Msgs    int
+	Error        any
+}
+
+func (natsDriver) producer() (func([]byte), func()) {
+	conn := must(connectToNats())
+	inbox := nats.NewInbox()
+	replies := must(conn.SubscribeSync(inbox + ".>"))
+	var batch, sequence int
+	var latest ingestReply
+
+	publish := func(operation int, value []byte) {
+		sequence++
+		reply := fmt.Sprintf("%s.%d.%d.fail.%d.%d.$FI", inbox, batch, ingestMessagesPerAckMax, sequence, operation)
+		check(conn.PublishRequest(spec.Topic, reply, value))
+	}
+	receive := func() {
+		data := must(replies.NextMsg(workloadTimeout)).Data
+		latest = ingestReply{}
+		check(json.Unmarshal(data, &latest))
+		if latest.Error != nil || (latest.Type != "ack" && latest.Stream == "") {
+			log.Fatalf("batch publish failed: %s", data)
+		}
+	}
+	add := func(value []byte) {
+		if sequence == 0 {
+			publish(ingestStart, value)
+			receive()
+			return
+		}
+		publish(ingestAdd, value)
+		for sequence-latest.Seq >= ingestPendingAcksMax*latest.Msgs {
+			receive()
+		}
+	}
+	flush := func() {
+		publish(ingestEnd, nil)
+		for latest.Stream == "" {
+			receive()
+		}
+		batch, sequence = batch+1, 0
+	}
+	return add, flush
+}
+
+func (natsDriver) scan(onRecord func([]byte) bool) {
+	conn := must(connectToNats())
+	defer conn.Close()
+	consumer := must(must(jetstream.New(conn)).OrderedConsumer(context.Background(), spec.Topic, jetstream.OrderedConsumerConfig{}))
+	finished := make(chan struct{})
+	wantsMore := true
+	subscription := must(consumer.Consume(func(message jetstream.Msg) {
+		if wantsMore && !onRecord(message.Data()) {
+			wantsMore = false
+			close(finished)
+		}
+	}, jetstream.PullMaxMessages(4000)))
+	<-finished
+	subscription.Stop()
+}
+
+func (d natsDriver) tail(onRecord func([]byte)) {
+	scanForever(d, onRecord)
+}
+
+func (natsDriver) createTopic() (int, error) {
+	conn, err := connectToNats()
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	stream, err := must(jetstream.New(conn)).CreateStream(ctx, jetstream.StreamConfig{
+		Name:              spec.Topic,
+		Subjects:          []string{spec.Topic},
+		Storage:           jetstream.FileStorage,
+		Replicas:          spec.Replicas,
+		AllowBatchPublish: true,
+	})
+	if err != nil || spec.Replicas == 1 {
+		return 1, err
+	}
+	info, err := stream.Info(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, follower := range info.Cluster.Replicas {
+		if !follower.Current {
+			return 0, fmt.Errorf("replica %s is not in sync", follower.Name)
+		}
+	}
+	return strconv.Atoi(strings.TrimPrefix(info.Cluster.Leader, "node-"))
+}
+
+func (natsDriver) deleteTopic() error {
+	ctx, cancel := context.WithTimeout(context.Background(), workloadTimeout)
+	defer cancel()
+	return must(jetstream.New(must(connectToNats()))).DeleteStream(ctx, spec.Topic)
+}

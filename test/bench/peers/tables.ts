@@ -1,0 +1,54 @@
+// Formats the results of a comparison as the Markdown tables of docs/performance.md.
+
+import { compareColumns, median, type Results, type Row } from './results.ts'
+
+const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 })
+const RATIO_FORMAT = new Intl.NumberFormat('en-US', { minimumSignificantDigits: 2, maximumSignificantDigits: 2 })
+
+export function formatRatio(ratio: number): string {
+  return `${RATIO_FORMAT.format(ratio)}×`
+}
+
+export function formatTables(results: Results): string {
+  const { machine, rounds, seconds, systems, rows, failures } = results
+  const blocks = [
+    `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`.`,
+    formatTable(
+      ['System', 'Synced', 'Unsynced'],
+      systems.map(({ name, synced, unsynced }) => [name, synced, unsynced]),
+    ),
+  ]
+  for (const [section, sectionRows] of Map.groupBy(rows, (row) => row.section)) {
+    const columns = [...new Set(sectionRows.flatMap(({ samples }) => Object.keys(samples)))]
+    const cells = sectionRows.map((row) => [
+      `${row.label} (${row.unit})`,
+      ...columns.map((column) => formatCell(row, column, rounds)),
+    ])
+    blocks.push(`### ${section}`, formatTable(['Measurement', ...columns], cells))
+  }
+  if (failures.length > 0) {
+    blocks.push('### Failed measurements', failures.map((text) => `- ${text.replaceAll(/\s+/g, ' ')}`).join('\n'))
+  }
+  return blocks.join('\n\n')
+}
+
+/** Formats the median, the range and the ratio. The ratio is bold if this column beats the first one. */
+function formatCell(row: Row, column: string, rounds: number): string {
+  const samples = row.samples[column]
+  if (samples === undefined) return 'Not measured'
+  if (samples.length === 0) return 'Failed'
+  const [middle, lowest, highest] = [median(samples), Math.min(...samples), Math.max(...samples)].map((value) =>
+    NUMBER_FORMAT.format(value),
+  )
+  const count = samples.length === rounds ? '' : `; ${samples.length} of ${rounds} rounds`
+  const summary = `${middle} (${lowest}–${highest}${count})`
+  const comparison = compareColumns(row, column)
+  if (comparison === null) return summary
+  const ratio = formatRatio(comparison.ratio)
+  return `${summary}, ${comparison.advantage < 1 ? `**${ratio}**` : ratio}`
+}
+
+function formatTable(header: readonly string[], rows: readonly string[][]): string {
+  const formatLine = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`
+  return [formatLine(header), `|${'---|'.repeat(header.length)}`, ...rows.map(formatLine)].join('\n')
+}

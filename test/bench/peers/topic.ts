@@ -1,0 +1,106 @@
+// Creates a topic, or the equivalent stream, in any of the compared systems and runs workloads on it.
+
+import type { Deployment } from './deployment.ts'
+import type { ToolPaths } from './install.ts'
+import { type LoadResult, type LoadSpec, runLoad, type Workload } from './load.ts'
+import { runCommand, waitFor } from './processes.ts'
+import type { Durability, ServerNode } from './systems.ts'
+
+export interface TopicOptions {
+  readonly durability: Durability
+  /** Only Naru supports more than one. Default: 1. */
+  readonly partitions?: number
+  /** Default: one replica on each server. */
+  readonly replicas?: number
+}
+
+/** The parts of a run's context that a workload needs. */
+export interface LoadContext {
+  readonly tools: ToolPaths
+  readonly seconds: number
+}
+
+const FLUSH_MODES: Record<Durability, string> = { synced: 'group', unsynced: 'os' }
+
+let topicCount = 0
+
+export class BenchTopic {
+  readonly name = `topic-${++topicCount}`
+  readonly deployment: Deployment
+  /** The leader of each partition when the topic was created. */
+  leaders: readonly ServerNode[]
+  readonly #context: LoadContext
+  readonly #options: Required<TopicOptions>
+
+  private constructor(context: LoadContext, deployment: Deployment, options: TopicOptions) {
+    this.deployment = deployment
+    this.leaders = [deployment.nodes[0]]
+    this.#context = context
+    this.#options = { partitions: 1, replicas: deployment.nodes.length, ...options }
+  }
+
+  /** Creates a topic, and waits until all of its replicas are in sync. */
+  static async create(context: LoadContext, deployment: Deployment, options: TopicOptions): Promise<BenchTopic> {
+    const topic = new BenchTopic(context, deployment, options)
+    const leaderIds =
+      deployment.system.protocol === 'naru'
+        ? await waitFor(`the leaders of ${topic.name}`, () => topic.#createInNaru())
+        : [(await topic.run('create-topic')).leader]
+    topic.leaders = leaderIds.map((id) => deployment.nodes[id - 1])
+    // A Kafka broker lists a new topic in its metadata before it accepts writes. Readers skip the empty record.
+    if (deployment.system.protocol === 'kafka') await topic.run('first-write', { recordBytes: 0 })
+    return topic
+  }
+
+  run(workload: Workload, spec: Partial<LoadSpec> = {}, onMeasuring?: () => Promise<void> | void): Promise<LoadResult> {
+    const { durability, partitions, replicas } = this.#options
+    const { tools, seconds } = this.#context
+    const defaults: LoadSpec = {
+      system: this.deployment.system.protocol,
+      workload,
+      topic: this.name,
+      targets: this.leaders.map(({ port }, partition) => ({ port, partition })),
+      partitions,
+      replicas,
+      isSynced: durability === 'synced',
+      seconds,
+      warmupSeconds: seconds / 4,
+      recordBytes: 100,
+      records: 0,
+      concurrency: 1,
+      ratePerS: 0,
+    }
+    return runLoad(tools, this.deployment, { ...defaults, ...spec }, onMeasuring)
+  }
+
+  /** Deletes the topic. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.deployment.system.protocol === 'naru') await fetch(this.#url, { method: 'DELETE' })
+    else await this.run('delete-topic')
+    // Kafka and Naru remove the files after they respond.
+    await Bun.sleep(150)
+    await this.flushPageCache()
+  }
+
+  /** Writes all dirty pages to the disk, so that their writeback does not slow down the next measurement. */
+  async flushPageCache(): Promise<void> {
+    await runCommand(['sync', '--file-system', this.deployment.nodes[0].folder])
+  }
+
+  get #url(): string {
+    return `${this.deployment.url}/v1/topics/${this.name}`
+  }
+
+  /** Returns the node id of each partition's leader, or null if the topic is not ready yet. */
+  async #createInNaru(): Promise<number[] | null> {
+    const { durability, partitions, replicas } = this.#options
+    const settings = { partitions, replicationFactor: replicas, config: { flush: FLUSH_MODES[durability] } }
+    const headers = { 'content-type': 'application/json' }
+    if (!(await fetch(this.#url, { method: 'PUT', headers, body: JSON.stringify(settings) })).ok) return null
+    const response = await fetch(this.#url)
+    if (!response.ok) return null
+    const topic = (await response.json()) as { partitions: { leader: number | null; isr: number[] }[] }
+    const leaders = topic.partitions.flatMap(({ leader, isr }) => (isr.length === replicas ? (leader ?? []) : []))
+    return leaders.length === partitions ? leaders : null
+  }
+}
