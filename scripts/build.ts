@@ -44,6 +44,9 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
     target: 'bun',
     format: 'esm',
     bytecode: true,
+    // Each dynamic import becomes a chunk that is loaded on demand. `sideEffects: false` in package.json keeps a chunk
+    // from including every file that a module's index.ts exports.
+    splitting: true,
     sourcemap: 'inline',
     // `NARU_INJECT_BUGS: 'false'` turns the injected bugs into dead code, which the bundler removes.
     define: { 'process.env.NARU_COMMIT': JSON.stringify(commit), NARU_INJECT_BUGS: 'false' },

@@ -13,7 +13,7 @@ const PAGES: Readonly<Record<string, string>> = {
   limits: renderLimitsPage(),
   metrics: renderMetricsPage(),
   'log-events': renderLogEventsPage(),
-  cli: renderCliPage(),
+  cli: await renderCliPage(),
 }
 
 for (const [name, page] of Object.entries(PAGES)) {

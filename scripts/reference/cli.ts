@@ -6,12 +6,12 @@ import { joinMarkdownBlocks, toMarkdownSentence } from './markdown.ts'
 
 const HELP_WIDTH = 100
 
-export function renderCliPage(): string {
+export async function renderCliPage(): Promise<string> {
   return joinMarkdownBlocks(
     '# Command line',
     'This page shows the output of `--help` for each command. See [Running a broker](../operations/running.md#the-command-line) ' +
       'for profiles and exit codes.',
-    ...buildProgram('').commands.flatMap((command) => renderCommandSections(command, 2)),
+    ...(await buildProgram('')).commands.flatMap((command) => renderCommandSections(command, 2)),
   )
 }
 

@@ -6,38 +6,17 @@
 
 import { Command, CommanderError } from 'commander'
 import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/index.ts'
-import { addAccessCommand } from './access.ts'
 import { addTlsOptions, applyTlsFlags, type TlsFlags } from './tls-options.ts'
-import { addBackupCommand } from './backup/backup.ts'
-import { addBenchCommand } from './bench/bench.ts'
-import { addArchiveCommands } from './cluster/archive.ts'
-import { addClusterCommand } from './cluster/cluster.ts'
-import { addRejoinCommand } from './cluster/rejoin.ts'
-import { addCompletionCommand } from './completion.ts'
-import { addDemoCommand } from './demo/demo.ts'
-import { addGroupCommand } from './groups/group.ts'
-import { addKeyCommand } from './key.ts'
 import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, setQuiet, warn } from './output.ts'
 import { parseDurationOption } from './duration.ts'
-import { addDoctorCommand } from './operate/doctor.ts'
-import { addDebugCommand } from './operate/bundle.ts'
-import { addReadyCommand } from './operate/ready.ts'
-import { addTopCommand } from './operate/top.ts'
-import { addProfileCommand } from './profile.ts'
-import { addQueueCommand } from './queues/queue.ts'
-import { addWorkCommand } from './queues/work.ts'
-import { addScheduleCommand } from './schedules/schedule.ts'
-import { addWebhookCommand } from './webhook.ts'
-import { addConsumeCommand } from './records/consume.ts'
-import { addDumpCommand } from './records/dump.ts'
-import { addProduceCommand } from './records/produce.ts'
-import { addTopicCommand } from './records/topic.ts'
 import { BrokerResponseError } from './api-client.ts'
-import { addServeCommand } from './serve.ts'
-import { addTransactionCommand } from './transactions/transaction.ts'
+import { loadCommands } from './command-modules.ts'
 
-/** Builds the Commander program with all commands and their options. */
-export function buildProgram(version: string): Command {
+/**
+ * Builds the Commander program. If `commandName` is a top-level command, the program may lack the other commands.
+ * Otherwise it has all of them.
+ */
+export async function buildProgram(version: string, commandName = ''): Promise<Command> {
   const program = new Command('naru')
     .description('A message queue and event log with an HTTP API, in one executable.')
     .version(version, '--version')
@@ -74,31 +53,7 @@ Exit codes:
   2  invalid arguments         78   invalid settings or data directory
   3  health check failed       130  interrupted`,
     )
-  addServeCommand(program)
-  addDemoCommand(program)
-  addTopicCommand(program)
-  addClusterCommand(program)
-  addArchiveCommands(program)
-  addBackupCommand(program)
-  addProduceCommand(program)
-  addConsumeCommand(program)
-  addGroupCommand(program)
-  addQueueCommand(program)
-  addWorkCommand(program)
-  addScheduleCommand(program)
-  addWebhookCommand(program)
-  addKeyCommand(program)
-  addAccessCommand(program)
-  addTransactionCommand(program)
-  addDumpCommand(program)
-  addRejoinCommand(program)
-  addTopCommand(program)
-  addBenchCommand(program)
-  addDoctorCommand(program)
-  addReadyCommand(program)
-  addDebugCommand(program)
-  addProfileCommand(program)
-  addCompletionCommand(program)
+  for (const addCommands of await loadCommands(commandName)) addCommands(program)
   addSharedOptions(program)
   program.hook('preAction', (_, command) => {
     const { quiet, ...tlsFlags } = command.opts<TlsFlags & { quiet?: boolean }>()
@@ -111,7 +66,7 @@ Exit codes:
 
 /** Runs the command that `args` names and returns its exit code. `main.ts` is the only caller. */
 export async function runProgram(args: readonly string[], version: string): Promise<number> {
-  const program = buildProgram(version)
+  const program = await buildProgram(version, args[0])
   // Report errors outside the command's promise in the same way. `naru serve` replaces these handlers with its own,
   // which shut the broker down gracefully.
   const fail = (error: unknown): void => {

@@ -37,18 +37,18 @@ const STYLE = 'text/css; charset=utf-8'
 
 const PAGES: ReadonlyMap<string, Page> = new Map([
   ['/', textPage(HTML, readPageAsset('console.html'), CONSOLE_POLICY)],
-  ['/console/console.js', textPage(SCRIPT, bundlePageAsset('console.tsx'))],
-  ['/console/console.css', textPage(STYLE, bundlePageAsset('console.css'))],
+  ['/console/console.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('console.tsx')))],
+  ['/console/console.css', lazyPage(() => textPage(STYLE, bundlePageAsset('console.css')))],
   ['/docs', textPage(HTML, readPageAsset('docs.html'), CONTENT_SECURITY_POLICY)],
-  ['/docs/docs.js', textPage(SCRIPT, bundlePageAsset('docs.ts'))],
-  ['/docs/docs.css', textPage(STYLE, bundlePageAsset('docs.css'))],
+  ['/docs/docs.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('docs.ts')))],
+  ['/docs/docs.css', lazyPage(() => textPage(STYLE, bundlePageAsset('docs.css')))],
   ['/docs/swagger-ui.js', filePage(SCRIPT, swaggerScript)],
   ['/docs/swagger-ui.css', filePage(STYLE, swaggerStyle)],
-  ['/docs/manual.css', textPage(STYLE, bundlePageAsset('manual.css'))],
-  ['/docs/manual.js', textPage(SCRIPT, bundlePageAsset('manual.ts'))],
-  [`${MANUAL_PATH}/search.json`, textPage('application/json', buildManualSearchIndex())],
+  ['/docs/manual.css', lazyPage(() => textPage(STYLE, bundlePageAsset('manual.css')))],
+  ['/docs/manual.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('manual.ts')))],
+  [`${MANUAL_PATH}/search.json`, lazyPage(() => textPage('application/json', buildManualSearchIndex()))],
   ...manualPages().map(
-    ({ path, title, html }) => [path, lazyPage(() => renderManualLayout(path, title, html))] as const,
+    ({ path, title, html }) => [path, lazyPage(() => textPage(HTML, renderManualLayout(path, title, html), CONTENT_SECURITY_POLICY))] as const,
   ),
 ])
 
@@ -73,10 +73,10 @@ export function manualPageResponse(path: string, title: string, html: string): R
   return new Response(body(), { headers })
 }
 
-/** Creates an HTML page that is rendered on its first request, so that it does not delay the broker's start. */
-function lazyPage(render: () => string): Page {
+/** Creates a page on its first request, so that it does not delay the broker's start or use memory before. */
+function lazyPage(create: () => Page): Page {
   let page: Page | undefined
-  const load = (): Page => (page ??= textPage(HTML, render(), CONTENT_SECURITY_POLICY))
+  const load = (): Page => (page ??= create())
   return {
     body: () => load().body(),
     get headers() {

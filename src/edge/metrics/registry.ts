@@ -4,7 +4,7 @@
 // that thousands of series do not block the event loop. The response is cached for one second and shared between
 // scrapers. prom-client only formats the Prometheus and OpenMetrics text; it stores no values.
 
-import { type Metric, Registry as TextWriter } from 'prom-client'
+import type { Metric } from 'prom-client'
 import type { Counter, Histogram, Meter, MetricLabels } from '../../core/ports/index.ts'
 import { DEPRECATED_METRIC_ALIASES, METRIC_CATALOGUE, type MetricFamily, getMetricFamily } from './catalogue.ts'
 
@@ -108,6 +108,7 @@ export class MetricsRegistry implements Meter {
   }
 
   async #render(format: Format): Promise<MetricsResponse> {
+    const { Registry: TextWriter } = await import('prom-client')
     const startedMs = performance.now()
     const isOpenMetrics = format === 'openmetrics'
     const contentType = isOpenMetrics ? TextWriter.OPENMETRICS_CONTENT_TYPE : TextWriter.PROMETHEUS_CONTENT_TYPE

@@ -46,12 +46,12 @@ export { BrokerSettingsSchema, type SettingsView } from './monitor/settings.ts'
 export { EVENT_LEVELS, EventListSchema, type EventListView, StatsSchema, type StatsView } from './monitor/stats.ts'
 export {
   mergeTopicStats,
-  TOPIC_SORTS,
   TopicListSchema,
   type TopicListView,
   topicStatsView,
   type TopicStatsView,
 } from './monitor/topic-list.ts'
+export { TOPIC_SORTS } from './monitor/topic-sorts.ts'
 export { parseStartParameter, parseTimeParam, parseUntilPosition } from './position.ts'
 export { accessRefusalToProblem } from './problems/access-refusal.ts'
 export type { BodyValidationError } from './problems/body-error.ts'
@@ -137,7 +137,6 @@ export {
   AddPartitionsOpenApiSchema,
   PartitionSchema,
   partitionView,
-  TOPIC_CONFIG_KEYS,
   AlterTopicRequestSchema,
   AlterTopicOpenApiSchema,
   CreateTopicRequestSchema,

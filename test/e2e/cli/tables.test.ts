@@ -10,8 +10,8 @@ function listLeafCommands(command: Command): string[] {
   return command.commands.flatMap(listLeafCommands).map((rest) => `${command.name()} ${rest}`)
 }
 
-test('the transcript covers every command except the internal __complete', () => {
-  const untyped = listLeafCommands(buildProgram('')).filter(
+test('the transcript covers every command except the internal __complete', async () => {
+  const untyped = listLeafCommands(await buildProgram('')).filter(
     (name) => !TRANSCRIPT_COMMANDS.some((line) => `${line} `.startsWith(`${name} `)),
   )
   expect(untyped).toEqual(['naru __complete'])

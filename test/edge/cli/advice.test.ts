@@ -16,12 +16,12 @@ const kinds: readonly HealthFindingDefinition[] = [
 ]
 
 /** Validates a command line against the CLI definition. Returns a description of the error, or `good`. */
-function validateCommandLine(line: string): string {
+async function validateCommandLine(line: string): Promise<string> {
   const words = line
     .replaceAll(/PARTITION|OFFSET/g, '0')
     .split(' ')
     .slice(1)
-  let command: Command = buildProgram('')
+  let command: Command = await buildProgram('')
   for (let sub; (sub = command.commands.find((one) => one.name() === words[0])) !== undefined; words.shift()) {
     command = sub
   }
@@ -33,12 +33,20 @@ function validateCommandLine(line: string): string {
   return unknown.length > 0 || !fits ? `${line}: other arguments` : 'good'
 }
 
-test('every command recommended by a health finding exists and has valid arguments', () => {
+test('every command recommended by a health finding exists and has valid arguments', async () => {
   const lines = kinds.flatMap(({ means, doNext, prevent }) =>
     [means, doNext, prevent].flatMap((text) => [...text.matchAll(/`(naru [^`]+)`/g)].map(([, line]) => line)),
   )
   expect(lines.length).toBeGreaterThan(10)
-  expect(lines.map(validateCommandLine).filter((found) => found !== 'good')).toEqual([])
-  expect(validateCommandLine('naru queue describe TOPIC')).toContain('other arguments')
-  expect(validateCommandLine('naru cluster mend')).toContain('no such command')
+  expect((await Promise.all(lines.map(validateCommandLine))).filter((found) => found !== 'good')).toEqual([])
+  expect(await validateCommandLine('naru queue describe TOPIC')).toContain('other arguments')
+  expect(await validateCommandLine('naru cluster mend')).toContain('no such command')
+})
+
+test('every top-level command is defined when the program is built for that command', async () => {
+  for (const command of (await buildProgram('')).commands) {
+    const { commands } = await buildProgram('', command.name())
+    expect(commands.find((one) => one.name() === command.name())?.helpInformation()).toBe(command.helpInformation())
+  }
+  expect((await buildProgram('', 'topic')).commands).toHaveLength(1)
 })

@@ -2,8 +2,8 @@
 // settings is left to the broker, so that the CLI and the API report the same errors.
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/index.ts'
 import {
-  TOPIC_CONFIG_KEYS,
   TOPIC_SORTS,
   type TopicListView,
   type TopicView,

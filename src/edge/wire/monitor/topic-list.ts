@@ -8,9 +8,6 @@ import { TopicNameSchema } from '../shapes/topics.ts'
 /** Topic health values, ordered from worst to best. */
 const HEALTH = ['offline', 'damaged', 'under-min-isr', 'under-replicated', 'ok'] as const
 
-/** The sort orders of the topic list. `name` is ascending, and all others are descending. */
-export const TOPIC_SORTS = ['name', 'records', 'bytes', 'in', 'out'] as const
-
 const TopicStatsSchema = z
   .object({
     records: z.int().describe('Number of records that a consumer can read.'),
