@@ -5,7 +5,7 @@
 // Linux, `fdatasync` also persists a size increase. A rename or a new file needs `syncFolder`.
 
 import * as fs from 'node:fs'
-import { join } from 'node:path'
+import { join, sep } from 'node:path'
 import { assert, WeightedSemaphore } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
 import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCache } from './open-files.ts'
@@ -37,6 +37,8 @@ const FOLDER_MODE = 0o700
 
 export class HostDisk implements Disk {
   readonly #root: string
+  /** The normalized root with a trailing separator. */
+  readonly #prefix: string
   readonly openFiles: FileDescriptorCache
   readonly #folderSyncs = new WeightedSemaphore('folder syncs', FOLDER_SYNC_CONCURRENCY)
   /** All unclosed files by path, including those whose descriptor has been evicted. */
@@ -45,13 +47,19 @@ export class HostDisk implements Disk {
   /** Creates the root directory if needed. At most `filesMax` files hold a descriptor at a time. */
   constructor(root: string, filesMax = maxOpenFilesFor(descriptorLimit())) {
     this.#root = root
+    this.#prefix = join(root, sep)
     this.openFiles = new FileDescriptorCache(filesMax)
     withDiskErrors('create', root, () => fs.mkdirSync(root, { recursive: true, mode: FOLDER_MODE }))
   }
 
+  /** Returns the host path. The core's paths are already normalized, and `join` costs as much as a system call. */
+  #resolve(path: string): string {
+    return path === '' ? this.#root : this.#prefix + path
+  }
+
   list(folder: string): string[] {
     try {
-      const names = this.openFiles.withFreeDescriptor(() => fs.readdirSync(join(this.#root, folder))).sort()
+      const names = this.openFiles.withFreeDescriptor(() => fs.readdirSync(this.#resolve(folder))).sort()
       return folder === '' ? names.filter((name) => !VOLUME_SYSTEM_ENTRIES.has(name)) : names
     } catch (error) {
       // If the path is a regular file, list it as empty. Creating a file under it will report the error.
@@ -61,7 +69,7 @@ export class HostDisk implements Disk {
   }
 
   exists(path: string): boolean {
-    return fs.existsSync(join(this.#root, path))
+    return fs.existsSync(this.#resolve(path))
   }
 
   /**
@@ -70,7 +78,7 @@ export class HostDisk implements Disk {
    */
   fileId(path: string): string | null {
     const stat = withDiskErrors('stat', path, () =>
-      fs.lstatSync(join(this.#root, path), { bigint: true, throwIfNoEntry: false }),
+      fs.lstatSync(this.#resolve(path), { bigint: true, throwIfNoEntry: false }),
     )
     if (stat === undefined) return null
     return hasCreationTimes() ? `${stat.ino} ${stat.birthtimeNs}` : `${stat.ino}`
@@ -78,7 +86,7 @@ export class HostDisk implements Disk {
 
   createFolder(folder: string): void {
     withDiskErrors('create', folder, () =>
-      fs.mkdirSync(join(this.#root, folder), { recursive: true, mode: FOLDER_MODE }),
+      fs.mkdirSync(this.#resolve(folder), { recursive: true, mode: FOLDER_MODE }),
     )
   }
 
@@ -99,7 +107,7 @@ export class HostDisk implements Disk {
    * Pins the descriptors of the open files at or under `path`, so that they remain usable after a rename or removal.
    */
   #pin(path: string): void {
-    const isFolder = fs.lstatSync(join(this.#root, path), { throwIfNoEntry: false })?.isDirectory() === true
+    const isFolder = fs.lstatSync(this.#resolve(path), { throwIfNoEntry: false })?.isDirectory() === true
     if (!isFolder) for (const file of this.#files.get(path) ?? []) file.pin()
     else
       for (const [other, files] of this.#files) if (other.startsWith(`${path}/`)) for (const file of files) file.pin()
@@ -107,7 +115,7 @@ export class HostDisk implements Disk {
 
   /** Opens a descriptor and returns it with the file's status. Called by `HostFile`. */
   descriptor(path: string, mode: keyof typeof FLAGS): { number: number; stat: fs.Stats } {
-    const number = this.openFiles.withFreeDescriptor(() => fs.openSync(join(this.#root, path), FLAGS[mode], FILE_MODE))
+    const number = this.openFiles.withFreeDescriptor(() => fs.openSync(this.#resolve(path), FLAGS[mode], FILE_MODE))
     const stat = fs.fstatSync(number)
     if (!stat.isDirectory()) return { number, stat }
     fs.closeSync(number)
@@ -118,7 +126,7 @@ export class HostDisk implements Disk {
     withDiskErrors('rename', from, () => {
       this.#pin(from)
       this.#pin(to)
-      fs.renameSync(join(this.#root, from), join(this.#root, to))
+      fs.renameSync(this.#resolve(from), this.#resolve(to))
     })
   }
 
@@ -126,7 +134,7 @@ export class HostDisk implements Disk {
     withDiskErrors('remove', path, () => {
       this.#pin(path)
       const releaseBlocks = this.#deferBlockRelease(path)
-      this.openFiles.withFreeDescriptor(() => fs.rmSync(join(this.#root, path), { recursive: true, force: true }))
+      this.openFiles.withFreeDescriptor(() => fs.rmSync(this.#resolve(path), { recursive: true, force: true }))
       releaseBlocks?.()
     })
   }
@@ -136,9 +144,9 @@ export class HostDisk implements Disk {
    * blocks takes many milliseconds, and this moves that work off the event loop. Returns null for small files.
    */
   #deferBlockRelease(path: string): (() => void) | null {
-    const size = fs.lstatSync(join(this.#root, path), { throwIfNoEntry: false })?.size ?? 0
+    const size = fs.lstatSync(this.#resolve(path), { throwIfNoEntry: false })?.size ?? 0
     if (size < LARGE_FILE_BYTES) return null
-    const number = this.openFiles.withFreeDescriptor(() => fs.openSync(join(this.#root, path), FLAGS.read))
+    const number = this.openFiles.withFreeDescriptor(() => fs.openSync(this.#resolve(path), FLAGS.read))
     return () => fs.close(number, () => {})
   }
 
@@ -171,7 +179,7 @@ export class HostDisk implements Disk {
   }
 
   async #syncFolder(folder: string): Promise<void> {
-    const path = join(this.#root, folder)
+    const path = this.#resolve(folder)
     const number = withDiskErrors('open', folder, () => this.openFiles.withFreeDescriptor(() => fs.openSync(path, 'r')))
     const sync = (): Promise<void> =>
       new Promise((resolve, reject) =>

@@ -4,6 +4,8 @@
 
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
+import { forEachTimeSliced } from '../../core/base/index.ts'
+import type { Clock } from '../../core/ports/index.ts'
 import { VOLUME_SYSTEM_ENTRIES } from './volume.ts'
 
 const FILE_MODE = 0o600
@@ -80,31 +82,58 @@ function describeOwnership(path: string): string {
   return `${path} is owned by uid ${uid}, gid ${gid} with mode ${rights}, but ${user}`
 }
 
-/**
- * Recursively removes group and other permissions, without following links. Returns the number of entries changed, and
- * the number that could not be changed because another user owns them.
- */
-export function restrictFolderPermissions(folder: string): { tightened: number; refused: number } {
-  const counts = { tightened: 0, refused: 0 }
-  // Windows has no mode bits. A directory inherits the permissions of its parent.
-  if (process.platform !== 'win32') tighten(folder, counts)
-  return counts
+interface PermissionCounts {
+  /** The number of entries whose permissions were changed. */
+  tightened: number
+  /** The number of entries that could not be changed or listed because another user owns them. */
+  refused: number
 }
 
-function tighten(path: string, counts: { tightened: number; refused: number }): void {
-  const stat = fs.lstatSync(path, { throwIfNoEntry: false })
-  if (stat === undefined || !(stat.isFile() || stat.isDirectory())) return
-  if ((stat.mode & OTHERS) !== 0) {
-    try {
-      fs.chmodSync(path, stat.isDirectory() ? FOLDER_MODE : FILE_MODE)
-      counts.tightened++
-    } catch {
-      counts.refused++
-    }
+/**
+ * Recursively removes group and other permissions, without following links, and passes the counts to `report`.
+ *
+ * If `topics` is already private, no other user can reach the partition files, of which there may be many thousands.
+ * They are then left to the returned function, which checks them in time slices and calls `report` again.
+ */
+export function restrictFolderPermissions(
+  folder: string,
+  report: (counts: PermissionCounts) => void,
+): (clock: Clock) => Promise<void> {
+  // Windows has no mode bits. A directory inherits the permissions of its parent.
+  if (process.platform === 'win32') return () => Promise.resolve()
+  const topics = join(folder, 'topics')
+  const deferred = isPrivateFolder(topics) ? [topics] : []
+  const counts = { tightened: 0, refused: 0 }
+  const pending = [folder]
+  for (const path of pending) if (!deferred.includes(path)) tighten(path, counts, pending)
+  report(counts)
+  return async (clock) => {
+    const deferredCounts = { tightened: 0, refused: 0 }
+    await forEachTimeSliced(clock, deferred, (path) => tighten(path, deferredCounts, deferred))
+    report(deferredCounts)
   }
-  if (!stat.isDirectory()) return
+}
+
+function isPrivateFolder(path: string): boolean {
+  const stat = fs.lstatSync(path, { throwIfNoEntry: false })
+  return stat?.isDirectory() === true && (stat.mode & OTHERS) === 0 && stat.uid === process.getuid?.()
+}
+
+/** Restricts the permissions of one entry. If it is a directory, appends the paths of its entries to `pending`. */
+function tighten(path: string, counts: PermissionCounts, pending: string[]): void {
   try {
-    for (const name of fs.readdirSync(path)) if (!VOLUME_SYSTEM_ENTRIES.has(name)) tighten(join(path, name), counts)
+    const stat = fs.lstatSync(path, { throwIfNoEntry: false })
+    if (stat === undefined || !(stat.isFile() || stat.isDirectory())) return
+    if ((stat.mode & OTHERS) !== 0) {
+      try {
+        fs.chmodSync(path, stat.isDirectory() ? FOLDER_MODE : FILE_MODE)
+        counts.tightened++
+      } catch {
+        counts.refused++
+      }
+    }
+    if (!stat.isDirectory()) return
+    for (const name of fs.readdirSync(path)) if (!VOLUME_SYSTEM_ENTRIES.has(name)) pending.push(join(path, name))
   } catch {
     counts.refused++
   }

@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
 let data: string
@@ -58,6 +58,16 @@ test('a broker removes group and world permissions from the data folder at start
   await startAndProduce()
   expect(findPathsOpenToOthers()).toEqual([])
   expect(broker!.output).toContain('data-folder-tightened')
+})
+
+test('a broker removes group and world permissions from partition files inside a private topics folder', async () => {
+  await startAndProduce()
+  expect(await broker!.stop()).toBe(0)
+  const names = readdirSync(join(data, 'topics'), { recursive: true }) as string[]
+  for (const name of names) chmodSync(join(data, 'topics', name), 0o755)
+  broker = await BrokerProcess.start({ data })
+  await pollUntilTrue(Date.now() + 20_000, async () => broker!.output.includes('data-folder-tightened'))
+  expect(findPathsOpenToOthers()).toEqual([])
 })
 
 for (const name of ['lock', 'lock.holder', 'identity', 'journal', 'partitions'])
