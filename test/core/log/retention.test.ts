@@ -54,3 +54,19 @@ test.each([
     expect(await computeRetentionStart(SEGMENTS, limit, { ...TEST_LOG_CONFIG, ...config }, nowMs, active)).toBe(start)
   },
 )
+
+test('retention reads the end of a segment only after its first batch has expired', async () => {
+  const active = { end: 10, segment: { bytes: 100, firstAppendedAt: 1000 } }
+  const config = { ...TEST_LOG_CONFIG, retentionMs: 500 }
+  let reads = 0
+  const startAt = (nowMs: number): Promise<number> => {
+    const log = { startOffset: 0, bytes: 100, config, clock: { nowMs: () => nowMs, wallMsOf: (ms: number) => ms } }
+    return computeRetentionStartOffset([], active, log, 10, async () => {
+      reads++
+      return 2000
+    })
+  }
+  expect([await startAt(1500), reads]).toEqual([0, 0])
+  expect([await startAt(2500), reads]).toEqual([0, 1])
+  expect([await startAt(2501), reads]).toEqual([10, 2])
+})

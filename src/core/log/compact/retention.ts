@@ -4,7 +4,13 @@
 
 import type { LogConfig } from '../log-config.ts'
 
-export interface SealedSegment<S extends { readonly bytes: number }> {
+interface RetainedSegment {
+  readonly bytes: number
+  /** The append time of the first batch. Absent or NaN if it has not been read. */
+  readonly firstAppendedAt?: number
+}
+
+export interface SealedSegment<S extends RetainedSegment> {
   readonly segment: S
   /** The offset after the segment's last record. */
   readonly end: number
@@ -30,7 +36,7 @@ interface RetainedLog {
  * `lastAppendedAt` is called for as few segments as possible. If it returns NaN (unknown), that segment does not expire
  * by age.
  */
-export async function computeRetentionStartOffset<S extends { readonly bytes: number }>(
+export async function computeRetentionStartOffset<S extends RetainedSegment>(
   sealed: readonly SealedSegment<S>[],
   active: SealedSegment<S> | null,
   log: RetainedLog,
@@ -39,8 +45,12 @@ export async function computeRetentionStartOffset<S extends { readonly bytes: nu
 ): Promise<number> {
   const { config, clock } = log
   const nowMs = clock.nowMs()
-  const isExpired = async (segment: S): Promise<boolean> =>
-    config.retentionMs >= 0 && nowMs - clock.wallMsOf(await lastAppendedAt(segment)) > config.retentionMs
+  const isExpired = async (segment: S): Promise<boolean> => {
+    if (config.retentionMs < 0) return false
+    // Append times never decrease, so the last batch has not expired if the first has not.
+    if (nowMs - clock.wallMsOf(segment.firstAppendedAt ?? Number.NaN) <= config.retentionMs) return false
+    return nowMs - clock.wallMsOf(await lastAppendedAt(segment)) > config.retentionMs
+  }
   let start = log.startOffset
   let bytes = log.bytes
   for (const { segment, end } of sealed) {

@@ -108,13 +108,12 @@ class Recovery {
         commits,
       )
     }
-    const losses = readJournalLosses(this.#folder, disk, codec).filter(
-      ({ end }) => end !== null || fields.state !== 'closed',
-    )
+    const storedLosses = readJournalLosses(this.#folder, disk, codec)
+    const losses = storedLosses.filter(({ end }) => end !== null || fields.state !== 'closed')
     const recovered = await (losses.length > 0 || this.#isCheckpointSegmentTruncated(fields)
       ? this.#recoverAfterDataLoss(fields, losses)
       : this.#recoverFromCheckpoint(fields, areEpochsGood))
-    await clearJournalLosses(this.#folder, disk, commits)
+    if (storedLosses.length > 0) await clearJournalLosses(this.#folder, disk, commits)
     return recovered
   }
 
