@@ -38,6 +38,7 @@ import {
 import { benchManyScheduledRecords, benchDelayedProduce } from './schedule-paths.ts'
 import { benchWebSocketProduce } from './socket-produce.ts'
 import { type BaselineServer, MetricsSnapshot, startBroker, startBaselineServer } from './servers.ts'
+import { benchManyPartitionsRestart, benchStartup, type StartupBenchOptions } from './startup.ts'
 import { printRows } from './table.ts'
 import { benchTransactions } from './transaction-paths.ts'
 
@@ -61,8 +62,10 @@ const BASELINE_BENCHMARKS: Record<string, (world: BenchContext) => Promise<Bench
   access: benchAuthentication,
 }
 /** Benchmarks without a baseline. They start their own brokers and are slow, so `--short` skips them. */
-const ABSOLUTE_BENCHMARKS: Record<string, (short: boolean) => Promise<string[]>> = {
-  start: benchStartupWithManySegments,
+const ABSOLUTE_BENCHMARKS: Record<string, (short: boolean, startup: StartupBenchOptions) => Promise<string[]>> = {
+  start: benchStartup,
+  'many-partitions': benchManyPartitionsRestart,
+  'many-segments': benchStartupWithManySegments,
   recovery: benchCrashRecovery,
   memory: benchPartitionMemory,
   polls: benchLongPolls,
@@ -151,7 +154,7 @@ const paths = Object.entries(BASELINE_BENCHMARKS).filter(([name]) => chosen?.inc
 if (paths.length > 0) failed = await runBaselineBenchmarks(paths)
 const reported = Object.entries(ABSOLUTE_BENCHMARKS).filter(([name]) => chosen?.includes(name) ?? !options.short)
 for (const [name, run] of reported)
-  for (const line of await run(options.short)) console.log(`${name.padEnd(10)} ${line}`)
+  for (const line of await run(options.short, { beside: options.beside, rounds: pace.rounds })) console.log(`${name.padEnd(10)} ${line}`)
 if (chosen?.includes('cpu') ?? !options.short) await runCpu()
 process.exit(failed && options.strict ? 1 : 0)
 
