@@ -25,11 +25,6 @@ const SNAPSHOTS_RETAINED = 2
 const BACKUP_SUFFIX = '.copy'
 const WRITE_BYTES_PER_TICK = 1024 * 1024
 const RESTORE_SLICE_MS = 5
-/**
- * A snapshot up to this size, which is one disk page, is read synchronously, like the recovery checkpoint. Most
- * snapshots have a few dozen bytes, and a thread pool read costs several times as much as the read itself.
- */
-const SYNCHRONOUS_READ_BYTES_MAX = 4096
 
 interface VerifiedSnapshot {
   readonly bytes: Uint8Array
@@ -272,13 +267,9 @@ export class ProducerSnapshotStore {
   async #readFile(path: string): Promise<Uint8Array | null> {
     try {
       const file = this.#context.disk.open(path, 'read')
-      try {
-        const bytes = new Uint8Array(file.size())
-        const count = bytes.length <= SYNCHRONOUS_READ_BYTES_MAX ? file.read(bytes, 0) : await file.readCold(bytes, 0)
-        return count === bytes.length ? bytes : null
-      } finally {
-        file.close()
-      }
+      const bytes = new Uint8Array(file.size())
+      const count = await file.readCold(bytes, 0).finally(() => file.close())
+      return count === bytes.length ? bytes : null
     } catch (error) {
       if (error instanceof DiskError) return null
       throw error

@@ -15,7 +15,7 @@ export interface JournalDataLoss {
   readonly end: number | null
 }
 
-const FILE_NAME = 'lost'
+export const JOURNAL_LOSSES_FILE = 'lost'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
@@ -23,7 +23,7 @@ const decoder = new TextDecoder()
 export async function recordJournalLosses(losses: readonly JournalDataLoss[], disk: Disk, codec: Codec): Promise<void> {
   for (const [folder, fresh] of Map.groupBy(losses, ({ path }) => folderOf(path))) {
     if (!disk.exists(folder)) continue
-    const path = `${folder}/${FILE_NAME}`
+    const path = `${folder}/${JOURNAL_LOSSES_FILE}`
     const line = JSON.stringify([...readJournalLosses(folder, disk, codec), ...fresh])
     const file = disk.open(`${path}.new`, 'create')
     file.truncate(0)
@@ -36,7 +36,7 @@ export async function recordJournalLosses(losses: readonly JournalDataLoss[], di
 }
 
 export function readJournalLosses(folder: string, disk: Disk, codec: Codec): readonly JournalDataLoss[] {
-  const path = `${folder}/${FILE_NAME}`
+  const path = `${folder}/${JOURNAL_LOSSES_FILE}`
   if (!disk.exists(path)) return []
   const file = disk.open(path, 'read')
   const bytes = new Uint8Array(file.size())
@@ -48,8 +48,8 @@ export function readJournalLosses(folder: string, disk: Disk, codec: Codec): rea
 
 /** Deletes the folder's loss record. Resolves when the deletion is durable. */
 export async function clearJournalLosses(folder: string, disk: Disk, commits: GroupCommit): Promise<void> {
-  if (!disk.exists(`${folder}/${FILE_NAME}`)) return
-  disk.remove(`${folder}/${FILE_NAME}`)
+  if (!disk.exists(`${folder}/${JOURNAL_LOSSES_FILE}`)) return
+  disk.remove(`${folder}/${JOURNAL_LOSSES_FILE}`)
   await commits.syncNow([], [folder])
 }
 

@@ -15,7 +15,7 @@
 
 import { DiskError, type DiskFile } from '../../ports/index.ts'
 import { appendedAtOf, baseOffsetOf, batchBytesOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
-import { clearJournalLosses, type JournalDataLoss, readJournalLosses } from '../../volume/index.ts'
+import { clearJournalLosses, JOURNAL_LOSSES_FILE, type JournalDataLoss, readJournalLosses } from '../../volume/index.ts'
 import { CleanerCheckpoint } from '../compact/cleaner-checkpoint.ts'
 import { finishInterruptedSwaps } from '../compact/segment-swap.ts'
 import type { LogCorruption } from '../corruption.ts'
@@ -70,7 +70,7 @@ class Recovery {
   readonly #checkpoint: RecoveryCheckpoint
   readonly #epochs: LeaderEpochCache
   readonly #damages: LogCorruption[] = []
-  readonly #truncationFlag: TruncationMarkerFile
+  #truncationFlag!: TruncationMarkerFile
   #segments = SegmentSet.empty
   #checkedBytes = 0
 
@@ -79,12 +79,13 @@ class Recovery {
     this.#context = context
     this.#checkpoint = new RecoveryCheckpoint(context.disk, context.codec, folder)
     this.#epochs = new LeaderEpochCache(context.disk, context.codec, folder)
-    this.#truncationFlag = new TruncationMarkerFile(context.disk, folder)
   }
 
   async run(mustExist: boolean): Promise<RecoveredLogState> {
     const fields = this.#checkpoint.read()
-    this.#segments = await this.#findSegments()
+    const names = this.#context.disk.list(this.#folder)
+    this.#truncationFlag = new TruncationMarkerFile(this.#context.disk, this.#folder, names)
+    this.#segments = await this.#findSegments(names)
     if (mustExist && fields === 'absent' && this.#segments.list.length === 0)
       throw new DiskError('not-found', `${this.#folder}: the log existed previously, but its files are missing`)
     const isUninitialized = fields === 'absent' || (fields !== 'bad' && this.#checkpoint.isFresh)
@@ -108,12 +109,12 @@ class Recovery {
         commits,
       )
     }
-    const storedLosses = readJournalLosses(this.#folder, disk, codec)
+    const storedLosses = names.includes(JOURNAL_LOSSES_FILE) ? readJournalLosses(this.#folder, disk, codec) : []
     const losses = storedLosses.filter(({ end }) => end !== null || fields.state !== 'closed')
     const recovered = await (losses.length > 0 || this.#isCheckpointSegmentTruncated(fields)
       ? this.#recoverAfterDataLoss(fields, losses)
       : this.#recoverFromCheckpoint(fields, areEpochsGood))
-    if (storedLosses.length > 0) await clearJournalLosses(this.#folder, disk, commits)
+    if (names.includes(JOURNAL_LOSSES_FILE)) await clearJournalLosses(this.#folder, disk, commits)
     return recovered
   }
 
@@ -131,10 +132,10 @@ class Recovery {
     return segmentBytes > bytes && durableEnd > startOffset && this.#segments.from(durableEnd).length > 0
   }
 
-  async #findSegments(): Promise<SegmentSet> {
+  async #findSegments(namesAtStart: string[]): Promise<SegmentSet> {
     const { disk, codec } = this.#context
     const segments: Segment[] = []
-    let names = disk.list(this.#folder)
+    let names = namesAtStart
     if (await finishInterruptedSwaps(this.#folder, names, this.#context)) names = disk.list(this.#folder)
     for (const name of names) {
       const base = parseSegmentBaseOffset(name)

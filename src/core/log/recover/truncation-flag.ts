@@ -17,10 +17,11 @@ export class TruncationMarkerFile {
   readonly #folder: string
   #isSet: boolean
 
-  constructor(disk: Disk, folder: string) {
+  /** `names` is the listing of `folder`. Passing it saves a file system call. */
+  constructor(disk: Disk, folder: string, names?: readonly string[]) {
     this.#disk = disk
     this.#folder = folder
-    this.#isSet = disk.exists(this.#path)
+    this.#isSet = names?.includes(FILE_NAME) ?? disk.exists(this.#path)
   }
 
   get isSet(): boolean {
