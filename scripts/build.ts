@@ -39,7 +39,7 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
   const extension = platform === 'windows-x64' ? '.exe' : ''
   const outfile = platform === undefined ? 'dist/naru' : `dist/naru-${platform}${extension}`
   const commit = await describeCommit(ROOT)
-  await Bun.build({
+  const { outputs } = await Bun.build({
     entrypoints: [join(ROOT, 'src/main.ts')],
     target: 'bun',
     format: 'esm',
@@ -57,8 +57,8 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
       ...(platform === undefined ? {} : { target: `bun-${platform}` as const }),
     },
   })
-  // The source map is embedded in the executable, so the separate file is not needed.
-  await rm(join(ROOT, `${outfile.replace(/\.exe$/, '')}.map`), { force: true })
+  // The source maps are embedded in the executable, so the separate files are not needed.
+  for (const { kind, path } of outputs) if (kind === 'sourcemap') await rm(path, { force: true })
   if ((platform ?? `${process.platform}-${process.arch}`) === 'darwin-x64') await signAdHoc(join(ROOT, outfile))
   const bytes = Bun.file(join(ROOT, outfile)).size
   console.error(`${outfile}  ${(bytes / 1e6).toFixed(0)} MB  ${((performance.now() - started) / 1000).toFixed(1)} s`)

@@ -154,7 +154,8 @@ const paths = Object.entries(BASELINE_BENCHMARKS).filter(([name]) => chosen?.inc
 if (paths.length > 0) failed = await runBaselineBenchmarks(paths)
 const reported = Object.entries(ABSOLUTE_BENCHMARKS).filter(([name]) => chosen?.includes(name) ?? !options.short)
 for (const [name, run] of reported)
-  for (const line of await run(options.short, { beside: options.beside, rounds: pace.rounds })) console.log(`${name.padEnd(10)} ${line}`)
+  for (const line of await run(options.short, { beside: options.beside, rounds: pace.rounds }))
+    console.log(`${name.padEnd(10)} ${line}`)
 if (chosen?.includes('cpu') ?? !options.short) await runCpu()
 process.exit(failed && options.strict ? 1 : 0)
 

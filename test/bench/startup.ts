@@ -43,7 +43,13 @@ function listExecutables({ beside }: StartupBenchOptions): string[] {
 }
 
 /** Starts a broker, and records the time and the CPU time until it is ready. */
-async function measureStart(figures: Figures, name: string, executable: number, binary: string, data: string): Promise<BrokerProcess> {
+async function measureStart(
+  figures: Figures,
+  name: string,
+  executable: number,
+  binary: string,
+  data: string,
+): Promise<BrokerProcess> {
   const startMs = performance.now()
   const broker = await startBroker(data, [], { binary, readyMs: READY_TIMEOUT_MS })
   figures.add(`${name}, ms`, executable, performance.now() - startMs)
@@ -54,7 +60,10 @@ async function measureStart(figures: Figures, name: string, executable: number, 
 async function measureTopicListMs(binary: string, broker: BrokerProcess): Promise<number> {
   const pinned = Bun.which('taskset') === null ? [] : ['taskset', '-c', String(SERVER_CORE)]
   const startMs = performance.now()
-  const command = Bun.spawn([...pinned, binary, 'topic', 'list', '--server', broker.url], { stdout: 'ignore', stderr: 'ignore' })
+  const command = Bun.spawn([...pinned, binary, 'topic', 'list', '--server', broker.url], {
+    stdout: 'ignore',
+    stderr: 'ignore',
+  })
   if ((await command.exited) !== 0) throw new Error(`${binary} topic list exited with code ${command.exitCode}`)
   return performance.now() - startMs
 }

@@ -48,7 +48,8 @@ const PAGES: ReadonlyMap<string, Page> = new Map([
   ['/docs/manual.js', lazyPage(() => textPage(SCRIPT, bundlePageAsset('manual.ts')))],
   [`${MANUAL_PATH}/search.json`, lazyPage(() => textPage('application/json', buildManualSearchIndex()))],
   ...manualPages().map(
-    ({ path, title, html }) => [path, lazyPage(() => textPage(HTML, renderManualLayout(path, title, html), CONTENT_SECURITY_POLICY))] as const,
+    ({ path, title, html }) =>
+      [path, lazyPage(() => textPage(HTML, renderManualLayout(path, title, html), CONTENT_SECURITY_POLICY))] as const,
   ),
 ])
 

@@ -85,9 +85,7 @@ export class HostDisk implements Disk {
   }
 
   createFolder(folder: string): void {
-    withDiskErrors('create', folder, () =>
-      fs.mkdirSync(this.#resolve(folder), { recursive: true, mode: FOLDER_MODE }),
-    )
+    withDiskErrors('create', folder, () => fs.mkdirSync(this.#resolve(folder), { recursive: true, mode: FOLDER_MODE }))
   }
 
   open(path: string, mode: 'read' | 'write' | 'create'): DiskFile {

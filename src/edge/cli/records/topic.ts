@@ -3,12 +3,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/index.ts'
-import {
-  TOPIC_SORTS,
-  type TopicListView,
-  type TopicView,
-  type TrimResponseView,
-} from '../../wire/index.ts'
+import { TOPIC_SORTS, type TopicListView, type TopicView, type TrimResponseView } from '../../wire/index.ts'
 import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'

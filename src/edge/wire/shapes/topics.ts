@@ -16,7 +16,6 @@ import {
 } from '../../../core/cluster/index.ts'
 import { ResourceNameSchema } from './text-patterns.ts'
 
-
 export const TopicNameSchema = ResourceNameSchema.openapi({ example: 'orders' }).describe('Name of the topic.')
 
 export const PartitionNumberSchema = z
