@@ -89,8 +89,8 @@ export const HealthReportSchema = z
       .optional()
       .describe(
         'Health status of the cluster, computed like `status` but ignoring application problems such as dead queue ' +
-          'records or a stuck consumer group. Older ' +
-          'brokers omit this field.',
+          'records or a stuck consumer group. It also ignores `mixed-versions`, which is expected during a rolling ' +
+          'upgrade. Older brokers omit this field.',
       ),
     findings: z
       .array(FindingSchema)

@@ -68,11 +68,16 @@ export function healthReport(
   const visible = findings.filter(isVisible).sort((a, b) => rank(a) - rank(b) || sinceMs(a) - sinceMs(b))
   return {
     status: statusOf(findings),
-    clusterStatus: statusOf(findings.filter(({ code }) => findingScope(code) === 'cluster')),
+    clusterStatus: statusOf(findings.filter(affectsClusterStatus)),
     findings: visible,
     causes: groupFindingsByRootCause(visible),
     ...reporter,
   }
+}
+
+/** Excludes `mixed-versions`, because a rolling upgrade waits for the cluster status `ok` after each broker. */
+function affectsClusterStatus({ code }: HealthFindingView): boolean {
+  return findingScope(code) === 'cluster' && code !== 'mixed-versions'
 }
 
 function statusOf(findings: readonly HealthFindingView[]): HealthReportView['status'] {
