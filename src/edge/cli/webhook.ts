@@ -31,7 +31,7 @@ export function addWebhookCommand(program: Command): void {
 
   sub(
     'put <topic> <name>',
-    'create a webhook and print its URL, which cannot be retrieved later, or update its settings',
+    'create a webhook and print its URL path, which cannot be retrieved later, or update its settings',
   )
     .addOption(
       new Option('--verify <scheme>', 'require a signature on every delivery').choices([...WEBHOOK_SCHEMES, 'none']),
@@ -71,7 +71,7 @@ export function addWebhookCommand(program: Command): void {
     },
   )
 
-  sub('rotate <topic> <name>', 'replace the URL of a webhook and print the new URL')
+  sub('rotate <topic> <name>', 'replace the URL of a webhook and print the new path')
     .option('--overlap <duration>', 'how long the old URL remains valid, such as 1h', parseDurationOption)
     .action(async (topic: string, name: string, options: WebhookOptions & { overlap?: number }) => {
       const body = { overlapMs: options.overlap }

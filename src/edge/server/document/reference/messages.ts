@@ -253,7 +253,7 @@ export function brokerMessageDocs(): MessageDocsByName {
       summary: 'Deliver queue records',
       description:
         'Records that are now leased to this receiver. Send `ack` or `nack` with the receipt of each record before ' +
-        'its lease expires.',
+        'its lease expires. A delivery without records is a heartbeat and needs no response.',
       example: {
         op: 'delivery',
         sub: 'jobs',
