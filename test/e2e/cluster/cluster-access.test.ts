@@ -82,6 +82,14 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
       expect((await shown('/v1/schedules')).json).toMatchObject({ schedules: [{ name: 'orders' }] })
       expect((await shown('/v1/topics/orders/queues')).json).toEqual({ queues: [] })
     }
+    // A name in place of the key's id is reported as unknown, also by brokers that forward to the controller.
+    for (const id of IDS) {
+      const responses = [
+        await ask(id, admin, 'DELETE', '/v1/keys/shop'),
+        await ask(id, admin, 'PATCH', '/v1/keys/shop', { name: 'store' }),
+      ]
+      expect(responses.map(({ json }) => json['code'])).toEqual(['unknown-key', 'unknown-key'])
+    }
     // A revocation is in effect on all brokers once it is acknowledged.
     for (let turn = 0; turn < 9; turn++) {
       const one = (await ask(1, admin, 'POST', '/v1/keys', { name: `turn ${turn}`, grants })).json
