@@ -2412,7 +2412,7 @@ export type HealthReport = {
      */
     status: 'ok' | 'degraded' | 'failing';
     /**
-     * Health status of the cluster, computed like `status` but ignoring application problems such as dead queue records or a stuck consumer group. Older brokers omit this field.
+     * Health status of the cluster, computed like `status` but ignoring application problems such as dead queue records or a stuck consumer group. It also ignores `mixed-versions`, which is expected during a rolling upgrade. Older brokers omit this field.
      */
     clusterStatus?: 'ok' | 'degraded' | 'failing';
     /**

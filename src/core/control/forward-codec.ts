@@ -163,9 +163,10 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
     expiresAt: nullable(isCount),
     quota: optional(isQuota),
   },
+  // In `alter-key` and `remove-key`, the id comes from the client's URL. The controller rejects any id that has no key.
   'alter-key': {
     by: isPrincipal,
-    id: isKeyId,
+    id: isText,
     name: optional(isKeyName),
     grants: optional(isGrantList),
     expiresAt: optional(nullable(isCount)),
@@ -178,7 +179,7 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
     proofKey: optional(isKeyHash),
     overlapMs: integerBetween(0, KEY_ROTATION_OVERLAP_MS_MAX),
   },
-  'remove-key': { by: isPrincipal, id: isKeyId },
+  'remove-key': { by: isPrincipal, id: isText },
   'set-access': {
     by: isPrincipal,
     mode: optional(isAccessMode),

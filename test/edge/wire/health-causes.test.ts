@@ -97,6 +97,10 @@ test('the health report omits topics that the caller may not see, but their prob
 
 test('mixed versions leave the cluster status "ok", so that a rolling upgrade can continue once the replicas are in sync', () => {
   const mixed: HealthFinding = { code: 'mixed-versions', subject: {}, what: 'mixed' }
-  expect(report(mixed)).toMatchObject({ status: 'degraded', clusterStatus: 'ok', findings: [{ code: 'mixed-versions' }] })
+  expect(report(mixed)).toMatchObject({
+    status: 'degraded',
+    clusterStatus: 'ok',
+    findings: [{ code: 'mixed-versions' }],
+  })
   expect(report(mixed, topicFinding('under-replicated', 'a', 2)).clusterStatus).toBe('degraded')
 })

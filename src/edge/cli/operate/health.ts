@@ -23,7 +23,10 @@ export function addHealthCommand(sub: AddRemoteSubcommand): void {
   sub('health', 'list current problems and how to fix them; exits with code 3 if there are any')
     .option('--wait <duration>', 'wait up to this long for all problems to clear, for example 5m', parseDurationOption)
     .option('--watch', 'keep running, and print the report whenever a problem appears or clears')
-    .option('--cluster-only', 'ignore mixed broker versions, and application problems such as dead-lettered records or a stuck consumer group')
+    .option(
+      '--cluster-only',
+      'ignore mixed broker versions, and application problems such as dead-lettered records or a stuck consumer group',
+    )
     .addHelpText(
       'after',
       '\nDuring a rolling restart, run this before you stop the next broker:\n  naru cluster health --cluster-only --wait 10m',

@@ -9,7 +9,10 @@ const PROBLEM_BY_REASON: Readonly<Record<AccessRefusalReason, readonly [ProblemC
     'not-allowed',
     'Your credentials no longer have the `access` permission, which is required to change keys or the access mode',
   ],
-  'unknown-key': ['unknown-key', 'No API key has this id. Keys are identified by id, not by name. List them with `naru key list` or GET /v1/keys.'],
+  'unknown-key': [
+    'unknown-key',
+    'No API key has this id. Keys are identified by id, not by name. List them with `naru key list` or GET /v1/keys.',
+  ],
   'bad-grants': ['invalid', 'The grants are not valid. Check the actions and the resource patterns of each grant.'],
   'too-many-keys': [
     'limit-reached',
