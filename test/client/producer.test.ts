@@ -137,6 +137,15 @@ describe('producing records', () => {
     expect(await fixture.stored(topic)).toMatchObject(range(20).map((n) => ({ value: { n, filling } })))
   })
 
+  test('stores each record intact if many large batches reuse the same buffers', async () => {
+    const topic = await newTopic()
+    const values = range(200).map((n) => ({ n, filling: String(n % 10).repeat(10_000) }))
+    await withProducer({ batchBytes: 100_000, bufferBytes: 400_000, lingerMs: 50 }, (producer) =>
+      Promise.all(values.map((value) => producer.send(topic, { value }))),
+    )
+    expect((await fixture.stored(topic)).map(({ value }) => value)).toEqual(values)
+  })
+
   test('the producer creates a missing topic unless the createTopics option is false', async () => {
     await withProducer({}, (producer) => producer.send('made-by-use', { value: 1 }))
     expect(await fixture.stored('made-by-use')).toHaveLength(1)
