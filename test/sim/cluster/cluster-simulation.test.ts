@@ -116,7 +116,7 @@ test(
   'the simulation detects a read that is wrongly marked as caught up if a new leader reports an unconfirmed log end',
   () => {
     // Start at a seed that is known to detect the bug.
-    const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 8)
+    const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 14)
     expect(seeds.some((seed) => runClusterSim(seed, { bug: 'report-unknown-end' }).failure?.includes('P12'))).toBe(true)
   },
   TIMEOUT_MS,
