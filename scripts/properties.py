@@ -282,6 +282,12 @@ def after_call(context, case, response) -> None:
 
 
 @schemathesis.hook
+def filter_case(context, case) -> bool:
+    """Skips long queries, because the HTTP server rejects a request head above 16 KiB before the broker sees it."""
+    return len(ascii(case.query)) < 8_000
+
+
+@schemathesis.hook
 def before_call(context, case, kwargs) -> None:
     """Shortens waits and removes conflicting parameters, so that more requests pass validation."""
     # The broker allows only the host name localhost, so it neither resolves nor contacts any other generated host.

@@ -54,7 +54,10 @@ test('a remote group coordinator stores, commits and validates pending transacti
   })
   expect(rig.run(settle(true))).toEqual({ kind: 'settled' })
   // The group now has an offset in the topic, so its partition without a commit is listed too.
-  expect(places()).toEqual([[0, null], [null, null]])
+  expect(places()).toEqual([
+    [0, null],
+    [null, null],
+  ])
   expect(rig.run(hold(0))).toEqual({ kind: 'offsets-settled', group: 'g', producerId: 7, producerEpoch: 0 })
   const next = { transaction: { ...transaction, producerEpoch: 1 } }
   expect(rig.run(hold(9, next))).toMatchObject({ kind: 'beyond-end', endOffset: 0 })
