@@ -50,7 +50,8 @@ export type ControllerForwardingMessage = { readonly id: number } & (
 export type ForwardingMessageDecodeResult =
   { kind: 'message'; message: ControllerForwardingMessage } | { kind: 'unknown' } | { kind: 'malformed'; why: string }
 
-const NODE_ID_MAX = 1_000_000
+/** Highest id that a broker can have. A message that contains a higher id is malformed. */
+export const NODE_ID_MAX = 1_000_000
 const TEXT_CHARS_MAX = 512
 const LEVEL_MAX = 1_000_000
 /** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */

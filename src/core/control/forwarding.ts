@@ -27,7 +27,7 @@ import type {
   WebhookReply,
 } from '../cluster/index.ts'
 import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork, type Random } from '../ports/index.ts'
-import { forwardMessageCodec } from './forward-codec.ts'
+import { NODE_ID_MAX, forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 import type { BrokerFailureDetector } from './failure-detector.ts'
@@ -66,6 +66,25 @@ const voterRefusal = (nodeId: number): ControllerResponse => ({
   reply: { kind: 'operation-refused', why: 'broker-votes', nodeIds: [nodeId], partitions: [] },
   end: 0,
 })
+
+/**
+ * Returns the controller's response to an operator command whose broker id exceeds `NODE_ID_MAX`, or null for any other
+ * command. No broker can have such an id, and the controller would reject the forwarded message as malformed.
+ */
+function refuseOutOfRangeNodeId(command: ControllerCommand): ControllerResponse | null {
+  if (command.kind === 'add-voter' || command.kind === 'remove-voter') {
+    if (command.nodeId <= NODE_ID_MAX) return null
+    const why = command.kind === 'add-voter' ? 'unknown-broker' : 'not-a-voter'
+    return { kind: 'decided', reply: { kind: 'voters-refused', nodeId: command.nodeId, why }, end: 0 }
+  }
+  if (command.kind !== 'drain-broker' && command.kind !== 'forget-broker') return null
+  if (command.nodeId <= NODE_ID_MAX) return null
+  return {
+    kind: 'decided',
+    reply: { kind: 'operation-refused', why: 'unknown-broker', nodeIds: [command.nodeId], partitions: [] },
+    end: 0,
+  }
+}
 
 /** Commands that need read-your-writes consistency: the local image must include their effect before they succeed. */
 const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> = {
@@ -195,7 +214,8 @@ export class CommandForwarder implements PeerListener {
   async #attempt(command: ControllerCommand): Promise<ControllerResponse> {
     const to = this.#deps.metadata.controller
     if (to === null) return NOT_CONTROLLER
-    return to === this.#deps.nodeId ? this.#decide(command) : this.#sendToController(to, command)
+    if (to === this.#deps.nodeId) return this.#decide(command)
+    return refuseOutOfRangeNodeId(command) ?? this.#sendToController(to, command)
   }
 
   async #decide(command: ControllerCommand): Promise<ControllerResponse> {

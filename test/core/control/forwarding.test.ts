@@ -119,6 +119,28 @@ describe('command forwarding', () => {
     expect(brokers.node(1).reachedUpTo).toBe(7)
   })
 
+  test('a command for a broker id above 1,000,000 returns the refusal for an unknown broker without being forwarded', () => {
+    const brokers = new StubCluster(2)
+    brokers.elect(2)
+    const { clock } = brokers
+    const { forwarding } = brokers.node(1)
+    const nodeId = 2_000_000
+    const replies: unknown[] = [
+      clock.run(forwarding.submit({ kind: 'remove-voter', nodeId })),
+      clock.run(forwarding.submit({ kind: 'add-voter', nodeId })),
+      clock.run(forwarding.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })),
+      clock.run(forwarding.submit({ kind: 'forget-broker', nodeId, isLost: false, acceptDataLoss: false })),
+    ]
+    const unknownBroker = { kind: 'operation-refused', why: 'unknown-broker', nodeIds: [nodeId], partitions: [] }
+    expect(replies).toEqual([
+      { kind: 'voters-refused', nodeId, why: 'not-a-voter' },
+      { kind: 'voters-refused', nodeId, why: 'unknown-broker' },
+      unknownBroker,
+      unknownBroker,
+    ])
+    expect(brokers.node(2).decided).toEqual([])
+  })
+
   test('waits for a controller to be elected, and returns no-controller after 5 seconds', () => {
     const brokers = new StubCluster(2)
     brokers.clock.after(1_500, () => brokers.elect(2))
