@@ -307,9 +307,9 @@ export const putQueue = <ThrowOnError extends boolean = false>(options: Options<
 });
 
 /**
- * Rotate the signing secret of a queue that pushes
+ * Rotate the signing secret of a push queue
  *
- * Replaces the signing secret of a queue that pushes to a URL, and returns the new secret once. During the grace period, each request carries a signature for both secrets, so that the endpoint can switch without rejecting any. A further rotation ends the grace period of the oldest secret.
+ * Replaces the signing secret of a queue that pushes to a URL, and returns the new secret once. During the grace period, each request is signed with both the old and the new secret, so that the endpoint can switch secrets without rejecting requests. If you rotate again during that period, the oldest secret is dropped.
  */
 export const rotatePushSecret = <ThrowOnError extends boolean = false>(options: Options<RotatePushSecretData, ThrowOnError>): RequestResult<RotatePushSecretResponses, RotatePushSecretErrors, ThrowOnError> => (options.client ?? client).post<RotatePushSecretResponses, RotatePushSecretErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/rotate-secret',
@@ -869,7 +869,7 @@ export const restoreArchive = <ThrowOnError extends boolean = false>(options?: O
 });
 
 /**
- * Create a consistent cut of all topics and metadata for a backup
+ * Create a consistent snapshot of offsets and metadata for a backup
  *
  * Starts a backup. `naru backup create` sends this request. Transaction commits and scheduled deliveries pause while the end offsets are captured. Retention and compaction then leave the captured records in place until the lease of the backup is released or expires.
  */
@@ -883,7 +883,7 @@ export const createBackupCut = <ThrowOnError extends boolean = false>(options: O
 });
 
 /**
- * Renew or release the lease that protects a backup's cut
+ * Renew or release the lease that keeps records available to a backup
  *
  * Extends the lease of a running backup to one minute from now, or releases it.
  */
@@ -897,9 +897,9 @@ export const updateBackupLease = <ThrowOnError extends boolean = false>(options:
 });
 
 /**
- * Fetch one partition's batches from the cut of a backup
+ * Fetch the record batches of one partition for a running backup
  *
- * Returns the batches from `from` on, including archived ones. Empty batches replace transaction markers and the records of transactions that were not committed at the cut. Retention may afterwards delete the records below `from`. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header contains the new start offset.
+ * Returns record batches starting at the offset in `from`, including archived batches. Transaction markers, and records of transactions that had not committed when the backup started, are replaced by empty batches. After this request, retention may delete the records before that offset. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header contains the new start offset.
  */
 export const readBackupBatches = <ThrowOnError extends boolean = false>(options: Options<ReadBackupBatchesData, ThrowOnError>): RequestResult<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError> => (options.client ?? client).get<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError>({ url: '/v1/backup/batches', ...options });
 
@@ -921,7 +921,7 @@ export const restoreBackupBatches = <ThrowOnError extends boolean = false>(optio
 /**
  * Restore topics or other metadata from a backup into an empty cluster
  *
- * Runs one idempotent step of a restore. `naru backup restore` sends this request. The cluster must have no topics, or an unfinished restore of the same backup. A restored topic rejects writes until it is listed in `finish`.
+ * Runs one idempotent step of a restore. `naru backup restore` sends this request. The cluster must have no topics, unless the request resumes an unfinished restore of the same backup. A restored topic rejects writes until a request lists its id in the `finish` field.
  */
 export const restoreBackupMetadata = <ThrowOnError extends boolean = false>(options: Options<RestoreBackupMetadataData, ThrowOnError>): RequestResult<RestoreBackupMetadataResponses, RestoreBackupMetadataErrors, ThrowOnError> => (options.client ?? client).post<RestoreBackupMetadataResponses, RestoreBackupMetadataErrors, ThrowOnError>({
     url: '/v1/backup/restore',

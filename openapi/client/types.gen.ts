@@ -1513,7 +1513,7 @@ export type QueuePush = {
      */
     headerNames: Array<string>;
     /**
-     * Secret with which the endpoint verifies the signatures. Present only in the response that enabled push.
+     * Secret that the endpoint uses to verify request signatures. It is returned only once, when push is enabled.
      */
     secret?: string;
     /**
@@ -1521,7 +1521,7 @@ export type QueuePush = {
      */
     status: {
         /**
-         * `down` if several records have failed in a row, so that the broker sends only probes.
+         * Health of the endpoint. It is `down` after several records in a row could not be delivered. The broker then sends one request at a time until one succeeds.
          */
         state: 'up' | 'down';
         /**
@@ -1541,11 +1541,11 @@ export type QueuePush = {
          */
         lastFailure: string | null;
         /**
-         * Start of the current outage, in RFC 3339 format. Null if there is none.
+         * Time when the endpoint was marked as down, in RFC 3339 format. Null if there is none.
          */
         downSince: string | null;
         /**
-         * End of the current pause between requests, in RFC 3339 format. Null if there is none.
+         * Time until which the broker waits before it sends the next request, in RFC 3339 format. Null if there is none.
          */
         nextProbeAt: string | null;
     };
@@ -1641,7 +1641,7 @@ export type PushSecret = {
      */
     secret: string;
     /**
-     * Time until which the old secret also signs requests, in RFC 3339 format. Null if `graceMs` was 0.
+     * Time when the broker stops signing requests with the old secret, in RFC 3339 format. Null if `graceMs` was 0.
      */
     previousExpiresAt: string | null;
 };
@@ -2131,7 +2131,7 @@ export type Webhook = {
      */
     tagHeader: string | null;
     /**
-     * Request header that identifies a delivery, so that a retry stores no second record. Without it, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, only signed data identifies a delivery.
+     * Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker deduplicates only by data that the signature covers.
      */
     idHeader: string | null;
     /**
@@ -2153,7 +2153,7 @@ export type Webhook = {
 };
 
 /**
- * Settings of a webhook. Omitted fields keep their value, and null clears one.
+ * Settings of a webhook. Omitted fields keep their current value. Set a field to null to clear it.
  */
 export type WebhookPut = {
     /**
@@ -2165,7 +2165,7 @@ export type WebhookPut = {
          */
         scheme: 'github' | 'stripe' | 'standard-webhooks';
         /**
-         * The signing secret, exactly as the sender shows it. No response contains it.
+         * The signing secret, exactly as shown by the sending service. The broker never returns it.
          */
         secret: string;
     } | null;
@@ -2182,7 +2182,7 @@ export type WebhookPut = {
      */
     tagHeader?: string | null;
     /**
-     * Request header that identifies a delivery, so that a retry stores no second record. Without it, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, only signed data identifies a delivery.
+     * Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker deduplicates only by data that the signature covers.
      */
     idHeader?: string | null;
     /**
@@ -3229,7 +3229,7 @@ export type BackupCut = {
      */
     clusterId: string;
     /**
-     * Time of the cut, in Unix milliseconds.
+     * Point in time that the backup captures, in Unix milliseconds.
      */
     createdAt: number;
     /**
@@ -3237,21 +3237,21 @@ export type BackupCut = {
      */
     featureLevel: number;
     /**
-     * All leader epochs of the cut are below this value.
+     * A leader epoch that is higher than every leader epoch in the backup.
      */
     nextEpoch: number;
     /**
-     * The topic settings in the broker's `--topic-defaults`.
+     * The default topic settings from the broker's `--topic-defaults` option.
      */
     topicDefaults: {
         [key: string]: number | string;
     };
     /**
-     * Opaque records of the other metadata, such as API keys and secrets.
+     * Cluster metadata other than topics, such as API keys and secrets, as opaque strings.
      */
     metadata: Array<string>;
     /**
-     * All topics, and the internal topics of groups, queues and schedules.
+     * All topics, including the internal topics that store groups, queues and schedules.
      */
     topics: Array<{
         /**
@@ -3310,7 +3310,7 @@ export type BackupCut = {
              */
             partition: number;
             /**
-             * Leader epoch at the time of the cut.
+             * Leader epoch of the partition when the backup started.
              */
             leaderEpoch: number;
             /**
@@ -3318,11 +3318,11 @@ export type BackupCut = {
              */
             startOffset: number;
             /**
-             * First offset of the oldest open transaction, or `endOffset`. A later cut has the same records below this offset.
+             * Last stable offset: the first offset of the oldest open transaction, or `endOffset` if none is open. An incremental backup does not need to copy the records below this offset again.
              */
             stableOffset: number;
             /**
-             * Offset after the last record of the cut.
+             * Offset after the last record that the backup includes.
              */
             endOffset: number;
             /**
@@ -3350,35 +3350,35 @@ export type BackupLeaseRequest = {
      */
     backup: string;
     /**
-     * If true, ends the lease instead of renewing it.
+     * If true, releases the lease of the backup, so that retention and compaction can resume.
      */
     release?: boolean;
 };
 
 export type RestoreStepResult = {
     /**
-     * The settings that this cluster could not keep.
+     * Warnings about settings in the backup that this cluster could not apply.
      */
     warnings: Array<string>;
 };
 
 export type RestoreStep = {
     /**
-     * The id of the backup. An interrupted restore continues only with the same id.
+     * The id of the backup. To resume an interrupted restore, send the same id.
      */
     backup: string;
     /**
-     * Topics to create. Each is a topic of the cut, with `begins` (the first offset of each partition), `defaults` (the cut's `topicDefaults`) and the cut's `nextEpoch`.
+     * Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the `topicDefaults` and `nextEpoch` fields of that response.
      */
     topics?: Array<{
         [key: string]: unknown;
     }>;
     /**
-     * Records from the cut's `metadata`.
+     * Entries to restore from the `metadata` field of the backup.
      */
     metadata?: Array<string>;
     /**
-     * Ids of the complete topics to open for writes.
+     * Ids of fully restored topics. These topics start to accept writes.
      */
     finish?: Array<string>;
 };
@@ -3573,11 +3573,11 @@ export type TicketAsk = {
      */
     keys?: Array<string>;
     /**
-     * Limits the ticket to reading records that have one of these tags, and writing records that have only these tags.
+     * Record tags that the ticket allows. A client can read only records that have at least one of these tags. Each record that it writes must have at least one tag, and all of its tags must be in this list.
      */
     tags?: Array<string>;
     /**
-     * The end user for whom the ticket is issued. It follows the principal and `#` in the `naru-writer` header.
+     * Name of the end user for whom the ticket is issued. If the topic stores the writer of each record, the `naru-writer` record header has the form `<principal>#<subject>`.
      */
     subject?: string;
     /**
@@ -4690,7 +4690,7 @@ export type Received = {
      */
     lost?: Array<string>;
     /**
-     * Present if the response has one record whose last attempt ended without a response. The record may have crashed its receiver, so process no other record at the same time.
+     * Present if the record is delivered on its own because its previous receiver neither acknowledged nor rejected it. The record may have crashed that receiver, so do not process other records at the same time.
      */
     alone?: true;
     /**
@@ -10926,11 +10926,11 @@ export type ReadBackupBatchesData = {
          */
         from?: number;
         /**
-         * The offset at which the read ends. Defaults to the end offset of the cut.
+         * The offset at which the read ends. Defaults to the end offset captured when the backup started.
          */
         to?: number;
         /**
-         * If true, returns only one batch and does not allow retention to delete the earlier records.
+         * If true, returns only one batch, and the records before `from` stay protected from retention.
          */
         probe?: boolean;
     };
@@ -10951,7 +10951,7 @@ export type ReadBackupBatchesErrors = {
      */
     403: Problem;
     /**
-     * `backup-conflict`: Backup or restore not possible. `backup-expired`: The backup's cut has expired.
+     * `backup-conflict`: Backup or restore not possible. `backup-expired`: Backup snapshot has expired.
      */
     409: Problem;
     /**
@@ -12159,7 +12159,7 @@ export type ProduceData = {
          */
         delimiter?: 'comma' | 'semicolon' | 'tab' | 'pipe';
         /**
-         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and titles that have only one field.
+         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and single-field title lines.
          */
         headerLine?: number;
     };
@@ -12491,7 +12491,7 @@ export type ProduceToPartitionData = {
          */
         delimiter?: 'comma' | 'semicolon' | 'tab' | 'pipe';
         /**
-         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and titles that have only one field.
+         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and single-field title lines.
          */
         headerLine?: number;
     };

@@ -67,12 +67,14 @@ function deliveryTimeoutError(
   const why = stopping.aborted
     ? `The producer was closed before the ${operation} completed`
     : `The ${operation} timed out after ${settings.deliveryTimeoutMs} ms`
+  const lastError = errorMessageOf(reason)
   const advice = isUncertain
-    ? 'The request may have been applied, so check whether it took effect before you retry'
-    : 'The request was not applied, so it is safe to retry'
-  return new NaruError(
-    stopping.aborted ? 'closed' : 'delivery-timeout',
-    `${why}. ${advice}. Last error: ${errorMessageOf(reason)}`,
-    { outcome: isUncertain ? 'unknown' : 'none', retryable: true, problem: reason.problem, cause: reason },
-  )
+    ? `The request may have been applied, so check whether it took effect before you retry. Last error: ${lastError}`
+    : `The request was not applied, so it is safe to retry. Last error: ${lastError}`
+  return new NaruError(stopping.aborted ? 'closed' : 'delivery-timeout', `${why}. ${advice}`, {
+    outcome: isUncertain ? 'unknown' : 'none',
+    retryable: true,
+    problem: reason.problem,
+    cause: reason,
+  })
 }

@@ -342,20 +342,22 @@ function deliveryTimeoutError(
   reason: NaruError,
   { settings, stopping }: SendQueueContext,
 ): NaruError {
-  const why = stopping.aborted
-    ? 'The producer was closed before the broker acknowledged'
-    : `Timed out after ${settings.deliveryTimeoutMs} ms waiting for the broker to acknowledge`
+  const records = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
+  const failure = stopping.aborted
+    ? `The producer was closed before the broker acknowledged ${records}.`
+    : `Timed out after ${settings.deliveryTimeoutMs} ms waiting for the broker to acknowledge ${records}.`
   const outcome = batch.isUncertain ? 'unknown' : 'none'
+  const lastError = errorMessageOf(reason)
   const advice =
     outcome === 'none'
-      ? 'The records were not stored, so it is safe to send them again'
-      : 'The records may have been stored, so sending them again could create duplicates'
-  const about = `${batch.recordCount} records for partition ${batch.partition} of topic "${batch.topic}"`
-  return new NaruError(
-    stopping.aborted ? 'closed' : 'delivery-timeout',
-    `${why} ${about}. ${advice}. Last error: ${errorMessageOf(reason)}`,
-    { outcome, retryable: true, problem: reason.problem, cause: reason },
-  )
+      ? `The records were not stored, so it is safe to send them again. Last error: ${lastError}`
+      : `The records may have been stored, so sending them again could create duplicates. Last error: ${lastError}`
+  return new NaruError(stopping.aborted ? 'closed' : 'delivery-timeout', `${failure} ${advice}`, {
+    outcome,
+    retryable: true,
+    problem: reason.problem,
+    cause: reason,
+  })
 }
 
 function isSequenceBefore(sequence: number, other: number): boolean {

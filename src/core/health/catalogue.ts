@@ -287,9 +287,9 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'warning',
     scope: 'queue',
     means:
-      'The endpoint to which a queue pushes has failed for several records in a row. The broker sends one probe at ' +
-      'a time, at intervals of up to a minute. The other records wait in the topic and keep their attempts, but ' +
-      'the retention of the topic still applies to them.',
+      'A queue could not deliver several records in a row to its HTTP endpoint. The broker now sends one request at ' +
+      'a time, at intervals of up to a minute, until one succeeds. The other records wait in the topic without using ' +
+      'up delivery attempts, but topic retention can still delete them.',
     doNext:
       'Run `naru queue describe TOPIC QUEUE` to see the URL and the last failure. Repair the endpoint or correct ' +
       'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.',

@@ -29,10 +29,7 @@ export function addWebhookCommand(program: Command): void {
     program.command('webhook').description('manage URLs at which a topic receives webhooks'),
   )
 
-  sub(
-    'put <topic> <name>',
-    'create a webhook and print its URL path, which cannot be retrieved later, or update its settings',
-  )
+  sub('put <topic> <name>', 'create or update a webhook; the URL path of a new webhook is printed only once')
     .addOption(
       new Option('--verify <scheme>', 'require a signature on every delivery').choices([...WEBHOOK_SCHEMES, 'none']),
     )
@@ -40,11 +37,11 @@ export function addWebhookCommand(program: Command): void {
     .option('--key-pointer <pointer>', 'JSON Pointer that selects the record key, such as /repository/full_name')
     .option('--tag-pointer <pointer>', 'JSON Pointer that selects the record tag, such as /type')
     .option('--tag-header <name>', 'request header whose value becomes the record tag')
-    .option('--id-header <name>', 'request header that identifies an unsigned delivery, for deduplication')
+    .option('--id-header <name>', 'request header with a unique delivery id, used to deduplicate unsigned requests')
     .option('--keep-headers <names>', 'comma-separated request headers to store as record headers')
     .addHelpText(
       'after',
-      '\nOmitted settings keep their value, and an empty value clears one.' +
+      '\nOmitted settings are unchanged. To clear a setting, pass an empty value.' +
         '\n\nExample:\n  naru webhook put commits github --verify github --secret-file github.secret',
     )
     .action(async (topic: string, name: string, options: PutOptions) => {

@@ -271,11 +271,7 @@ export const METRIC_CATALOGUE = {
   naru_queue_push_down: gauge('1 if the push endpoint of a queue is down, and otherwise 0.', 'topic', 'queue'),
   naru_queue_paused: gauge('1 if the queue is paused, otherwise 0.', 'topic', 'queue'),
   naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
-  naru_queue_failed_total: counter(
-    'Deliveries of each queue that ended with a nack or an expired lease.',
-    'topic',
-    'queue',
-  ),
+  naru_queue_failed_total: counter('Failed delivery attempts (nack or expired lease), by queue.', 'topic', 'queue'),
   naru_queue_lost_total: counter(
     'Records that retention or a trim deleted before the queue processed them, counted by offset.',
     'topic',

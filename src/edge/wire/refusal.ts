@@ -113,8 +113,11 @@ const rows: Rows = {
     return new Problem('key-required', detail, { topic, record })
   },
   'outside-ticket': ({ field, record }) => {
-    const rule = field === 'key' ? 'one of the keys of the ticket' : 'at least one tag, and only tags of the ticket'
-    return new Problem('not-allowed', `Record ${record} must have ${rule}`, { action: 'write', record })
+    const detail =
+      field === 'key'
+        ? `Record ${record} must have one of the record keys that the ticket allows`
+        : `Record ${record} must have at least one tag, and each of its tags must be allowed by the ticket`
+    return new Problem('not-allowed', detail, { action: 'write', record })
   },
   'ttl-unsupported': ({ topic, record, reason }) => {
     const why =

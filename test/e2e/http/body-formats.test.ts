@@ -195,7 +195,7 @@ describe('CSV', () => {
 
   test('an invalid row stores nothing, and the error has its line number', async () => {
     const detail = await reject(400, 'malformed', 'format=csv', 'a,b\n1,"x\ny"\n\n2,3,4\n', CSV)
-    expect(detail).toStartWith('line 5: the field count is 3, but 2 in the header row on line 1')
+    expect(detail).toStartWith('line 5: the field count is 3 in this row but 2 in the header row (line 1)')
   })
 
   test('the charset, delimiter and headerLine override detection', async () => {

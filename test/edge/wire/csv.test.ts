@@ -64,9 +64,9 @@ test.each<[string, unknown[]]>([
 test.each<[string, string | Uint8Array]>([
   ['line 1: the delimiter could be comma or semicolon. Set DELIMITER', 'a;b,c\n1;2,3\n'],
   ['line 1: this line is followed by a blank line', 'Customers\n\nname\nAnn\n'],
-  ['line 2: the field count is 3, but 2 in the header row on line 1', 'Orders, March\na,b,c\n1,2,3\n'],
-  ['line 3: the field count is 3, but 2', 'name;price\ntea;1,5\nrope;2,5;x\n'],
-  ['line 3: the field count is 1, but 2', 'a,b\n1,2\n3\n'],
+  ['line 2: the field count is 3 in this row but 2 in the header row (line 1)', 'Orders, March\na,b,c\n1,2,3\n'],
+  ['line 3: the field count is 3 in this row but 2', 'name;price\ntea;1,5\nrope;2,5;x\n'],
+  ['line 3: the field count is 1 in this row but 2', 'a,b\n1,2\n3\n'],
   ['line 3: a quoted field is not closed', 'a,b\n1,2\n3,"4\n5,6\n'],
   ['line 1: the header row has two columns named "a"', 'a,a\n1,2\n'],
   ['line 3: the text is not valid UTF-8. Set ENCODING', Buffer.from('a,b\n1,2\nJos\xe9,3\n', 'latin1')],

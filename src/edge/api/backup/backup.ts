@@ -56,8 +56,11 @@ const PARTITION_PARAMETERS = {
 const READ_PARAMETERS = {
   ...PARTITION_PARAMETERS,
   from: integerParameter('The first offset to read.', offsetSchema, 0),
-  to: integerParameter('The offset at which the read ends. Defaults to the end offset of the cut.', offsetSchema),
-  probe: flagParameter('If true, returns only one batch and does not allow retention to delete the earlier records.'),
+  to: integerParameter(
+    'The offset at which the read ends. Defaults to the end offset captured when the backup started.',
+    offsetSchema,
+  ),
+  probe: flagParameter('If true, returns only one batch, and the records before `from` stay protected from retention.'),
 }
 const APPEND_PARAMETERS = {
   ...PARTITION_PARAMETERS,
@@ -70,7 +73,7 @@ export const backupOperations: readonly ControlOperation[] = [
     id: 'createBackupCut',
     method: 'POST',
     path: '/v1/backup/cut',
-    summary: 'Create a consistent cut of all topics and metadata for a backup',
+    summary: 'Create a consistent snapshot of offsets and metadata for a backup',
     body: { shape: BackupCutRequestSchema, isOptional: false },
     responses: { 200: { about: 'The metadata and the offset range of every partition.', shape: BackupCutSchema } },
     problems: ['backup-conflict', 'loading'],
@@ -81,7 +84,7 @@ export const backupOperations: readonly ControlOperation[] = [
     id: 'updateBackupLease',
     method: 'POST',
     path: '/v1/backup/lease',
-    summary: "Renew or release the lease that protects a backup's cut",
+    summary: 'Renew or release the lease that keeps records available to a backup',
     body: { shape: BackupLeaseRequestSchema, isOptional: false },
     responses: { 204: { about: 'Every reachable broker has renewed or released the lease, if it had one.' } },
     problems: [],
@@ -92,7 +95,7 @@ export const backupOperations: readonly ControlOperation[] = [
     id: 'readBackupBatches',
     method: 'GET',
     path: '/v1/backup/batches',
-    summary: "Fetch one partition's batches from the cut of a backup",
+    summary: 'Fetch the record batches of one partition for a running backup',
     responses: { 200: { about: 'About 1 MiB of batches.', shape: BatchesSchema, mediaType: BATCHES_MEDIA_TYPE } },
     problems: ['backup-conflict', 'backup-expired', 'loading', 'no-leader'],
     ...withQuery(READ_PARAMETERS, readBatches),
@@ -148,7 +151,7 @@ async function readBatches(
   const { backup, topicId, partition, from, to = Number.MAX_SAFE_INTEGER, probe: isProbe } = call.query
   const result = await path.broker.backups.read({ backup, topicId: topicId as TopicId, partition, from, to, isProbe })
   if (result.kind === 'batches') return bodyResponse(result.bytes, BATCHES_MEDIA_TYPE)
-  if (result.kind !== 'deleted') return refusalResponse('Cannot read from the cut', result)
+  if (result.kind !== 'deleted') return refusalResponse('Cannot read the partition for the backup', result)
   return bodyResponse(new Uint8Array(0), BATCHES_MEDIA_TYPE, { 'naru-log-start-offset': String(result.startOffset) })
 }
 

@@ -15,14 +15,15 @@ export const BackupCutRequestSchema = z.strictObject({ backup }).openapi('Backup
 
 const PartitionCutSchema = z.object({
   partition: z.int().describe('Partition number.'),
-  leaderEpoch: z.int().describe('Leader epoch at the time of the cut.'),
+  leaderEpoch: z.int().describe('Leader epoch of the partition when the backup started.'),
   startOffset: z.int().describe('Offset of the first record.'),
   stableOffset: z
     .int()
     .describe(
-      'First offset of the oldest open transaction, or `endOffset`. A later cut has the same records below this offset.',
+      'Last stable offset: the first offset of the oldest open transaction, or `endOffset` if none is open. An ' +
+        'incremental backup does not need to copy the records below this offset again.',
     ),
-  endOffset: z.int().describe('Offset after the last record of the cut.'),
+  endOffset: z.int().describe('Offset after the last record that the backup includes.'),
   compactedOffset: z.int().describe('Compaction has processed the records below this offset.'),
   bytes: z.int().describe('Estimated size of the records, in bytes.'),
 })
@@ -50,37 +51,58 @@ const TopicCutSchema = z.object({
 export const BackupCutSchema = z
   .object({
     clusterId: z.string().describe('Id of the cluster.'),
-    createdAt: z.int().describe('Time of the cut, in Unix milliseconds.'),
+    createdAt: z.int().describe('Point in time that the backup captures, in Unix milliseconds.'),
     featureLevel: z.int().describe('Feature level of the cluster.'),
-    nextEpoch: z.int().describe('All leader epochs of the cut are below this value.'),
-    topicDefaults: settings.describe("The topic settings in the broker's `--topic-defaults`."),
-    metadata: z.array(z.string()).describe('Opaque records of the other metadata, such as API keys and secrets.'),
-    topics: z.array(TopicCutSchema).describe('All topics, and the internal topics of groups, queues and schedules.'),
+    nextEpoch: z.int().describe('A leader epoch that is higher than every leader epoch in the backup.'),
+    topicDefaults: settings.describe("The default topic settings from the broker's `--topic-defaults` option."),
+    metadata: z
+      .array(z.string())
+      .describe('Cluster metadata other than topics, such as API keys and secrets, as opaque strings.'),
+    topics: z
+      .array(TopicCutSchema)
+      .describe('All topics, including the internal topics that store groups, queues and schedules.'),
   })
   .openapi('BackupCut')
 
 export const BackupLeaseRequestSchema = z
-  .strictObject({ backup, release: z.boolean().optional().describe('If true, ends the lease instead of renewing it.') })
+  .strictObject({
+    backup,
+    release: z
+      .boolean()
+      .optional()
+      .describe('If true, releases the lease of the backup, so that retention and compaction can resume.'),
+  })
   .openapi('BackupLeaseRequest')
 
 export const RestoreStepSchema = z
   .strictObject({
-    backup: BackupIdSchema.describe('The id of the backup. An interrupted restore continues only with the same id.'),
+    backup: BackupIdSchema.describe('The id of the backup. To resume an interrupted restore, send the same id.'),
     topics: z
       .array(z.record(z.string(), z.unknown()))
       .max(100)
       .optional()
       .describe(
-        'Topics to create. Each is a topic of the cut, with `begins` (the first offset of each partition), ' +
-          "`defaults` (the cut's `topicDefaults`) and the cut's `nextEpoch`.",
+        'Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more ' +
+          'fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the ' +
+          '`topicDefaults` and `nextEpoch` fields of that response.',
       ),
-    metadata: z.array(z.string()).max(1_000).optional().describe("Records from the cut's `metadata`."),
-    finish: z.array(TopicIdSchema).max(1_000).optional().describe('Ids of the complete topics to open for writes.'),
+    metadata: z
+      .array(z.string())
+      .max(1_000)
+      .optional()
+      .describe('Entries to restore from the `metadata` field of the backup.'),
+    finish: z
+      .array(TopicIdSchema)
+      .max(1_000)
+      .optional()
+      .describe('Ids of fully restored topics. These topics start to accept writes.'),
   })
   .openapi('RestoreStep')
 
 export const RestoreStepResultSchema = z
-  .object({ warnings: z.array(z.string()).describe('The settings that this cluster could not keep.') })
+  .object({
+    warnings: z.array(z.string()).describe('Warnings about settings in the backup that this cluster could not apply.'),
+  })
   .openapi('RestoreStepResult')
 
 export type RestoreStepResultView = z.infer<typeof RestoreStepResultSchema>

@@ -79,19 +79,22 @@ export const QueuePushSchema = z
     format: z.enum(PUSH_FORMATS).describe(FORMAT),
     headerNames: z.array(z.string()).describe('Names of the additional request headers, in lower case.'),
     secret: SigningSecret.optional().describe(
-      'Secret with which the endpoint verifies the signatures. Present only in the response that enabled push.',
+      'Secret that the endpoint uses to verify request signatures. It is returned only once, when push is enabled.',
     ),
     status: z
       .object({
         state: z
           .enum(['up', 'down'])
-          .describe('`down` if several records have failed in a row, so that the broker sends only probes.'),
+          .describe(
+            'Health of the endpoint. It is `down` after several records in a row could not be delivered. The broker ' +
+              'then sends one request at a time until one succeeds.',
+          ),
         inFlight: z.int().describe('Number of requests in flight.'),
         lastSuccessAt: timeOrNull('Time of the last 2xx response'),
         lastFailureAt: timeOrNull('Time of the last failed request'),
         lastFailure: z.string().nullable().describe('Reason for the last failed request, such as `HTTP 503`, or null.'),
-        downSince: timeOrNull('Start of the current outage'),
-        nextProbeAt: timeOrNull('End of the current pause between requests'),
+        downSince: timeOrNull('Time when the endpoint was marked as down'),
+        nextProbeAt: timeOrNull('Time until which the broker waits before it sends the next request'),
       })
       .describe('State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.'),
   })
@@ -117,6 +120,8 @@ export const RotatedPushSecretSchema = z
     previousExpiresAt: z
       .string()
       .nullable()
-      .describe('Time until which the old secret also signs requests, in RFC 3339 format. Null if `graceMs` was 0.'),
+      .describe(
+        'Time when the broker stops signing requests with the old secret, in RFC 3339 format. Null if `graceMs` was 0.',
+      ),
   })
   .openapi('PushSecret')

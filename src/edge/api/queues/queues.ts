@@ -129,7 +129,7 @@ export const queueOperations: readonly ControlOperation[] = [
     leader: 'queue',
     needs: [...CONSUME_PERMISSIONS, ['push', 'topic']],
     tag: 'queues',
-    summary: 'Rotate the signing secret of a queue that pushes',
+    summary: 'Rotate the signing secret of a push queue',
     body: { shape: RotatePushSecretRequestSchema, isOptional: true },
     responses: { 200: { about: 'The new signing secret.', shape: RotatedPushSecretSchema } },
     problems: ['malformed', 'invalid', 'queue-differs', ...QUEUE_WRITE_PROBLEMS],

@@ -368,8 +368,8 @@ export const QueueReceiveResponseSchema = z
       .literal(true)
       .optional()
       .describe(
-        'Present if the response has one record whose last attempt ended without a response. The record may have ' +
-          'crashed its receiver, so process no other record at the same time.',
+        'Present if the record is delivered on its own because its previous receiver neither acknowledged nor ' +
+          'rejected it. The record may have crashed that receiver, so do not process other records at the same time.',
       ),
     full: z
       .array(PartitionNumberSchema)

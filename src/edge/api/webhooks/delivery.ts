@@ -120,7 +120,10 @@ async function storeDelivery(
   if (refusal.kind !== 'key-conflict') return refusalToProblem(refusal)
   // Senders may change fields such as an attempt counter between the attempts of one delivery.
   if (!isGitHub) return toStoredDelivery(refusal.first[0], true)
-  return new Problem('delivery-replayed', 'This signed body was already stored by a request with different headers')
+  return new Problem(
+    'delivery-replayed',
+    'A request with the same signed body but different headers was already stored',
+  )
 }
 
 /** Checks the signature, if the webhook requires one. Returns the id by which the delivery is deduplicated, or null. */

@@ -20,8 +20,9 @@ const SETTING_FIELDS = {
   ),
   tagHeader: HeaderName.nullable().describe('Request header whose value becomes the record tag.'),
   idHeader: HeaderName.nullable().describe(
-    'Request header that identifies a delivery, so that a retry stores no second record. Without it, the broker uses ' +
-      '`X-GitHub-Delivery` or `webhook-id`. If `verify` is set, only signed data identifies a delivery.',
+    'Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the ' +
+      'broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker deduplicates only by data that ' +
+      'the signature covers.',
   ),
   keepHeaders: z
     .array(HeaderName)
@@ -38,7 +39,7 @@ export const PutWebhookRequestSchema = z
           .string()
           .min(1)
           .max(WEBHOOK_TEXT_CHARS_MAX)
-          .describe('The signing secret, exactly as the sender shows it. No response contains it.'),
+          .describe('The signing secret, exactly as shown by the sending service. The broker never returns it.'),
       })
       .nullable()
       .describe('Requires a valid signature on every delivery. Null turns the check off.'),
@@ -46,7 +47,7 @@ export const PutWebhookRequestSchema = z
   })
   .partial()
   .openapi('WebhookPut', {
-    description: 'Settings of a webhook. Omitted fields keep their value, and null clears one.',
+    description: 'Settings of a webhook. Omitted fields keep their current value. Set a field to null to clear it.',
   })
 
 export const RotateWebhookRequestSchema = z

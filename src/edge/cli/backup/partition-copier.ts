@@ -161,7 +161,7 @@ export class PartitionCopier {
     const query = `backup=${runId}&topicId=${topicId}&partition=${partition}&from=${from}&to=${to}&probe=${isProbe}`
     const damaged = (): CommandError =>
       new CommandError(
-        `the response with offset ${from} of ${this.#name} is incomplete or corrupt`,
+        `the data read from offset ${from} of ${this.#name} is incomplete or corrupt`,
         EXIT_CODES.tryAgain,
       )
     return withRetries(async () => {

@@ -28,7 +28,9 @@ export async function openBackup(storage: BackupStorage): Promise<Manifest> {
     )
   }
   if (hasUnfinishedRun) {
-    warn(`a later backup to ${location} has not finished. Using the one from ${summarize(manifest).createdAt}`)
+    warn(
+      `a later backup to ${location} has not finished. Using the last complete backup, created at ${summarize(manifest).createdAt}`,
+    )
   }
   return manifest
 }

@@ -44,7 +44,7 @@ export function addPushCommands(
     )
     .option(
       '--header <name: value>',
-      'additional request header; can be repeated, and replaces the stored headers',
+      'header to add to each request (repeatable); replaces all previously configured headers',
       collectHeader,
     )
     .addOption(new Option('--no-headers', 'remove the stored request headers').conflicts('header'))
@@ -77,7 +77,10 @@ export function addPushCommands(
     return options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes\n`)
   })
 
-  sub('rotate-secret <topic> <queue>', 'replace the signing secret of a queue that pushes, and print the new one')
+  sub(
+    'rotate-secret <topic> <queue>',
+    'replace the secret that signs the push requests of a queue, and print the new secret',
+  )
     .option(
       '--grace-ms <number>',
       'how long requests are also signed with the old secret (default: 86400000, which is 24 hours)',

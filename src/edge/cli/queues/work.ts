@@ -41,19 +41,21 @@ export function addWorkCommand(program: Command): void {
     .description('run a command for each record in a queue; creates the queue if it does not exist')
     .requiredOption(
       '--queue <queue>',
-      'queue name, or TOPIC/QUEUE for a queue of another topic; repeat for several, highest priority first',
+      'queue name, or TOPIC/QUEUE for a queue of another topic; repeat the option to list several queues, highest priority first',
       (queue: string, earlier: string[] | undefined) => [...(earlier ?? []), queue],
     )
     .option('--concurrency <number>', 'number of commands to run in parallel', parseConcurrency, 1)
     .option('--lease <duration>', "lease duration (default: the queue's setting)", (text) =>
       parseDurationBetween(text, limits.QUEUE_LEASE_MS_MIN, limits.QUEUE_LEASE_MS_MAX),
     )
-    .option('--job-timeout <duration>', 'kill a command that runs longer, and fail the attempt', (text) =>
-      parseDurationBetween(text, 1, TIMEOUT_MS_MAX),
+    .option(
+      '--job-timeout <duration>',
+      'time limit for each command; on timeout, it is killed and the attempt fails',
+      (text) => parseDurationBetween(text, 1, TIMEOUT_MS_MAX),
     )
     .option(
       '--shutdown-timeout <duration>',
-      'after SIGINT or SIGTERM, kill commands that run longer, and release their records',
+      'how long to wait for running commands after SIGINT or SIGTERM before killing them and returning their records to the queue',
       (text) => parseDurationBetween(text, 0, TIMEOUT_MS_MAX),
     )
     .option(
@@ -67,7 +69,7 @@ export function addWorkCommand(program: Command): void {
       parseRetryAfter,
     )
     .addOption(
-      new Option('--stop-on <codes>', 'exit codes that release the record and stop the worker, or "none"')
+      new Option('--stop-on <codes>', 'exit codes that stop the worker and return the record to the queue, or "none"')
         .argParser(parseExitCodes)
         .default(SHELL_CANNOT_RUN_CODES, SHELL_CANNOT_RUN_CODES.join(',')),
     )

@@ -44,7 +44,8 @@ function findDialectMistake(expression: string): string | null {
   const fields = expression.trim().split(/\s+/)
   if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?')) {
     return (
-      'six fields start with the second and have no year. For this EventBridge expression, use ' +
+      'in a six-field expression, the first field is seconds and there is no year field. ' +
+      'For this EventBridge expression, use ' +
       `"${fields.slice(0, 5).join(' ')}", and write days of the week as names, because Sunday is 0 and not 1`
     )
   }

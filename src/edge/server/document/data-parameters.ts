@@ -143,7 +143,7 @@ export const recordFieldParameters: readonly QueryParameter[] = [
     name: 'headerLine',
     about:
       'Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips ' +
-      'blank lines and titles that have only one field.',
+      'blank lines and single-field title lines.',
     shape: z.int().min(1).max(CSV_HEADER_LINE_MAX),
   },
 ]

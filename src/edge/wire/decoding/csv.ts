@@ -145,7 +145,7 @@ class CsvConverter {
     const names = this.#options.optionNames
     return csvError(
       line,
-      `the field count is ${fields.length}, but ${columns.length} in the header row on line ${headerLine}. ` +
+      `the field count is ${fields.length} in this row but ${columns.length} in the header row (line ${headerLine}). ` +
         `Correct the row, or set ${names.delimiter} or ${names.headerLine}.`,
     )
   }

@@ -218,12 +218,13 @@ export const problemCodes = {
   },
   'backup-expired': {
     status: 409,
-    title: "The backup's cut has expired",
+    title: 'Backup snapshot has expired',
     retryable: false,
     explanation:
-      'The partition has a new leader or was deleted since the cut was taken, or the lease of the backup was not ' +
-      'renewed for a minute.',
-    remedy: 'Take a new cut. `naru backup create` does this automatically and keeps the records that it has copied.',
+      'The backup can no longer read the partition. Either the partition changed its leader or was deleted after the ' +
+      'backup started, or the client did not renew the lease of the backup for a minute.',
+    remedy:
+      'Start the backup again. `naru backup create` does this automatically and keeps the records already copied.',
   },
   'archive-conflict': {
     status: 409,
@@ -544,7 +545,8 @@ export const problemCodes = {
     title: 'Webhook delivery was replayed',
     retryable: false,
     explanation:
-      'The signed body of this GitHub delivery is already stored, but the first request had another delivery id or content type.',
+      'The broker has already stored a GitHub webhook request with the same signed body but a different delivery id ' +
+      'or content type. This request may be a replay.',
     remedy: 'If the request did not come from GitHub, someone else has the URL of the webhook. Rotate the URL.',
   },
   'key-conflict': {

@@ -211,7 +211,8 @@ export const ReadTicketRequestSchema = z
       .max(limits.BATCH_TAGS_MAX)
       .optional()
       .describe(
-        'Limits the ticket to reading records that have one of these tags, and writing records that have only these tags.',
+        'Record tags that the ticket allows. A client can read only records that have at least one of these tags. Each ' +
+          'record that it writes must have at least one tag, and all of its tags must be in this list.',
       ),
     subject: z
       .string()
@@ -219,7 +220,8 @@ export const ReadTicketRequestSchema = z
       .max(256)
       .optional()
       .describe(
-        'The end user for whom the ticket is issued. It follows the principal and `#` in the `naru-writer` header.',
+        'Name of the end user for whom the ticket is issued. If the topic stores the writer of each record, the ' +
+          '`naru-writer` record header has the form `<principal>#<subject>`.',
       ),
     ttlMs: z
       .int()

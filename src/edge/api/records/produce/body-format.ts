@@ -148,7 +148,7 @@ function validateParameters(query: QueryParams, { kind, lines }: BodyFormat): Pr
   for (const name of query.names) {
     if (!PARAMETERS_BY_KIND[kind].includes(name)) {
       const fix = PARAMETERS_BY_KIND.value.includes(name) ? 'value' : RAW.includes(name) ? 'raw' : 'csv'
-      const detail = `${name} cannot be used with this Content-Type and format. It applies to format=${fix}.`
+      const detail = `The "${name}" parameter cannot be used with this Content-Type and format. Remove it, or set format=${fix}.`
       return new Problem('malformed', detail, { parameter: name })
     }
     if (lines === 'records' && (RECORD_FIELDS.includes(name) || POINTERS.includes(name))) {

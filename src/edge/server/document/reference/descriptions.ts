@@ -169,8 +169,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'creation is enabled and the caller has the `create` permission. The request is idempotent.',
     rotatePushSecret:
       'Replaces the signing secret of a queue that pushes to a URL, and returns the new secret once. During the ' +
-      'grace period, each request carries a signature for both secrets, so that the endpoint can switch without ' +
-      'rejecting any. A further rotation ends the grace period of the oldest secret.',
+      'grace period, each request is signed with both the old and the new secret, so that the endpoint can switch ' +
+      'secrets without rejecting requests. If you rotate again during that period, the oldest secret is dropped.',
     deleteQueue:
       'Deletes a queue and its delivery state. The records stay in the topic. The request fails with ' +
       '`copies-pending` while dead records are still being copied to the dead-letter topic.',
@@ -411,14 +411,15 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'the lease of the backup is released or expires.',
     updateBackupLease: 'Extends the lease of a running backup to one minute from now, or releases it.',
     readBackupBatches:
-      'Returns the batches from `from` on, including archived ones. Empty batches replace transaction markers and ' +
-      'the records of transactions that were not committed at the cut. Retention may afterwards delete the records ' +
-      'below `from`. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header ' +
+      'Returns record batches starting at the offset in `from`, including archived batches. Transaction markers, and ' +
+      'records of transactions that had not committed when the backup started, are replaced by empty batches. After ' +
+      'this request, retention may delete the records before that offset. ' +
+      'If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header ' +
       'contains the new start offset.',
     restoreBackupMetadata:
       'Runs one idempotent step of a restore. `naru backup restore` sends this request. The cluster must have no ' +
-      'topics, or an unfinished restore of the same backup. A restored topic rejects writes until it is listed in ' +
-      '`finish`.',
+      'topics, unless the request resumes an unfinished restore of the same backup. A restored topic rejects writes ' +
+      'until a request lists its id in the `finish` field.',
     restoreBackupBatches:
       'Appends batches with their original offsets, and skips those that the partition already has. Without a body, ' +
       'returns the offset at which the restore of the partition continues.',
