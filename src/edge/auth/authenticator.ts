@@ -147,6 +147,8 @@ export class RequestAuthenticator {
   async verifyJwt(authorization: string): Promise<Problem | null> {
     const token = parseCredential(authorization)
     if (this.#tokens === null || token === null || !JWT_PATTERN.test(token)) return null
+    // A ticket also has three dot-separated parts.
+    if (parseUnverifiedTicket(token) !== null) return null
     if (this.#callerCache.get(authorization)?.permissions.ended === null) return null
     const identity = await this.#tokens.verify(token, this.#source.nowMs())
     if (identity instanceof Problem) return identity
@@ -369,6 +371,8 @@ export class RequestAuthenticator {
     const token = parseCredential(authorization)
     if (token === null)
       return credentialProblem('token-invalid', 'The Authorization header must have the form: Bearer <key>')
+    if (parseUnverifiedTicket(token) !== null)
+      return credentialProblem('token-invalid', 'Send a ticket as ?ticket= in the URL, not in the Authorization header')
     if (JWT_PATTERN.test(token)) {
       return credentialProblem(
         'token-invalid',

@@ -20,7 +20,7 @@ import { deriveProducerEpoch, deriveOwnershipProof } from './proof.ts'
 import { isSameHash } from './key-text.ts'
 import { type ResourceOwner, Problem } from '../wire/index.ts'
 import type { PrincipalQuota } from './quotas.ts'
-import type { TicketScope } from './ticket.ts'
+import { parseUnverifiedTicket, type TicketScope } from './ticket.ts'
 
 /**
  * Maximum amount by which a producer may raise the epoch that it was issued. The epoch is derived from the caller's
@@ -250,7 +250,8 @@ export class AuthenticatedCaller implements ResourceOwner {
     const { principal } = this
     const [[kind, name]] = Object.entries(resource)
     const where = name === true ? 'the cluster' : `${kind} ${name}`
-    return new Problem('not-allowed', `${principal} does not have the ${action} permission on ${where}`, {
+    const credential = parseUnverifiedTicket(this.identity) === null ? principal : `The ticket created by ${principal}`
+    return new Problem('not-allowed', `${credential} does not have the ${action} permission on ${where}`, {
       principal,
       action,
       resource,

@@ -79,6 +79,24 @@ test('a ticket reads only its keys and tags, and a request for others is rejecte
   expectProblem(await ann('POST', FEED, { key: 'ann', value: 1 }), 403, 'not-allowed')
 })
 
+test('the error for a topic outside a ticket names the ticket, because its issuer may have the permission', async () => {
+  for (const scope of [{}, { keys: ['ann'] }]) {
+    const send = await ticketFor({ topics: ['other'], ...scope })
+    const response = await send('GET', FEED)
+    expectProblem(response, 403, 'not-allowed')
+    expect(response.json['detail']).toBe(`The ticket created by ${ADMIN} does not have the read permission on topic feed`)
+  }
+})
+
+test('the error for a ticket in the Authorization header names the query parameter', async () => {
+  for (const scope of [{}, { keys: ['ann'] }]) {
+    const { ticket } = await ticketFor({ topics: ['feed'], ...scope })
+    const response = await keyed.as(ticket, 'GET', FEED)
+    expectProblem(response, 401, 'token-invalid')
+    expect(response.json['detail']).toContain('?ticket=')
+  }
+})
+
 test('a scoped ticket is rejected on every route that does not enforce its keys', async () => {
   const ann = await ticketFor({ topics: ['feed'], keys: ['ann'], actions: ['read', 'write'] })
   const accepted: string[] = []
