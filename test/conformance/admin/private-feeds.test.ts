@@ -84,7 +84,9 @@ test('the error for a topic outside a ticket names the ticket, because its issue
     const send = await ticketFor({ topics: ['other'], ...scope })
     const response = await send('GET', FEED)
     expectProblem(response, 403, 'not-allowed')
-    expect(response.json['detail']).toBe(`The ticket created by ${ADMIN} does not have the read permission on topic feed`)
+    expect(response.json['detail']).toBe(
+      `The ticket created by ${ADMIN} does not have the read permission on topic feed`,
+    )
   }
 })
 
