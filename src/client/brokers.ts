@@ -32,8 +32,8 @@ interface Result<Data> {
 }
 
 /**
- * An API key or JWT, or a function that returns one or a promise of one. The function is called for every request and
- * connection, so a rotated key takes effect immediately. If it throws, the request is retried.
+ * An API key or JWT, or a function that returns it, either directly or as a promise. The function is called for every
+ * request and connection, so a rotated key takes effect immediately. If it throws, the request is retried.
  */
 export type ApiKeySource = string | (() => string | Promise<string>)
 
@@ -72,8 +72,8 @@ export class BrokerSelector {
   }
 
   /**
-   * Switches to the broker that a response reports as the leader of all requested partitions, unless it failed
-   * recently.
+   * Switches to the broker that leads all requested partitions, as reported in a response. Does nothing if that broker
+   * failed recently.
    */
   switchToLeader(leaderUrl: string | null): void {
     const url = this.usableLeaderUrl(leaderUrl)
@@ -183,7 +183,10 @@ export class BrokerSelector {
     return failedAtMs === undefined || Date.now() - failedAtMs > UNREACHABLE_COOLDOWN_MS ? named : null
   }
 
-  /** Records that a broker did not respond. If it is the current broker, the next request goes to the next one. */
+  /**
+   * Records that a broker did not respond. If it is the current broker, the next request goes to the next broker in the
+   * list.
+   */
   markFailed(url: string): void {
     if (!this.#urls.includes(url)) this.#failedAtMs.set(url, Date.now())
     if (url !== this.url) return

@@ -55,15 +55,18 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions {
   cursor?: string
   /** Receives only records that have at least one of these tags. The broker applies the filter. */
   tags?: readonly string[]
-  /** Receives only records that have one of these record keys. The broker applies the filter. Not for a `group`. */
+  /**
+   * Receives only records that have one of these record keys. The broker applies the filter. Cannot be used with
+   * `group`.
+   */
   recordKeys?: readonly string[]
   /** The isolation level. `uncommitted` also returns records of open and aborted transactions. Default: `committed`. */
   isolation?: 'committed' | 'uncommitted'
   /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
   parse?: (json: string) => unknown
   /**
-   * A Standard Schema, such as a zod schema. The consumer delivers its output for each value, and skips records that do
-   * not match. A tombstone is validated as `undefined`. Default: no validation.
+   * A Standard Schema, such as a zod schema. The consumer validates each value and delivers the schema's output. It
+   * skips records that do not match. A tombstone is validated as `undefined`. Default: no validation.
    */
   schema?: StandardSchema<unknown, T>
   /**
@@ -91,7 +94,7 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions {
 interface BatchDelivery<T> {
   /** The records that match the schema. The list is empty if none do. */
   readonly batch: RecordBatch<T>
-  /** The batch before validation, whose offsets are committed. */
+  /** The batch as received, before schema validation. The consumer commits the offsets of this batch. */
   readonly received: RecordBatch
   readonly stamp: number
 }
@@ -280,7 +283,10 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     }
   }
 
-  /** Advances the processed cursor. An empty cursor (a partial response) leaves it unchanged. */
+  /**
+   * Advances the cursor that marks the processed position. A partial response has an empty cursor, which leaves the
+   * position unchanged.
+   */
   #advanceCursor(cursor: string): void {
     if (cursor !== '') this.#cursor = cursor
   }
@@ -473,8 +479,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   }
 
   /**
-   * Called when a connection to the broker opens. Until a record arrives, `cursor` is the position at which the next
-   * connection would resume.
+   * Called when a connection to the broker opens. `cursor` is the position from which to resume if this connection ends
+   * before any record arrives.
    */
   #opened(cursor: string | null): void {
     if (!this.#isOpen) {

@@ -33,7 +33,10 @@ export function checkSchemaOption(schema: StandardSchema | undefined): void {
   throw new TypeError('The "schema" option must be a Standard Schema, such as a zod or valibot schema')
 }
 
-/** Validates a value. Returns a promise only if the schema is asynchronous. A validator that throws rejects the value. */
+/**
+ * Validates a value. Returns a promise only if the schema is asynchronous. If the validator throws, the value counts as
+ * invalid.
+ */
 export function validateValue(schema: StandardSchema, value: unknown): Validation | Promise<Validation> {
   try {
     const result = schema['~standard'].validate(value)
@@ -53,7 +56,7 @@ export function checkProducedValue(
   schema: StandardSchema | undefined,
   record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true },
 ): void {
-  // The record encoder reports a record that is not an object.
+  // If the record is not an object, the record encoder reports the error later.
   if (schema === undefined || typeof record !== 'object' || record === null || record.tombstone === true) return
   const validation = validateValue(schema, record.json === undefined ? record.value : parseJsonField(record.json))
   if (validation instanceof Promise) throw new TypeError('The "schema" option of a Producer must be synchronous')

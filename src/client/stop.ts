@@ -1,5 +1,5 @@
-// An abort signal that supports any number of listeners. Node warns about a leak if an `AbortSignal` has more than ten,
-// and a producer registers one per in-flight batch.
+// An abort signal that supports any number of listeners. Node warns about a leak if an `AbortSignal` has more than ten
+// listeners, and a producer registers one listener per in-flight batch.
 
 /** The subset of `AbortSignal` that the client uses. */
 export interface StopSignal {

@@ -36,7 +36,8 @@ const boundedInteger = (min: number, max: number) =>
     )
 
 /**
- * Builds the schema, argument label and bounds of a numeric setting, so that validation and help use the same bounds.
+ * Builds the schema, the argument label and the bounds of a numeric setting. Validation and the help text therefore use
+ * the same bounds.
  */
 const numericSetting = (argument: 'number' | 'ms' | 'bytes', min: number, max: number) => ({
   schema: boundedInteger(min, max),
@@ -534,8 +535,8 @@ export const settingEnvVarName = (name: string): string =>
   `NARU_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`
 
 /**
- * Matches the value of a service link variable. Kubernetes sets `NARU_PORT=tcp://10.0.0.1:7070` in every pod of a
- * namespace that has a Service named `naru`.
+ * Matches the value of a Kubernetes service link variable. If a namespace has a Service named `naru`, Kubernetes sets a
+ * variable such as `NARU_PORT=tcp://10.0.0.1:7070` in each of its pods.
  */
 const SERVICE_LINK = /^(?:tcp|udp|sctp):\/\//
 

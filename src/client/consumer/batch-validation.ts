@@ -1,5 +1,5 @@
-// Applies the consumer's schema to a batch. An invalid record is reported and skipped, because it would otherwise stop
-// every consumer that reaches it, also after a restart.
+// Validates a batch against the consumer's schema. An invalid record is reported and skipped. It would otherwise stop
+// every consumer that reaches it, even after a restart.
 
 import { NaruError } from '../naru-error.ts'
 import { type StandardSchema, validateValue } from '../schema.ts'

@@ -75,12 +75,12 @@ export interface GroupOptions {
   onLost?: (partitions: readonly GroupPartition[]) => void | Promise<void>
 }
 
-/** One uninterrupted assignment of a partition to this member. */
+/** The assignment of one partition to this member. It lasts until the member releases or loses the partition. */
 interface PartitionAssignment {
   readonly place: GroupPartition
   /**
-   * The stamp (a counter that increases with each assignment) from which batches of this partition are valid. A batch
-   * with a lower stamp belongs to an earlier assignment or was discarded.
+   * The lowest stamp that a valid batch of this partition can have. A stamp is the value of a counter that increases
+   * with each assignment. A batch with a lower stamp belongs to an earlier assignment or was discarded.
    */
   since: number
   isRevoked: boolean
@@ -261,8 +261,9 @@ export class Membership {
   }
 
   /**
-   * Returns the offsets consumed in this batch, for a transaction to commit. Each includes its start offset, so that
-   * the broker rejects the commit if another member has already committed the same records.
+   * Returns the offsets consumed in this batch, so that a transaction can commit them. Each entry also includes the
+   * first consumed offset, so that the broker can reject the commit if another member has already committed the same
+   * records.
    */
   consumed({ records }: RecordBatch): ConsumedOffsets {
     const offsets = new Map<string, ProcessedOffset & { readonly from: number }>()

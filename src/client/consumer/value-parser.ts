@@ -21,7 +21,7 @@ const CLOSE_ARRAY = 0x5d
 const CLOSE_OBJECT = 0x7d
 
 /**
- * Placeholder for a value on which the user's parser threw. The error is rethrown when the consumer loop reaches that
+ * Placeholder for a value that made the user's parser throw. The error is rethrown when the consumer loop reaches that
  * record.
  */
 export class UnreadableValue {

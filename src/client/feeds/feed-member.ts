@@ -1,5 +1,5 @@
-// Runs a group member over HTTP. Each poll commits the records of the previous poll, so it is sent only after those are
-// processed. Heartbeats keep the member alive during processing.
+// Runs a group member over HTTP. Each poll commits the records that the previous poll returned, so the member polls
+// only after it has processed those records. Heartbeats keep the member alive during processing.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
@@ -109,7 +109,7 @@ class HttpMemberSession {
   readonly #path: string
   #generation = 0
   #heartbeatMs = 0
-  /** The positions that the in-flight poll commits. */
+  /** The positions that are being committed by the poll in flight. */
   #inFlightCommit: PendingCommit | null = null
 
   constructor(context: ConsumerTransportContext, membership: Membership, signal: AbortSignal) {
@@ -144,7 +144,7 @@ class HttpMemberSession {
     this.#membership.latestGeneration = null
     const body = { topics, from, ...(tags === null ? null : { tags }), ...settings, ...takeOver }
     // Wait for the join response even if the consumer is closing. Otherwise the join could reach the broker after the
-    // leave request and register a member that no process is running.
+    // leave request. The group would then have a member without a running consumer.
     return this.#request<MemberStatus>({ method: 'put', path: this.#path, body }, new AbortController().signal)
   }
 
@@ -156,8 +156,8 @@ class HttpMemberSession {
     const timer = setTimeout(() => limit.abort(), LEAVE_TIMEOUT_MS)
     try {
       await Promise.race([this.#context.consumerStopped, sleep(LEAVE_TIMEOUT_MS, limit.signal)])
-      // The poll that carried this commit was aborted. If the broker received it, this commit is a duplicate or the
-      // partition has been reassigned.
+      // Resend the commit, because the poll that carried it was aborted. If the broker did receive that poll, the
+      // resent commit is either a duplicate or refers to a partition that has since been reassigned.
       if (this.#inFlightCommit !== null) await this.#commit(this.#inFlightCommit, limit.signal).catch(() => {})
       await this.#commit(this.#membership.takePendingCommit(), limit.signal).catch(() => {})
       // Send the generation, because another process may have taken over the member name.

@@ -1,6 +1,6 @@
-// Receives records over a WebSocket. Credit limits how much the broker may send and is renewed as records are consumed,
-// so a slow consumer buffers no more than its prefetch limit. If the broker misses its heartbeat interval, the client
-// sends a ping and closes the socket if that also times out.
+// Receives records over a WebSocket. The client grants credit, which limits how much the broker may send, and renews it
+// as records are consumed. A slow consumer therefore buffers no more than its prefetch limit. If the broker misses a
+// heartbeat, the client sends a ping. If the ping times out, the client closes the socket.
 
 import { BATCHES_SUBPROTOCOL } from '../../core/record/index.ts'
 import { errorMessageOf, isProblem } from '../brokers.ts'
@@ -21,12 +21,12 @@ import { type MemberMessage, WebSocketGroupMember } from './socket-member.ts'
 
 const SUBSCRIPTION_ID = 'records'
 const PROTOCOL = 'naru.v1.json'
-/** Timeout for connecting and receiving the welcome message, and for a ping response. */
+/** Timeout for opening the connection and receiving the welcome message. The same timeout applies to a ping. */
 const RESPONSE_TIMEOUT_MS = 10_000
 /** How long a closing consumer may take to finish the current record, commit it and leave the group. */
 const LEAVE_TIMEOUT_MS = 30_000
 const UNAUTHENTICATED_CLOSE_CODE = 4401
-/** The error code for each close code that is not retried. */
+/** Maps WebSocket close codes to error codes. The client does not reconnect after these close codes. */
 const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
   [4400, 'malformed'],
   [UNAUTHENTICATED_CLOSE_CODE, 'token-invalid'],
@@ -276,8 +276,8 @@ function failureOf(problem: unknown): Error {
 }
 
 /**
- * Converts a close code to an error. Codes in `FATAL_CLOSE_CODES` produce a non-retryable error, except that an expired
- * or revoked credential is retried if the client can obtain a new one.
+ * Converts a close code to an error. The error is not retryable if the code is in `FATAL_CLOSE_CODES`. As an exception,
+ * the client retries after an expired or revoked credential if it can obtain a new one.
  */
 function closeError(code: number, reason: string, canRenewKey: boolean): Error {
   const message = `The WebSocket was closed with code ${code} ${reason}`

@@ -1,5 +1,5 @@
-// A feed receives records over one transport: WebSocket, server-sent events or long polling. It lasts for one
-// connection and stores its cursor in the prefetch buffer, from which the next feed resumes.
+// A feed receives records over one transport: WebSocket, server-sent events or long polling. Each feed lasts for one
+// connection. It stores its cursor in the prefetch buffer, and the next feed resumes from that cursor.
 
 import type { Fetched, Record as WireRecord } from '../../../openapi/client/index.ts'
 import type { BrokerSelector } from '../brokers.ts'
@@ -87,8 +87,8 @@ export function bufferBatch(
 }
 
 /**
- * Adds a response's offset resets (ranges that the broker skipped) to the prefetch buffer. The consumer handles them
- * before the response's records, so they carry the cursor from before the response.
+ * Adds a response's offset resets (ranges that the broker skipped) to the prefetch buffer. The consumer handles the
+ * resets before the response's records, so each reset carries the cursor from before the response.
  */
 export function bufferOffsetResets(
   { inbox }: ConsumerTransportContext,

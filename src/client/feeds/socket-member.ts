@@ -104,8 +104,8 @@ export class WebSocketGroupMember {
   }
 
   /**
-   * Sends a credit message that grants nothing. It only shows the broker that the member is active, because it is
-   * processing records or is deliberately paused.
+   * Sends a credit message that grants no credit. Its only purpose is to show the broker that the member is still
+   * active, either processing records or deliberately paused.
    */
   #signalProgress(): void {
     this.#send({ op: 'credit', sub: this.#sub, records: 0, bytes: 0 })

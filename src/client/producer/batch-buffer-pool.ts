@@ -1,5 +1,6 @@
-// Reuses the buffers of acknowledged batches. The runtime returns large unused buffers to the operating system, so a
-// new one costs a page fault for every 4 KiB and brings the next garbage collection closer.
+// Reuses the buffers of acknowledged batches. The runtime returns large unused buffers to the operating system.
+// Allocating a new buffer therefore costs a page fault for every 4 KiB, and it also makes the next garbage collection
+// run sooner.
 
 const POOLED_BYTES_MIN = 64 * 1024
 /** Capacities are rounded up to a multiple of this, so that full batches of slightly different sizes share buffers. */

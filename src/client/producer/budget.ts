@@ -1,4 +1,4 @@
-// Tracks the producer buffer space used by records that are not yet acknowledged or failed.
+// Tracks how much of the producer's buffer is in use. A record occupies space until it is acknowledged or has failed.
 
 export class ProducerBufferBudget {
   usedBytes = 0
@@ -9,8 +9,8 @@ export class ProducerBufferBudget {
   }
 
   /**
-   * Whether another record can be buffered. The last record may exceed the limit, so that a record larger than the
-   * buffer does not wait forever.
+   * Whether another record can be buffered. The last record added may take the buffer over its limit. Otherwise a
+   * record that is larger than the buffer would wait forever.
    */
   get hasCapacity(): boolean {
     return this.usedBytes < this.#bytesMax

@@ -36,7 +36,8 @@ export interface ProducerOptions<T = unknown> {
   /** One or more broker URLs. The producer discovers the partition leaders and fails over between brokers. */
   brokers: string | readonly string[]
   /**
-   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request.
+   * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
+   * may be async and is called for each request.
    */
   key?: ApiKeySource
   /**
@@ -74,7 +75,7 @@ export interface ProducerOptions<T = unknown> {
   metadataMs?: number
   /**
    * Whether to create a topic that does not exist, if the broker allows it (`--auto-create-topics`). In a transaction,
-   * only the broker's setting applies to records without an explicit `partition`. Default: true.
+   * records without an explicit `partition` ignore this option and follow the broker's setting. Default: true.
    */
   createTopics?: boolean
   /** Called for each batch that fails. If it throws, the next `flush` rejects with that error. */
@@ -154,8 +155,8 @@ export class Producer<T = unknown> {
   /** Caches the last topic lookup, because consecutive records usually go to the same topic. */
   #latestTopic: TopicSendQueues | null = null
   /**
-   * The first failure of a record added since the last flush, or an error thrown by `onError`. The next flush throws
-   * it.
+   * The error that the next flush throws. It is the first delivery error of a record added since the last flush, or an
+   * error thrown by `onError`.
    */
   #failure: unknown = null
   #isClosed = false
@@ -316,7 +317,7 @@ export class Producer<T = unknown> {
     this.#isClosed = true
     const timer = setTimeout(() => this.#stop(), timeoutMs)
     try {
-      // Only wait for these commits. Each reports its own outcome to the caller of `transaction`.
+      // Wait for these commits, but ignore their results. Each reports its own outcome to the caller of `transaction`.
       await Promise.allSettled(this.#committing)
       await this.flush()
     } finally {

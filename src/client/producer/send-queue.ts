@@ -105,7 +105,7 @@ export class PartitionSendQueue {
     this.#builder = new BatchBuilder(context.codec, context.settings.batchBytes)
   }
 
-  /** Appends a record and returns the batch that contains it as its last record. */
+  /** Appends a record and returns its batch. The record is the last one in that batch. */
   add(record: RecordFieldSpans, nowMs: number): PendingBatch {
     if (this.#openBatch !== null && !this.#builder.add(record, nowMs)) this.finish()
     if (this.#openBatch === null) {
@@ -150,8 +150,8 @@ export class PartitionSendQueue {
   }
 
   /**
-   * Sends queued batches. The broker detects duplicates only among a producer's last few batches. At most `inFlightMax`
-   * batches, counted from the oldest one without an outcome, may therefore be sent.
+   * Sends queued batches. The broker detects duplicates only among a producer's last few batches. The send window is
+   * therefore limited to `inFlightMax` batches, starting at the oldest batch that has no outcome yet.
    */
   #pump(): void {
     const inFlightMax = this.#isIdentityConfirmed && this.#identity !== null ? this.#context.settings.inFlightMax : 1
@@ -251,8 +251,8 @@ export class PartitionSendQueue {
   }
 
   /**
-   * Handles a rejected batch. If its outcome is unknown, it is retried only with a producer id, because it could
-   * otherwise be stored twice.
+   * Handles a rejected batch. If its outcome is unknown, the batch is retried only if it has a producer id. Without
+   * one, a retry could store it twice.
    */
   #handleRejection(
     batch: PendingBatch,

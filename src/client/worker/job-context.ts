@@ -1,4 +1,4 @@
-// Identifies the job on whose behalf the current code runs, so that `Worker.close()` does not wait for its own caller.
+// Tracks which job the current code belongs to. `Worker.close()` uses this to avoid waiting for the job that called it.
 
 interface ContextStorage<Value> {
   run(value: Value, callback: () => void): void

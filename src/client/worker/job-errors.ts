@@ -21,8 +21,8 @@ export class RetryAfterError extends Error {
 }
 
 /**
- * Reports a fault of the worker itself that would fail every job, such as a wrong database password. The job returns to
- * the queue without a counted attempt, the worker closes, and `run` rejects with this error.
+ * Reports a fault of the worker itself that would make every job fail, such as a wrong database password. The job
+ * returns to the queue, and the attempt is not counted. The worker then closes, and `run` rejects with this error.
  */
 export class StopWorkerError extends Error {
   override readonly name: string = 'StopWorkerError'

@@ -13,7 +13,7 @@ export const INTERRUPT_GRACE_MS = 2_000
 export type JobOutcome =
   | { readonly kind: 'completed'; readonly result: unknown; readonly job: Job }
   | { readonly kind: 'failed'; readonly error: unknown; readonly isDead: boolean }
-  /** The job returns to the queue without a counted attempt. */
+  /** The job returns to the queue, and the attempt is not counted. */
   | { readonly kind: 'released'; readonly error: Error }
 
 export class JobRun {
@@ -21,10 +21,13 @@ export class JobRun {
   #resolve!: (outcome: JobOutcome) => void
   /** Resolves when the handler has ended or has been abandoned. Never rejects. */
   readonly outcome: Promise<JobOutcome> = new Promise((resolve) => (this.#resolve = resolve))
-  /** The outcome that replaces the handler's own, because an aborted handler may return without finishing its work. */
+  /**
+   * Set if the job was interrupted. This outcome overrides the result of the handler, because an aborted handler may
+   * return without finishing its work.
+   */
   #interruption: JobOutcome | null = null
   #hasEnded = false
-  /** The timer of the time limit or, after an interruption, of the grace period. */
+  /** The timer for the job's time limit. After an interruption, it is the timer for the grace period. */
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(leased: LeasedJob) {

@@ -1,5 +1,5 @@
-// The worker's view of one record's lease. The lease is lost if the broker reports so, or if it is not extended in
-// time.
+// The worker's view of one record's lease. The lease is lost if the broker reports it as lost, or if the worker does
+// not extend it in time.
 
 export class WorkerLease {
   readonly receipt: string

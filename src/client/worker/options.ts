@@ -34,7 +34,8 @@ export interface CommonWorkerOptions<T = unknown> {
   /** One or more broker URLs. The worker fails over between them. */
   readonly brokers: string | readonly string[]
   /**
-   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request.
+   * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
+   * may be async and is called for each request.
    */
   readonly key?: ApiKeySource
   /** Parses each JSON value. If it throws, the job fails. Default: `JSON.parse`, which rounds integers above 2^53. */
@@ -74,7 +75,7 @@ export interface MultiQueueWorkerOptions<T = unknown> extends CommonWorkerOption
   readonly queues: readonly QueueAddress[]
 }
 
-/** The longest delay that `setTimeout` supports. It runs a callback with a longer delay immediately. */
+/** The longest delay that `setTimeout` supports. If the delay is longer, `setTimeout` runs the callback immediately. */
 export const TIMER_MS_MAX = 2 ** 31 - 1
 
 /**

@@ -60,8 +60,8 @@ export class QueueApiClient {
   }
 
   /**
-   * Acknowledges, rejects, releases or extends leases, and returns the receipts whose leases were lost. Retries across
-   * brokers until one responds or `shouldGiveUp` returns true.
+   * Acknowledges, rejects, releases or extends leases, and returns the receipts whose leases were lost. Retries on the
+   * available brokers until one of them responds or `shouldGiveUp` returns true.
    */
   async settle(
     operation: 'ack' | 'nack' | 'release' | 'extend',

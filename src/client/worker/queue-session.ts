@@ -32,7 +32,7 @@ export interface QueueSessionOwner {
   readonly closing: StopSignal
   /** Aborts when the worker abandons its remaining requests. */
   readonly abandoning: StopSignal
-  /** Whether an acknowledgement may also receive new jobs from this queue. */
+  /** Returns true if an acknowledgement request may also fetch new jobs from this queue. */
   mayRefill(session: QueueSession): boolean
   /** Called when a job is settled or cannot be settled, so that it no longer counts towards `concurrency`. */
   onSettled(leased: LeasedJob): void
@@ -154,7 +154,8 @@ export class QueueSession {
       const job = Object.assign(toConsumedRecord(record, topic), { queue }) as Job
       return { job, lease, session: this, isExclusive: alone === true }
     })
-    // The queue's setting changed while the request was in flight, so these leases do not match the extension interval.
+    // The queue's `leaseMs` setting changed while the request was in flight. Extend the new leases now, because the
+    // extension interval is based on the new duration.
     if (leaseMs !== this.#leaseMs) void this.#extend()
     // If the refresh fails, the cached value stays in use.
     if (Date.now() - this.#settingsFetchedAtMs > SETTINGS_CACHE_MS) this.#loadLeaseMs().catch(() => {})
@@ -194,8 +195,8 @@ export class QueueSession {
   }
 
   /**
-   * Acknowledges jobs and receives as many new ones in one request. Returns null if no new jobs are expected or
-   * wanted, or if the request failed. The caller must then send a plain acknowledgement.
+   * Acknowledges jobs and receives the same number of new jobs in one request. Returns null if no new jobs are expected
+   * or wanted, or if the request failed. The caller must then send a plain acknowledgement.
    */
   async #ackAndReceive(receipts: readonly string[], leaseMs: number): Promise<Received | null> {
     if (!this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this)) return null
@@ -205,7 +206,10 @@ export class QueueSession {
     return null
   }
 
-  /** Returns a predicate for abandoning the retries of a settlement. Only a closed worker abandons them. */
+  /**
+   * Returns a predicate that tells a settlement request when to stop retrying. Retries stop only after the worker has
+   * been closed.
+   */
   #giveUpPredicate(): () => boolean {
     const untilMs = Date.now() + (this.#leaseMsOption ?? SETTLE_RETRY_MS)
     return () => this.#owner.closing.aborted && Date.now() >= untilMs

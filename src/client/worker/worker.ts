@@ -27,9 +27,15 @@ import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-se
 
 /** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */
 const POLL_WAIT_MS = 1_000
-/** How long the worker tries to settle its jobs after the deadline of `close` and the handlers' grace period. */
+/**
+ * How long the worker keeps trying to settle its jobs once both the deadline of `close` and the handlers' grace period
+ * have passed.
+ */
 const FINAL_SETTLE_MS = 3_000
-/** How long a `close` call from a handler waits for that handler, which may itself be waiting for the call. */
+/**
+ * If a handler calls `close`, the call waits at most this long for that handler to finish. The handler may be awaiting
+ * the call, so an unlimited wait would deadlock.
+ */
 const CALLER_WAIT_MS = 1_000
 
 /** One of the worker's queues, with the state of its long poll. */
@@ -64,7 +70,10 @@ export class Worker<T = unknown> {
   readonly #runs = new Set<JobRun>()
   /** The jobs in `#runs` that have called `close`. */
   readonly #closingRuns = new Set<JobRun>()
-  /** A job that must run alone. It waits for the other jobs, and no new job starts until it is settled. */
+  /**
+   * A job that must not run concurrently with other jobs. It starts after they have finished, and no new job starts
+   * until it is settled.
+   */
   #exclusive: LeasedJob | null = null
   /** The number of long polls and releases in flight. */
   #backgroundCount = 0
@@ -82,7 +91,7 @@ export class Worker<T = unknown> {
     const owner: QueueSessionOwner = {
       closing: this.#closing,
       abandoning: this.#abandoning,
-      // A slot that a lower-priority job frees is offered to the higher-priority queues first.
+      // When a lower-priority job frees a slot, the higher-priority queues get that slot first.
       mayRefill: (session) => this.#isAccepting && this.#callbackCount === 0 && session === this.#queues[0].session,
       onSettled: (leased) => this.#onSettled(leased),
       onReceived: (jobs) => this.#onReceived(jobs),
@@ -168,8 +177,8 @@ export class Worker<T = unknown> {
   }
 
   /**
-   * Requests jobs from each queue in priority order, without waiting, until one returns some. Returns false if none
-   * has a job, so that the receive loop should start long polls.
+   * Requests jobs from each queue in priority order, without waiting, and stops at the first queue that returns any.
+   * Returns false if no queue has a job. The receive loop should then start long polls.
    */
   async #receiveByPriority(): Promise<boolean> {
     for (const queue of this.#queues) {
@@ -193,7 +202,9 @@ export class Worker<T = unknown> {
     queue.isPolling = false
   }
 
-  /** Starts the jobs of one response. Releases those for which there is no slot, so that other workers can run them. */
+  /**
+   * Starts the jobs of one response. Jobs that exceed the free slots are released, so that other workers can run them.
+   */
   #onReceived(jobs: readonly LeasedJob[]): void {
     const surplus: LeasedJob[] = []
     for (const leased of jobs) {
@@ -249,7 +260,10 @@ export class Worker<T = unknown> {
     this.#notify()
   }
 
-  /** Returns jobs of one queue to that queue. If this fails, their leases expire, so they are reported as failed. */
+  /**
+   * Releases jobs back to their queue. All must belong to the same queue. If the release fails, their leases will
+   * expire, so the jobs are reported as failed.
+   */
   async #release(jobs: readonly LeasedJob[]): Promise<void> {
     const error = await jobs[0].session.release(jobs)
     if (error !== null) for (const leased of jobs) await this.#reportFailure(error, leased)

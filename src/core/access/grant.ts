@@ -31,7 +31,10 @@ export interface Grant {
 export const GRANTS_MAX = 64
 export const GRANT_PATTERNS_MAX = 256
 
-/** Full permissions. They apply to the admin key from the key file, and to every client if access is open. */
+/**
+ * Full permissions. The admin key from the key file has them. If the cluster does not require authentication, every
+ * client has them.
+ */
 export const ALL_GRANTS: readonly Grant[] = [{ actions: ACTIONS, topics: ['*'], groups: ['*'], cluster: true }]
 
 export function isTopicActionAllowed(grants: readonly Grant[], action: TopicAction, topic: string): boolean {
@@ -78,8 +81,8 @@ export interface GrantValidationError {
 }
 
 /**
- * Validates structurally correct grants. Reports exceeded limits, invalid patterns, and actions that have no effect
- * because the grant names no resource for them.
+ * Validates grants that have already passed the structural check. Reports exceeded limits and invalid patterns. Also
+ * reports actions that have no effect because the grant names no resource for them.
  */
 export function validateGrants(grants: readonly Grant[]): GrantValidationError[] {
   const errors: GrantValidationError[] = []

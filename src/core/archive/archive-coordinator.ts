@@ -1,5 +1,6 @@
-// Runs the archive state machine for the partitions whose names hash to one partition of `__archive`. Only this
-// coordinator deletes objects from storage, and only those that the committed state marks as dead.
+// Runs the archive state machine for one partition of `__archive`. It manages the archived partitions whose names hash
+// to that partition. Only this coordinator deletes objects from storage, and it deletes only objects that the committed
+// state marks as dead.
 
 import type { ArchiveCommand, ArchiveReply } from './machine/commands.ts'
 import { ArchiveMachine, type ArchivedStartOffset, type ArchiveTopicLookup } from './machine/archive-machine.ts'
@@ -82,9 +83,7 @@ export class ArchiveCoordinator {
     return this.#machine?.deadCount ?? 0
   }
 
-  /**
-   * Returns the archive start offset of each partition whose start offset falls in the middle of an archived object.
-   */
+  /** Returns the archive start offsets that fall in the middle of an archived object, one for each such partition. */
   starts(): Iterable<ArchivedStartOffset> {
     return this.#machine?.starts() ?? []
   }
@@ -108,8 +107,8 @@ export class ArchiveCoordinator {
   }
 
   /**
-   * Marks the objects of deleted topics as dead and deletes dead objects. Stops tracking an object once no abandoned
-   * upload can recreate it.
+   * Marks the objects of deleted topics as dead, and deletes dead objects. A deleted object stays tracked as long as an
+   * abandoned upload could still recreate it.
    */
   async #sweep(): Promise<void> {
     for (;;) {

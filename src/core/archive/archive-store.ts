@@ -63,7 +63,7 @@ export class ArchiveStore {
     { readonly problem: ArchiveStorageFailure; readonly lapsesMs: number }
   >()
   readonly #reads = new WeightedSemaphore('reads of the archive', CONCURRENT_READS_MAX)
-  /** Callbacks that each abort a pending call or a retry delay. */
+  /** One abort callback for each pending call or retry delay. */
   readonly #calls = new Set<(error: ArchiveError) => void>()
   #isClosed = false
   readonly #seconds = new Map<string, Histogram>()

@@ -31,8 +31,8 @@ export interface ArchivedLogContext {
   readonly parts: ArchivedObjectReader | null
   readonly callCoordinator: (command: ArchivedLogCommand) => Promise<ArchivedLogReply | CoordinatorRefusal>
   /**
-   * Waits until the limit on concurrent metadata loads allows another load. Resolves to a function that the caller must
-   * call when its load ends.
+   * Waits for a free slot under the limit on concurrent metadata loads. Resolves to a function that releases the slot.
+   * The caller must call it when its load ends.
    */
   waitForReadSlot(): Promise<() => void>
 }
@@ -107,7 +107,7 @@ export class ArchivedLog implements ArchiveTier {
     return this.#isLoaded
   }
 
-  /** Reloads the metadata after the coordinator's state turned out to differ from this leader's copy. */
+  /** Reloads the metadata. Called when the coordinator's state differs from this leader's copy. */
   reload(): void {
     if (!this.#isLoaded) return
     this.#isLoaded = false
@@ -130,9 +130,10 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /**
-   * Prevents a new part that begins at `baseOffset` from restoring trimmed records. If the archive is empty, the
-   * coordinator takes `baseOffset` as its start offset. If the partition was trimmed past `baseOffset` during the
-   * upload, this method therefore commits the higher start offset first. Resolves to false if that commit fails.
+   * Prevents a new part from making trimmed records readable again. If the archive is empty, the coordinator uses the
+   * part's `baseOffset` as the archive start offset. That is too low if the partition was trimmed past `baseOffset`
+   * during the upload. In that case, this method commits the higher start offset first. Resolves to false if that
+   * commit fails.
    */
   async preserveStartOffset(baseOffset: number): Promise<boolean> {
     return this.#startOffset <= baseOffset || this.#commitStartOffset(this.#startOffset)
@@ -217,8 +218,8 @@ export class ArchivedLog implements ArchiveTier {
   }
 
   /**
-   * Estimates the offset at which the last `count` records below the local log begin, from the average record density
-   * of each part.
+   * Estimates the start offset of the last `count` archived records before the local log. The estimate uses the average
+   * record density of each part.
    */
   offsetOfLast(count: number): number {
     const { localStartOffset: local } = this.#local

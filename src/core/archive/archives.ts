@@ -115,7 +115,7 @@ export class ArchiveService implements CoordinatedService {
   readonly #ownership: ArchiveOwnershipChecker | null
   readonly #backup: MetadataBackup | null
   #restore: ArchiveRestoreJob | null = null
-  /** Whether this broker has led a partition that may be archived since it started. */
+  /** True if, at any time since its start, this broker has led a partition that may be archived. */
   #hasArchived = false
 
   constructor(options: ArchiveServiceOptions) {
@@ -237,8 +237,8 @@ export class ArchiveService implements CoordinatedService {
   }
 
   /**
-   * Checks whether this broker leads topics with archiving enabled but has no storage. In that case retention deletes
-   * none of their records.
+   * Returns true if this broker has no archive storage but leads topics that have archiving enabled. Retention then
+   * deletes no records from those topics.
    */
   async lacksStorage(): Promise<boolean> {
     let isLacking = false

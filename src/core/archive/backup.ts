@@ -90,7 +90,8 @@ export class MetadataBackup {
     if (image.topicNamed(ARCHIVE_TOPIC) === null) return this.#startArchiving()
     const isDue = timers.nowMs() >= this.#dueMs
     if (isDue) this.#dueMs = timers.nowMs() + BACKUP_INTERVAL_MS
-    // Back up immediately if a partition may have been created. Creating a partition always increases `nextEpoch`.
+    // Back up immediately if `nextEpoch` has changed, because a partition may have been created. Creating a partition
+    // always increases `nextEpoch`.
     const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
     if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()
@@ -101,9 +102,9 @@ export class MetadataBackup {
   }
 
   /**
-   * Takes ownership of the archive storage and creates `__archive` as soon as any topic has archiving enabled. The
-   * first upload happens only when a segment closes, which can take days. Waiting for it would leave topic metadata and
-   * group offsets without a backup until then.
+   * Takes ownership of the archive storage and creates `__archive` as soon as any topic has archiving enabled. This
+   * does not wait for the first upload, which happens only when a segment closes and can take days. Topic metadata and
+   * group offsets would otherwise have no backup until then.
    */
   async #startArchiving(): Promise<void> {
     const { timers, leadsArchivedPartition, isStillOurs, createArchiveTopic } = this.#context

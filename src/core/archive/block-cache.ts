@@ -30,8 +30,8 @@ export class BlockCache {
   /** Cached blocks by object name and start position, least recently used first. */
   readonly #blocks = new Map<string, Block>()
   /**
-   * Limits the bytes of blocks that are still loading to half of the cache size. The other half holds loaded blocks, so
-   * that they are not evicted before they are read.
+   * Limits the total size of the blocks that are still loading to half of the cache. The other half is left for loaded
+   * blocks, so that they are not evicted before they are read.
    */
   readonly #loading: WeightedSemaphore
   #loadedBytes = 0

@@ -1,6 +1,6 @@
-// Classifies the objects that an archive listing found for one partition. Besides committed parts, they may include
-// abandoned uploads and parts awaiting deletion. All contain committed records, because only committed records are
-// uploaded.
+// Classifies the objects found by listing the archive of one partition. The listing contains committed parts, and may
+// also contain abandoned uploads and parts that await deletion. Every object contains committed records, because only
+// committed records are uploaded.
 
 import { type ArchivedPartitionId, parseArchivedObjectName } from './machine/names.ts'
 import type { ArchivedObjectMetadata } from './machine/records.ts'

@@ -76,8 +76,8 @@ export class ArchivedObjectReader {
   }
 
   /**
-   * Returns the base offset of the part's first batch appended at or after `ms`, or the offset of any corruption before
-   * it. Returns null if the storage is unavailable.
+   * Returns the base offset of the first batch in `part` that was appended at or after `ms`. If the search finds
+   * corruption first, returns the offset of that corruption. Returns null if the storage is unavailable.
    */
   async offsetAtTime(name: ArchivedPartitionId, part: ArchivedObjectMetadata, ms: number): Promise<number | null> {
     let found = part.baseOffset

@@ -1,4 +1,4 @@
-// The commands that a broker sends to an archive coordinator on another broker.
+// The commands that a broker sends to a remote archive coordinator.
 
 import { schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'

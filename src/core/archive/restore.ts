@@ -111,7 +111,10 @@ export interface RestoreProgress {
    * unreachable.
    */
   unknownObjects: number
-  /** The first corrupt or unreadable objects that were skipped because data loss was accepted. */
+  /**
+   * The first objects that the restore skipped because they were corrupt or unreadable and the operator accepted data
+   * loss. The length of this list is limited.
+   */
   skippedObjects: string[]
   /** Wall-clock time at which the lost cluster was last alive, or null if unknown. */
   seenAt: number | null
@@ -392,8 +395,8 @@ export class ArchiveRestoreJob {
       return this.#retryUntil('created', () => submit(command))
     }
     this.progress.topics++
-    // Record the end offset of every partition, even one without archived records, so that its group offsets are
-    // restored too. Otherwise a group could skip the next records produced.
+    // Record the end offset of every partition, even if it has no archived records, so that its group offsets are
+    // restored too. Otherwise a group could skip records that are produced after the restore.
     for (const [partition, begin] of begins.entries()) {
       if (!removed.includes(partition)) this.#ends.set(archivedPartitionKey({ topicId: id, partition }), begin)
     }
@@ -434,8 +437,8 @@ export class ArchiveRestoreJob {
       const offsets = positions
         .slice(at, at + limits.COMMIT_OFFSETS_MAX)
         .map(({ topicId, partition, nextOffset }) => ({ topicId, partition, nextOffset }))
-      // Commit each chunk of offsets in its own transaction. The counter gives it a new producer epoch, even if the
-      // restore is being repeated.
+      // Commit each chunk of offsets in its own transaction. The counter gives each transaction a new producer epoch,
+      // even if the restore is being repeated.
       const of = { producerId: NO_PRODUCER, producerEpoch: this.#commits++ }
       const transaction = { ...of, coordinator: 0 }
       await this.#retryUntil('held', () =>
@@ -478,8 +481,8 @@ function topicExistsError(topic: string): RestoreError {
 }
 
 /**
- * Whether a topic is restored with its original id, which is the case only for archived topics. Any other topic
- * restarts empty, so under its old id, offsets that clients have saved would point to different records.
+ * Returns true if a topic is restored with its original id, which applies only to archived topics. Any other topic is
+ * restored empty. If it kept its id, the offsets that clients have saved would point to different records.
  */
 function keepsId({ config }: BackedUpTopic): boolean {
   return config.archive !== undefined

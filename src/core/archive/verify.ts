@@ -10,7 +10,7 @@ import type { ArchivedLogContext } from './archived-log.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 const READ_BYTES = 4 * 1024 * 1024
-/** Time after which a call returns a partial result, from which the caller continues. */
+/** A call returns a partial result after this time. The caller then continues the verification from that point. */
 const VERIFY_TIME_LIMIT_MS = 5_000
 
 export interface ArchiveVerifyResult {

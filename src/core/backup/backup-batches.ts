@@ -19,8 +19,9 @@ import {
 } from '../record/index.ts'
 
 /**
- * Returns a converted copy of the batches that start below `to`. Empty batches are clipped to the range [from, to),
- * because reads and compaction merge adjacent ones, so their boundaries differ from one read to the next.
+ * Returns a converted copy of the batches that start below `to`. Empty batches are clipped to the range [from, to).
+ * Their boundaries could otherwise differ from one read to the next, because reads and compaction merge adjacent empty
+ * batches.
  */
 export function toBackupBatches(
   bytes: Uint8Array,

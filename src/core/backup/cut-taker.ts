@@ -36,7 +36,7 @@ export interface CutTakerContext {
   readonly send: (nodeId: number, command: BackupCommand) => Promise<BackupReply>
 }
 
-/** Ends an attempt to take a cut. A later attempt may succeed. */
+/** Thrown if an attempt to take a consistent cut for a backup fails. A later attempt may succeed. */
 class CutError extends Error {}
 
 export class CutTaker {
@@ -64,7 +64,7 @@ export class CutTaker {
   /** Returns the metadata image whose topics were captured. */
   async #captureWhilePaused(): Promise<ClusterImage> {
     const before = this.#context.image()
-    // Check this first, so that an offline partition does not cause a pause.
+    // Check for offline partitions first, so that commits are not paused for a cut that would fail.
     for (const topic of before.topics()) if (isBackedUp(topic)) groupByLeader([topic])
     const transactions = groupByLeader(topicsNamed(before, TRANSACTIONS_TOPIC))
     const schedules = groupByLeader(topicsNamed(before, SCHEDULES_TOPIC))
@@ -154,7 +154,10 @@ function groupByLeader(topics: readonly TopicImage[]): Map<number, TopicPartitio
   return byLeader
 }
 
-/** Returns a text that changes if an internal topic that matters to a cut is created or gets a new leader. */
+/**
+ * Returns a string that describes the internal topics involved in a cut. The string changes if one of these topics is
+ * created or gets a new leader.
+ */
 function describeCoordinators(image: ClusterImage): string {
   return topicsNamed(image, TRANSACTIONS_TOPIC, ...STATE_TOPICS)
     .map(({ name, partitions }) => `${name}:${partitions.map(({ leaderEpoch }) => leaderEpoch).join()}`)

@@ -1,5 +1,5 @@
-// The description of a consistent cut: the metadata and the offset range of every partition. The broker returns it to
-// the backup tool, which stores it in the backup's manifest.
+// Describes a consistent cut, which is the cluster state that a backup captures: the metadata and the offset range of
+// every partition. The broker returns the description to the backup tool, which stores it in the backup's manifest.
 
 import { type Infer, limits, schema } from '../base/index.ts'
 import { GROUPS_TOPIC, isStoredTopicConfig, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../cluster/index.ts'
@@ -17,7 +17,10 @@ export const PARTITION_CUT_SCHEMA = {
   partition: isPartitionNumber,
   leaderEpoch: isCount,
   startOffset: isCount,
-  /** The first offset of the oldest open transaction, or `endOffset`. A later backup has the same records below it. */
+  /**
+   * The first offset of the oldest open transaction, or `endOffset` if none is open. Below this offset, any later
+   * backup contains the same records.
+   */
   stableOffset: isCount,
   endOffset: isCount,
   /** Compaction has processed the records below this offset. */
@@ -31,7 +34,7 @@ export type PartitionCut = Infer<typeof PARTITION_CUT_SCHEMA>
 export const TOPIC_DEFINITION_SCHEMA = {
   id: isTopicIdField,
   name: isResourceName,
-  /** The number of partitions that the topic has ever had, including the `removed` ones. */
+  /** The total number of partitions ever created for the topic, including the `removed` ones. */
   partitionCount: integerBetween(1, schema.PARTITION_NUMBER_MAX),
   replicationFactor: integerBetween(1, 64),
   config: isStoredTopicConfig,
@@ -51,7 +54,7 @@ export interface ClusterCut {
   readonly featureLevel: number
   /** All leader epochs in the backup are below this value. */
   readonly nextEpoch: number
-  /** The topic settings of `--topic-defaults`, which apply to topics that do not set them. */
+  /** The values of `--topic-defaults`. Each applies to the topics that do not override it. */
   readonly topicDefaults: TopicConfigPatch
   /** Metadata other than topics, such as API keys, as encoded metadata records. */
   readonly metadata: readonly string[]

@@ -28,7 +28,10 @@ export class GroupLogRepair {
   readonly #codec: Codec
   readonly #clock: Clock
   readonly #endOffsetOf: (topicId: TopicId, partition: number) => number
-  /** The correction for each key whose latest record needs one. */
+  /**
+   * Maximum number of records per batch. It keeps a batch below the size limit even if every committed offset carries
+   * metadata of the maximum size.
+   */
   readonly #corrections = new Map<string, GroupRecord>()
   #lastBatch = { endOffset: 0, appendedAt: 0, leaderEpoch: 0 }
 
@@ -57,7 +60,7 @@ export class GroupLogRepair {
     }
   }
 
-  /** Yields the batches that continue the log. The same log always yields batches with the same offsets. */
+  /** Yields the batches to append to the log. For a given log, these batches always have the same offsets. */
   *batches(): Iterable<Uint8Array> {
     const encoder = new StateBatchEncoder(this.#codec, this.#clock)
     const { endOffset, appendedAt, leaderEpoch } = this.#lastBatch

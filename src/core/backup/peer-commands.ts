@@ -1,4 +1,5 @@
-// The commands that the broker that takes a cut sends to every broker, including itself (feature level 6).
+// The commands for taking a backup cut (feature level 6). The broker that takes the cut sends them to every broker,
+// including itself.
 
 import { type InferByKind, schema } from '../base/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'

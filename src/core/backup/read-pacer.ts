@@ -6,9 +6,9 @@ import type { Timers } from '../timers/index.ts'
 const MIB = 1024 * 1024
 const BUSY_READ_BYTES_PER_S = 32 * MIB
 /**
- * A busy broker waits this many times the duration of a read before it returns the next one. Reads take longer if the
- * CPU or the disk is saturated, so the backup then slows down further. The factor is large because sending, checking
- * and writing the batches costs several times as much as reading them.
+ * After a read, a busy broker waits for the read's duration multiplied by this factor before it returns the next read.
+ * Reads take longer if the CPU or the disk is saturated, so the backup then slows down further. The factor is large
+ * because sending, checking and writing the batches costs several times as much as reading them.
  */
 const IDLE_FACTOR = 30
 /** Limits the wait per read, so that a backup always makes progress. */
@@ -17,7 +17,7 @@ const INTERVAL_MS_MAX = 400
 const BUSY_BATCHES_PER_S = 200
 const BUSY_BYTES_PER_S = MIB
 const SAMPLE_INTERVAL_MS = 250
-/** Traffic that is older than this says nothing about the current load. */
+/** Maximum age of a traffic sample. An older sample does not reflect the current load. */
 const SAMPLE_AGE_MS_MAX = 10_000
 
 interface ProduceCounters {
@@ -30,7 +30,7 @@ export class ReadPacer {
   readonly #traffic: ProduceCounters
   #sample = { atMs: Number.NEGATIVE_INFINITY, producedBatches: 0, producedBytes: 0 }
   #isBusy = true
-  /** The time at which the reads so far have used up their budget. */
+  /** The earliest time at which the next read may be returned. */
   #nextReadAtMs = 0
 
   constructor(timers: Timers, traffic: ProduceCounters) {
@@ -38,13 +38,17 @@ export class ReadPacer {
     this.#traffic = traffic
   }
 
-  /** Resolves when a read of `bytes` that took `readMs` may be returned. */
+  /**
+   * Delays a backup read until its result may be returned. `bytes` is the size of the read, and `readMs` is its
+   * duration.
+   */
   async pace(bytes: number, readMs: number): Promise<void> {
     const nowMs = this.#timers.nowMs()
     this.#measure(nowMs)
     if (!this.#isBusy) return
     const dueMs = Math.max(nowMs, this.#nextReadAtMs)
-    // The duration of a small read is mostly latency, so it counts only in proportion to its size.
+    // The duration of a small read is mostly fixed latency, so the wait is scaled down in proportion to the read's
+    // size.
     const idleMs = Math.min(INTERVAL_MS_MAX, IDLE_FACTOR * readMs) * Math.min(1, bytes / MIB)
     this.#nextReadAtMs = dueMs + Math.max(idleMs, (1_000 * bytes) / BUSY_READ_BYTES_PER_S)
     if (dueMs >= nowMs + 1) await this.#timers.sleepUntil(dueMs)

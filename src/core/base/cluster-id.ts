@@ -11,8 +11,8 @@ function parseClusterId(clusterId: string): { readonly formed: string; readonly 
 }
 
 /**
- * Returns the new cluster id to use after a quorum recovery. The id includes `randomLetters`, so that two brokers of
- * the same cluster that are recovered separately get different ids.
+ * Returns the new cluster id to use after a quorum recovery. The id includes `randomLetters`. Two brokers of the same
+ * cluster therefore get different ids if they are recovered separately.
  */
 export function recoveredClusterId(clusterId: string, randomLetters: string): string {
   const { formed, recoveries } = parseClusterId(clusterId)

@@ -32,7 +32,10 @@ export const BATCH_TAGS_MAX = 64
 export const BATCH_INFLATED_BYTES_MAX = 8 * MIB
 /** Compression ratio above which a batch is rejected as a decompression bomb. */
 export const INFLATE_RATIO_MAX = 100
-/** Decompressed size below which a ten times higher ratio is allowed, because small batches are repetitive. */
+/**
+ * Up to this decompressed size, the allowed compression ratio is ten times higher, because small batches are
+ * repetitive.
+ */
 export const INFLATE_RATIO_FREE_BYTES = 64 * KIB
 /** Nesting depth of a JSON value. */
 export const JSON_DEPTH_MAX = 256
@@ -67,13 +70,18 @@ export const PRODUCE_TIMEOUT_MS_MAX = 600_000
 export const PRODUCE_BYTES_MAX = 64 * MIB
 /** Length of an `Idempotency-Key`. */
 export const IDEMPOTENCY_KEY_CHARS_MAX = 255
-/** Batches with an `Idempotency-Key` that a partition remembers. The oldest are forgotten first. */
+/** Maximum number of batches with an `Idempotency-Key` that a partition tracks. The oldest are evicted first. */
 export const IDEMPOTENCY_RANGES_PER_PARTITION_MAX = 1_000_000
-/** Batches with an `Idempotency-Key` that a broker remembers. Each partition always keeps its latest 1,000. */
+/**
+ * Maximum number of batches with an `Idempotency-Key` that a broker tracks. Each partition always keeps its latest
+ * 1,000.
+ */
 export const IDEMPOTENCY_RANGES_MAX = 4_000_000
 /** Number of producer ids that a partition tracks. */
 export const PRODUCERS_PER_PARTITION_MAX = 50_000
-/** Batches per producer that are remembered to detect duplicates. A client may have this many in flight. */
+/**
+ * Number of recent batches per producer that are tracked to detect duplicates. A client may have this many in flight.
+ */
 export const PRODUCER_BATCHES_KEPT = 5
 /** How long a batch that arrives out of sequence waits for its predecessor. */
 export const PRODUCER_GAP_WAIT_MS = 500
@@ -90,7 +98,10 @@ export const FETCH_RECORDS_DEFAULT = 1_000
 export const FETCH_RECORDS_MAX = 100_000
 /** Longest `wait` of a long poll. */
 export const FETCH_WAIT_MS_MAX = 60_000
-/** Bytes that a filtered fetch scans before it responds, possibly with no records and an advanced cursor. */
+/**
+ * Maximum number of bytes that a filtered fetch scans before it responds. The response may have no records and only
+ * advance the cursor.
+ */
 export const FETCH_SCAN_BYTES_MAX = 16 * MIB
 /** Number of topics in one fetch or subscription. */
 export const FETCH_TOPICS_MAX = 64
@@ -102,7 +113,7 @@ export const CURSOR_BYTES_MAX = 16 * KIB
 export const ANSWER_BYTES_MAX = 256 * MIB
 /** Memory for the undelivered responses of one connection. */
 export const CONNECTION_ANSWER_BYTES_MAX = 32 * MIB
-/** Memory that caches the most recently written batches of all partitions for tailing readers. */
+/** Size of the cache of recently written batches. All partitions share it, and it serves readers near the log end. */
 export const RECENT_BYTES_MAX = 32 * MIB
 /** Number of concurrent searches on one broker. */
 export const SEARCHES_MAX = 4
@@ -113,18 +124,21 @@ export const SEARCHES_MAX = 4
 export const SOCKET_FRAME_BYTES_MAX = 2 * MIB
 /** Number of subscriptions on one WebSocket. */
 export const SOCKET_SUBSCRIPTIONS_MAX = 100
-/** Unacknowledged produce data on one WebSocket. The broker stops reading from the socket at this size. */
+/**
+ * Maximum size of the unacknowledged produce data on one WebSocket. At this size, the broker stops reading from the
+ * socket.
+ */
 export const SOCKET_PRODUCE_BYTES_MAX = 8 * MIB
 /** Length of the `id` of a WebSocket operation or subscription. */
 export const SOCKET_ID_CHARS_MAX = 64
-/** Flow-control credit of a subscription, in records or bytes, both per grant and in total. */
+/** Maximum flow-control credit of a subscription, in records or bytes. It applies to each grant and to the total. */
 export const CREDIT_MAX = 1_000_000_000
 /** Memory for data that slow subscribers have not read. At this size the slowest are disconnected. */
 export const PUSH_BUFFERED_BYTES_MAX = 256 * MIB
 
 // --- Consumer groups ---
 
-/** Consumer groups in each of the 16 group coordinators. */
+/** Maximum number of consumer groups in each of the 16 group coordinators. */
 export const GROUPS_MAX = 5_000
 /** Number of members in a group. */
 export const GROUP_MEMBERS_MAX = 1_000
@@ -158,19 +172,28 @@ export const GROUP_RETRIES_MAX = 100
 export const COMMIT_OFFSETS_MAX = 2_000
 /** Size of the metadata of one committed offset. */
 export const COMMIT_METADATA_BYTES_MAX = 4 * KIB
-/** Combined metadata size of one commit, or of one transaction's offsets in a group. */
+/**
+ * Maximum combined size of the metadata in one commit. It also applies to all offsets that one transaction commits in a
+ * group.
+ */
 export const COMMIT_METADATA_BYTES_TOTAL_MAX = 128 * KIB
 
 // --- Record counts ---
 
-/** Offsets per partition that are read to count records exactly. A longer range is counted by offset, as an estimate. */
+/**
+ * Maximum number of offsets per partition that are read to count records exactly. For a longer range, the count is
+ * estimated from the offsets.
+ */
 export const COUNT_SCAN_OFFSETS_MAX = 20_000
-/** Stored bytes that one request or measurement reads to count records exactly. Further counts are estimates. */
+/**
+ * Maximum number of stored bytes that one request or measurement reads to count records exactly. Further counts are
+ * estimates.
+ */
 export const COUNT_SCAN_BYTES_MAX = 8 << 20
 
 // --- Queues ---
 
-/** Queues in each of the 16 queue coordinators. */
+/** Maximum number of queues in each of the 16 queue coordinators. */
 export const QUEUES_MAX = 5_000
 /** Shortest lease. With less, one slow response could count as a failed delivery. */
 export const QUEUE_LEASE_MS_MIN = 1_000
@@ -186,7 +209,10 @@ export const QUEUE_ATTEMPTS_MAX = 1_000
 export const QUEUE_BACKOFFS_MAX = 32
 /** Number of tags that a queue filters by. */
 export const QUEUE_TAGS_MAX = 64
-/** Delivered but unacknowledged records per queue and partition. Each uses up to about 100 bytes of memory. */
+/**
+ * Maximum number of delivered but unacknowledged records per queue and partition. Each uses up to about 100 bytes of
+ * memory.
+ */
 export const QUEUE_HELD_MAX = 10_000
 /** Number of records in one receive, ack, nack, extend or release request. */
 export const QUEUE_RECORDS_MAX = 1_000
@@ -196,13 +222,19 @@ export const QUEUE_AHEAD_BYTES_MAX = 64 << 20
 export const QUEUE_RATE_PER_S_MAX = 1_000_000
 /** Largest `inFlightMax` of a queue. */
 export const QUEUE_IN_FLIGHT_MAX = 1_000_000
-/** Records of one key that a key-ordered queue tracks per partition. Later ones stay in the topic until their turn. */
+/**
+ * Maximum number of records with the same key that a key-ordered queue tracks per partition. Later records of that key
+ * stay in the topic and are read later.
+ */
 export const QUEUE_RECORDS_PER_KEY_MAX = 100
-/** Keys per queue and partition whose later records stay in the topic. Further keys count toward `QUEUE_HELD_MAX`. */
+/**
+ * Maximum number of keys per queue and partition whose later records can stay in the topic untracked. Records of
+ * further keys count toward `QUEUE_HELD_MAX`.
+ */
 export const QUEUE_DEFERRED_KEYS_MAX = 64
 /** Stored length of the `reason` of a nack. A longer reason is truncated. */
 export const QUEUE_REASON_CHARS_MAX = 200
-/** Concurrent push requests of one queue. */
+/** Maximum number of concurrent push requests of one queue. */
 export const QUEUE_PUSH_CONCURRENCY_MAX = 256
 /** Shortest timeout of a push request. */
 export const QUEUE_PUSH_TIMEOUT_MS_MIN = 100
@@ -214,29 +246,40 @@ export const QUEUE_PUSH_URL_CHARS_MAX = 2_048
 export const QUEUE_PUSH_HEADERS_MAX = 16
 /** Length of one value in `push.headers`. */
 export const QUEUE_PUSH_HEADER_CHARS_MAX = 4_096
-/** Record bytes that one queue has leased for push requests. A queue can always lease one record. */
+/**
+ * Maximum total size of the records that one queue has leased for push requests. A queue can always lease one record.
+ */
 export const QUEUE_PUSH_BYTES_MAX = 16 << 20
-/** Concurrent push requests of all queues on one broker. Above it, each queue sends one request at a time. */
+/**
+ * Maximum number of concurrent push requests of all queues on one broker. Above this limit, each queue sends one
+ * request at a time.
+ */
 export const BROKER_PUSH_REQUESTS_MAX = 4_096
-/** Record bytes in the push requests of one broker. Above it, each queue sends one request at a time. */
+/**
+ * Maximum total size of the records in one broker's push requests. Above this limit, each queue sends one request at a
+ * time.
+ */
 export const BROKER_PUSH_BYTES_MAX = 128 << 20
-/** Bytes of a push response that the broker reads. It closes the connection if the response is longer. */
+/**
+ * Maximum number of bytes that the broker reads from a push response. It closes the connection if the response is
+ * longer.
+ */
 export const QUEUE_PUSH_RESPONSE_BYTES_MAX = 64 << 10
 /** Longest time for which the previous signing secret of a queue stays in use after a rotation. */
 export const QUEUE_PUSH_GRACE_MS_MAX = 604_800_000
 
 // --- Delayed records and schedules ---
 
-/** Record keys in the filter of a fetch or subscription, or in a ticket. */
+/** Maximum number of record keys in the filter of a fetch or subscription, or in a ticket. */
 export const FILTER_KEYS_MAX = 64
-/** Length of a ticket that writes or is limited to keys or tags. It must fit in a URL. */
+/** Maximum length of a ticket that allows writes or is restricted to keys or tags. The ticket must fit in a URL. */
 export const TICKET_CHARS_MAX = 4_096
 
-/** Inbound webhooks in a cluster. */
+/** Maximum number of inbound webhooks in a cluster. */
 export const WEBHOOKS_MAX = 10_000
-/** Inbound webhooks of one topic. */
+/** Maximum number of inbound webhooks of one topic. */
 export const WEBHOOKS_PER_TOPIC_MAX = 100
-/** Request headers that an inbound webhook can list in `keepHeaders`. */
+/** Maximum number of request headers that an inbound webhook can list in `keepHeaders`. */
 export const WEBHOOK_KEPT_HEADERS_MAX = 16
 
 /** Longest delay of a record. */
@@ -245,15 +288,18 @@ export const SCHEDULE_MS_MAX = 31_536_000_000
 export const SCHEDULED_PER_REQUEST_MAX = 5_000
 /** Combined size of the delayed records in one request. */
 export const SCHEDULED_BYTES_PER_REQUEST_MAX = 1.5 * MIB
-/** Pending delayed records in each of the 16 schedule coordinators. */
+/** Maximum number of pending delayed records in each of the 16 schedule coordinators. */
 export const SCHEDULED_MAX = 20_000_000
-/** Delivered or cancelled record ids that each schedule coordinator remembers, at about 250 bytes each. */
+/**
+ * Maximum number of delivered or cancelled records whose ids each schedule coordinator retains. Each id uses about 250
+ * bytes.
+ */
 export const SCHEDULED_ENDED_MAX = 50_000
-/** Recurring schedules in each schedule coordinator. */
+/** Maximum number of recurring schedules in each schedule coordinator. */
 export const CRONS_MAX = 5_000
 /** Size of the record of a recurring schedule. All schedules are held in memory. */
 export const CRON_RECORD_BYTES_MAX = 16 * KIB
-/** Missed times of one schedule that are processed in one step. */
+/** Maximum number of missed occurrences of one schedule that are processed in one step. */
 export const CRON_TIMES_MAX = 100
 /** Shortest `every` interval of a schedule. */
 export const CRON_EVERY_MS_MIN = 1_000
@@ -272,45 +318,73 @@ export const TRANSACTION_PARTITIONS_MAX = 1_000
 export const TRANSACTION_GROUPS_MAX = 100
 /** Number of offsets that one transaction commits in one group. They must fit in one batch. */
 export const TRANSACTION_OFFSETS_MAX = 1_000
-/** Offsets of open transactions in one group. */
+/** Maximum number of offsets that open transactions can have pending in one group. */
 export const PENDING_OFFSETS_MAX = 10_000
-/** Producer ids whose latest ended transaction a group remembers. The oldest are forgotten first. */
+/**
+ * Maximum number of producer ids for which a group retains the last ended transaction. The oldest are evicted first.
+ */
 export const SETTLED_TRANSACTIONS_MAX = 10_000
-/** Open or recently ended transactions in one partition. Further transactions are rejected there. */
+/**
+ * Maximum number of open or recently ended transactions in one partition. The partition rejects further transactions.
+ */
 export const TRANSACTIONS_PER_PARTITION_MAX = 50_000
-/** Aborted transactions that still have records in one partition. Further transactions are rejected there. */
+/**
+ * Maximum number of aborted transactions that still have records in one partition. At this limit, the partition rejects
+ * new transactions.
+ */
 export const ABORTED_PER_PARTITION_MAX = 1_000_000
-/** Open transactions in each of the 16 transaction coordinators. */
+/** Maximum number of open transactions in each of the 16 transaction coordinators. */
 export const TRANSACTIONS_PER_COORDINATOR_MAX = 10_000
-/** Producer ids that each transaction coordinator remembers. Named ones are remembered for a week. */
+/**
+ * Maximum number of producer ids that each transaction coordinator retains. The id of a named transaction is retained
+ * for a week.
+ */
 export const TRANSACTION_IDS_PER_COORDINATOR_MAX = 50_000
-/** Single-request transactions with an `Idempotency-Key` that each coordinator remembers, for up to a day. */
+/**
+ * Maximum number of single-request transactions with an `Idempotency-Key` that each coordinator retains. Each is
+ * retained for up to a day.
+ */
 export const TRANSACTION_REQUESTS_PER_COORDINATOR_MAX = 50_000
 
 // --- Requests between brokers ---
 
-/** Unread data of one streaming fetch from another broker. Credit is renewed when half has been read. */
+/**
+ * Maximum size of the unread data of one streaming fetch from another broker. Credit is renewed when half has been
+ * read.
+ */
 export const PLACE_CREDIT_BYTES_MAX = 256 * KIB
 /** Combined credit of all streaming fetches from other brokers. Further fetches are rejected. */
 export const PLACE_READ_BYTES_MAX = 256 * MIB
 /** Number of streaming fetches that one other broker may have open on this broker. */
 export const PLACE_READS_MAX = 20_000
-/** Unacknowledged batches forwarded to one other broker. Further batches wait. */
+/** Maximum total size of the unacknowledged batches that are forwarded to one other broker. Further batches wait. */
 export const PLACE_APPEND_BYTES_MAX = 4 * MIB
-/** Unacknowledged batches that other brokers have forwarded to this broker. Further batches are rejected. */
+/**
+ * Maximum total size of the unacknowledged batches that other brokers have forwarded to this broker. Further batches
+ * are rejected.
+ */
 export const PLACE_SERVED_BYTES_MAX = 64 * MIB
-/** Multi-batch produce requests that one other broker may have in flight to this broker. */
+/** Maximum number of multi-batch produce requests that one other broker may have in flight to this broker. */
 export const PLACE_PIPES_MAX = 20_000
-/** Batches of one `Idempotency-Key` that a leader reports to another broker. Retry a longer upload at its leaders. */
+/**
+ * Maximum number of batches with the same `Idempotency-Key` that a leader reports to another broker. To retry a longer
+ * upload, send it directly to the partition leaders.
+ */
 export const PLACE_KEY_RANGES_MAX = 4_000
-/** In-flight requests from other brokers to this broker's coordinators. Further requests are rejected. */
+/**
+ * Maximum total size of the in-flight requests from other brokers to this broker's coordinators. Further requests are
+ * rejected.
+ */
 export const COMMANDS_SERVED_BYTES_MAX = 16 * MIB
 
 // --- Backups ---
 
-/** Backups that may run at the same time. */
+/** Maximum number of backups that may run at the same time. */
 export const BACKUPS_RUNNING_MAX = 8
-/** A backup that does not renew its lease for this long no longer delays retention and compaction. */
+/**
+ * Duration of a backup's lease. If the lease is not renewed in this time, the backup stops delaying retention and
+ * compaction.
+ */
 export const BACKUP_LEASE_MS = 60_000
 /** Size of the batches in one request of a restore. */
 export const RESTORE_REQUEST_BYTES_MAX = 2 * MIB

@@ -32,7 +32,7 @@ type Head<Item> = TimingWheelHandle<Item | null>
 
 class Wheel<Item> {
   readonly heads: Head<Item>[] = []
-  /** A lower bound on the deadlines in each slot. Cancelling an item does not raise it. */
+  /** A lower bound on the deadlines in each slot. It is not updated when an item is cancelled. */
   readonly earliestMs = new Float64Array(SLOTS).fill(Number.POSITIVE_INFINITY)
   /**
    * `low` and `high` are the two halves of a 64-bit bitmap with one bit per slot. A set bit means that the slot may
@@ -166,7 +166,7 @@ export class TimingWheel<Item> {
     this.#wheels[level].add(deadline % SLOTS, handle)
   }
 
-  /** Moves the items of a slot that time has reached to lower wheels or to the overdue list. */
+  /** Empties a slot whose time has arrived. Its items move to lower wheels or to the overdue list. */
   #cascade(level: number, slot: number): void {
     const wheel = this.#wheels[level]
     const head = wheel.heads[slot]

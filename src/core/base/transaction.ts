@@ -1,7 +1,7 @@
 // Transaction types shared by the transaction state machine and the data paths. They are in `base` because a state
 // machine may not import `contracts`.
 
-/** The credentials that a producer presents for a transaction. They are unique to that transaction. */
+/** The credentials that a producer presents for a transaction. Each transaction has its own credentials. */
 export interface TransactionId {
   readonly producerId: number
   readonly producerEpoch: number

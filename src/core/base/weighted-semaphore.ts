@@ -11,7 +11,7 @@ export class WeightedSemaphore {
   readonly limit: number
   readonly #waiting = new Deque<BudgetWaiter>()
   /**
-   * The caller that is waiting to increase an amount that it already holds. At most one caller may wait in this way.
+   * The caller that already holds an amount and is waiting to acquire more. At most one caller may wait in this way.
    */
   #growing: BudgetWaiter | null = null
   #used = 0

@@ -126,7 +126,10 @@ export class Broker {
     return computeTopicStats(name, this.#parts.routes.route(id), this.throughput)
   }
 
-  /** Counts the readable records of topics in the partitions that this broker leads, as far as one budget allows. */
+  /**
+   * Counts the readable records of the given topics in the partitions that this broker leads. All topics share one
+   * limit on the bytes read. Once it is reached, the remaining topics are omitted.
+   */
   countRecords(topics: readonly TopicImage[]): ReturnType<typeof countLocalRecords> {
     return countLocalRecords(
       this.#parts.fetchPath,
@@ -203,7 +206,7 @@ export class Broker {
     await cleanStop?.end()
   }
 
-  /** Submits a topic command. Resolves once it is committed and applied to the local replicas. */
+  /** Submits a topic command. Resolves once the change is committed and has been applied to the local replicas. */
   submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal> {
     return this.#parts.topicCommands.submit(command)
   }

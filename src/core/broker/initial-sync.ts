@@ -18,7 +18,10 @@ interface InitialSyncDeps {
 export class InitialSyncTracker {
   readonly #deps: InitialSyncDeps
   #isComplete = false
-  /** The scan in progress. Concurrent callers share it, because the readiness probe needs no credentials. */
+  /**
+   * The scan in progress. Concurrent callers share one scan, because any client can call the readiness probe without
+   * credentials.
+   */
   #scan: Promise<InitialSyncBlocker | null> | null = null
 
   constructor(deps: InitialSyncDeps) {
@@ -26,8 +29,9 @@ export class InitialSyncTracker {
   }
 
   /**
-   * Resolves to null if the broker is in sync in `image` or was in sync at an earlier call, so later lag does not take
-   * the broker out of service. Offline partitions and corrupt replicas are ignored, because they may never catch up.
+   * Resolves to null if the broker is in sync according to `image`, or was in sync at an earlier call. A broker that
+   * lags later is therefore not taken out of service. Offline partitions and corrupt replicas are ignored, because they
+   * may never catch up.
    */
   async check(image: ClusterImage): Promise<InitialSyncBlocker | null> {
     if (this.#isComplete) return null

@@ -82,7 +82,7 @@ export interface BrokerOptions {
   events: EventLogger
   /** Evaluates cron expressions. If absent, schedules can repeat only at fixed intervals. */
   cronTimes?: CronEvaluator
-  /** Sends the requests of queues that push to a URL. If absent, every URL is denied. */
+  /** Sends the outgoing HTTP requests of push queues. If absent, every push URL is denied. */
   pushSender?: PushSender
   settings: BrokerSettings
   /** The cluster configuration. Absent for a standalone broker. */
@@ -92,9 +92,9 @@ export interface BrokerOptions {
    * is not stored. Returns only in tests.
    */
   halt: (why: string, error: unknown) => void
-  /** Growth of the metadata log that triggers a snapshot. Defaults to 16 MiB. */
+  /** Number of bytes by which the metadata log must grow to trigger a snapshot. Defaults to 16 MiB. */
   metadataSnapshotBytes?: number
-  /** Growth of a `__schedules` partition that triggers a snapshot of its state. */
+  /** Number of bytes by which a `__schedules` partition must grow to trigger a snapshot of its state. */
   scheduleSnapshotBytes?: number
 }
 
@@ -467,7 +467,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     hasLease: () => member.hasLease,
   })
 
-  // The archive service is first, so that it attaches a topic's archived records to the replicas before another service
+  // The archive service comes first, so that the replicas can serve a topic's archived records before another service
   // reads that topic.
   const services: readonly CoordinatedService[] = [archives, groups, queues, schedules, transactions]
 

@@ -35,8 +35,8 @@ import { WebhookImage } from './webhooks/webhook-image.ts'
 import type { WebhookRecord } from './webhooks/webhook-records.ts'
 
 /**
- * Limits on how long and how many topic deletions the metadata remembers. If a broker finds the folder of a topic whose
- * deletion is no longer remembered, it moves the folder aside instead of deleting it.
+ * The metadata retains topic deletions for a limited time and up to a limited count. If a broker finds a topic's folder
+ * after the deletion has expired, it moves the folder aside instead of deleting it.
  */
 const DELETION_RETENTION_MS = 30 * 24 * 60 * 60_000
 const RETAINED_DELETIONS_MAX = 10_000
@@ -179,7 +179,7 @@ export class ClusterState {
     const broker = { nodeId, incarnationId, directoryId, rack, address, brokerEpoch, isFenced: true }
     const previous = previousIncarnationId === undefined ? null : { previousIncarnationId }
     this.#putBroker({ ...broker, ...previous, ...(drains && { drains }), ...(extra && { extra }) })
-    // A restart ends all leaderships of the previous process, even if the broker is re-elected immediately.
+    // A restarted broker first loses leadership of all its partitions, even if it is re-elected immediately.
     if (!record.isFenced && this.#featureLevel >= REPLICATION_FEATURE_LEVEL) this.setFenced(nodeId, true, brokerEpoch)
     return this.setFenced(nodeId, record.isFenced, brokerEpoch)
   }
@@ -244,8 +244,8 @@ export class ClusterState {
   }
 
   /**
-   * Raises the feature level. From level 2 on an ISR contains only live brokers, so reaching that level removes fenced
-   * brokers from every ISR.
+   * Raises the feature level. At level 2 and above, an ISR contains only live brokers. Reaching that level therefore
+   * removes fenced brokers from every ISR.
    */
   raiseLevel(level: number): void {
     this.#invalidateImage()

@@ -24,8 +24,8 @@ export interface CreateTopicCommand {
 }
 
 /**
- * Recreates a topic of a lost cluster with the same id, from its archive or, if `restoreId` is set, from a backup.
- * Idempotent.
+ * Recreates a topic of a lost cluster under its original id. The source is a backup if `restoreId` is set, and
+ * otherwise the topic's archive. Idempotent.
  */
 export interface RestoreTopicCommand extends Omit<TopicCreatedRecord, 'kind' | 'begins'> {
   kind: 'restore-topic'
@@ -150,8 +150,8 @@ export interface BrokerHeartbeat {
 
 export interface CorruptReplica extends TopicPartitionId {
   /**
-   * If set, the replica is still partly readable, and the controller keeps it if no other replica is eligible to lead.
-   * Requires feature level 6.
+   * If set, the replica is still partly readable. The controller then keeps the replica if no other replica is eligible
+   * to lead. Requires feature level 6.
    */
   readonly keepIfLast?: boolean
 }
@@ -173,9 +173,7 @@ export interface AutoBalanceLeadersCommand {
   kind: 'balance-by-itself'
 }
 
-/**
- * Sent by a controller timer to make a broker the leader again of the partitions for which it is the preferred leader.
- */
+/** Sent by a controller timer to move partition leadership back to a broker that is the preferred leader. */
 export interface RestorePreferredLeadersCommand {
   kind: 'restore-leaders'
   nodeId: number
@@ -212,8 +210,8 @@ export interface AlterPartitionCommand {
   partitionEpoch: number
   isr: readonly number[]
   /**
-   * The broker epoch of each member of `isr`, if the leader knows them. A broker that has registered again since is not
-   * eligible.
+   * The broker epoch of each member of `isr`, if the leader knows them. A broker that has since registered with a newer
+   * epoch is not eligible.
    */
   brokerEpochs?: readonly number[]
 }
@@ -263,8 +261,8 @@ export type TopicRefusal =
 export type BrokerReply =
   | { kind: 'registered'; brokerEpoch: number }
   /**
-   * The broker requested a minimum epoch that is too high to result from leader elections. The value is treated as
-   * corrupt, because accepting it would use up the cluster's range of epochs.
+   * The broker requested a minimum epoch that is higher than leader elections could have produced. The value is treated
+   * as corrupt, because accepting it would use up the cluster's range of epochs.
    */
   | { kind: 'epoch-out-of-bounds'; epochAtLeast: number; epochMax: number }
   /** The node id belongs to another data folder. */
@@ -275,7 +273,7 @@ export type BrokerReply =
    * lost.
    */
   | { kind: 'stale-broker' }
-  /** The cluster is at a feature level that the broker cannot read. */
+  /** The broker does not support the cluster's feature level. */
   | { kind: 'level-too-low'; nodeId: number; knows: number; level: number }
   | { kind: 'level-raised'; level: number; was: number }
   /**

@@ -1,5 +1,5 @@
-// An immutable view of the cluster metadata at one offset of the metadata log. Images share unchanged topics, so the
-// delta between two images is computed without visiting those topics.
+// An immutable view of the cluster metadata at one offset of the metadata log. Images share unchanged topics, so
+// computing the delta between two images skips those topics.
 
 import { isInternalName, PersistentMap, type TopicId } from '../base/index.ts'
 import { type AccessImage, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
@@ -23,7 +23,10 @@ export interface PartitionImage {
   readonly adding: readonly number[]
   /** The replicas that a reassignment will remove once all other replicas are in sync. Requires feature level 2. */
   readonly removing: readonly number[]
-  /** The replicas that have every committed record and that the leader waits for. */
+  /**
+   * The in-sync replicas. They have every committed record, and the leader waits for them before it commits new
+   * records.
+   */
   readonly isr: readonly number[]
   /**
    * Eligible leader replicas (ELR). They left the ISR while it was below its minimum size, so they have every committed
@@ -31,14 +34,15 @@ export interface PartitionImage {
    */
   readonly elr: readonly number[]
   /**
-   * Null if the partition is offline. It stays offline until a member of `isr`, or of `elr` if `isr` is empty, is live.
+   * The leader's node id, or null if the partition is offline. An offline partition gets a leader when a member of
+   * `isr` is live. If `isr` is empty, a member of `elr` must be live.
    */
   readonly leader: number | null
   /** The last leader of a partition whose `isr` is empty. An operator may elect it again. Requires feature level 2. */
   readonly lastKnownLeader: number | null
   /**
-   * The leader epoch at which an operator last accepted data loss, allowing the leader to continue without records that
-   * other replicas may have. Requires feature level 6.
+   * The leader epoch at which an operator last accepted data loss. This allows the leader to continue even if other
+   * replicas have records that it lacks. Requires feature level 6.
    */
   readonly lossAcceptedEpoch?: number
   readonly leaderEpoch: number
@@ -72,8 +76,8 @@ export interface BrokerImage {
   /** A fenced broker leads no partitions. It is unresponsive, stopping or lagging in metadata. */
   readonly isFenced: boolean
   /**
-   * Whether an operator is moving the broker's leaderships, or also its replicas, to other brokers. Undefined if it is
-   * not drained.
+   * Set while an operator drains the broker. `leaders` moves only leadership to other brokers, and `replicas` also
+   * moves the replicas.
    */
   readonly drains?: 'leaders' | 'replicas'
   readonly extra?: UnknownRecordFields
@@ -98,7 +102,7 @@ export interface TopicImage {
   readonly extra?: UnknownRecordFields
 }
 
-/** A committed topic deletion. It allows a broker to remove any folder with this topic id, whenever it finds one. */
+/** A committed topic deletion. A broker that finds a folder with this topic id may remove it at any later time. */
 export interface TopicDeletion {
   readonly id: TopicId
   readonly name: string
@@ -154,7 +158,8 @@ export class ClusterImage {
   }
 
   /**
-   * The next epoch to assign. Broker, leader and partition epochs share this counter, so it is higher than all of them.
+   * The next epoch to assign. Broker, leader and partition epochs all come from this counter, so it is higher than
+   * every assigned epoch.
    */
   get nextEpoch(): number {
     return this.#parts.nextEpoch
@@ -216,7 +221,10 @@ export class ClusterImage {
     return this.#parts.topics.get(id) ?? null
   }
 
-  /** Returns when a topic with this name was last deleted, or null if no such deletion is retained. */
+  /**
+   * Returns the time at which a topic with this name was last deleted. Returns null if the metadata retains no such
+   * deletion.
+   */
   deletedAt(name: string): number | null {
     return this.#parts.deletedAtByName.get(name) ?? null
   }

@@ -1,5 +1,5 @@
-// Exports and restores the metadata that does not depend on a cluster's brokers or topics, such as API keys. Backups
-// contain it. It includes secrets, so it must never be written to the archive.
+// Exports and restores portable metadata, such as API keys, which does not depend on a cluster's brokers or topics.
+// Backups contain this metadata. It includes secrets, so it must never be written to the archive.
 
 import { type StateMachineDecision, UnreadableRecordError } from '../machine/index.ts'
 import type { ClusterReply, RestoreMetadataCommand } from './commands.ts'

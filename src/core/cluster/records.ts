@@ -40,7 +40,10 @@ export const NEWEST_FEATURE_LEVEL = 6
  */
 export const RECOVERY_FEATURE_LEVEL = 6
 
-/** The feature level that enables pausing a queue, its rate and in-flight limits, its totals and its deferred keys. */
+/**
+ * The feature level that enables these queue features: pausing, rate limits, in-flight limits, totals and deferred
+ * keys.
+ */
 export const QUEUE_CONTROLS_FEATURE_LEVEL = 6
 
 /** The feature level that enables queues that push to a URL, and grants with the `push` action. */
@@ -63,10 +66,13 @@ export const ARCHIVE_FEATURE_LEVEL = 4
 
 /** The feature level that enables scheduled records and their internal topic. */
 export const SCHEDULES_FEATURE_LEVEL = 4
-/** The feature level that lets queues preserve per-key order and release completed records. */
+/**
+ * The feature level that lets queues preserve per-key order and delete acknowledged records from the topic
+ * (`deleteDone`).
+ */
 export const ORDERED_QUEUES_FEATURE_LEVEL = 4
 
-/** The feature level that binds each group member to the principal that joined it. */
+/** The feature level from which each group member belongs to the principal that sent its join request. */
 export const MEMBER_OWNERSHIP_FEATURE_LEVEL = 4
 
 /** The feature level that allows a batch to carry a time to live for its records. */
@@ -93,15 +99,18 @@ export const BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL = 5
 export const CURSOR_SPANS_FEATURE_LEVEL = 5
 
 /**
- * The feature level from which the transaction coordinator stores how many consecutive transactions of a producer id
- * had the same outcome.
+ * The feature level from which the transaction coordinator run-length encodes outcomes. For each producer id, it stores
+ * the number of consecutive transactions that had the same outcome.
  */
 export const TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL = 5
 
 /** The feature level that allows a batch to carry headers shared by all of its records. */
 export const SHARED_HEADERS_FEATURE_LEVEL = 5
 
-/** Maximum number of partitions that a topic can ever create. Key routing stores partition numbers in 16 bits. */
+/**
+ * Maximum number of partitions that a topic can create over its lifetime, because key routing stores partition numbers
+ * in 16 bits.
+ */
 export const LIFETIME_PARTITIONS_MAX = 65_535
 
 export interface TopicPartitionId {
@@ -153,8 +162,8 @@ const RECORD_SCHEMAS = {
   'topic-deleted': { id: isTopicIdField, name: isResourceName, deletedAt: isCount },
   'producer-ids-allocated': {
     /**
-     * The first producer id that is not allocated yet. It applies to the ids with the same prefix as this value, or to
-     * the ids without a prefix if this value has none.
+     * The first producer id that is not allocated yet. Each producer id prefix is counted separately, and this value
+     * applies to the ids that share its prefix. A value without a prefix applies to the ids without one.
      */
     nextProducerId: isPositiveInteger,
   },
@@ -246,7 +255,7 @@ const RECORD_SCHEMAS = {
   'broker-registered': {
     nodeId: isPositiveInteger,
     incarnationId: isString,
-    /** The incarnation that this registration replaces. From feature level 6 on. */
+    /** The id of the broker incarnation that this registration replaces. This field is used from feature level 6. */
     previousIncarnationId: optional(isString),
     directoryId: isString,
     rack: nullable(isString),
@@ -255,11 +264,12 @@ const RECORD_SCHEMAS = {
     isFenced: isBoolean,
   },
   /**
-   * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR and the
-   * next in-sync replica becomes leader at `epoch`. One record covers all of its partitions.
+   * Fences a broker. Below feature level 2, its partitions go offline. From level 2 on, it leaves every ISR, and each
+   * partition that it led elects the next in-sync replica with leader epoch `epoch`. One record covers all of its
+   * partitions.
    */
   'broker-fenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger },
-  /** Unfences a broker and elects it for each offline partition for which it is eligible. */
+  /** Unfences a broker. The broker becomes the leader of each offline partition that it is eligible to lead. */
   'broker-unfenced': { nodeId: isPositiveInteger, epoch: isPositiveInteger },
   'epochs-drawn': {
     /** The next epoch to assign. All lower epochs have been used. */

@@ -1,5 +1,5 @@
-// Controller decisions for inbound webhooks. The receiving broker has authorized the caller and generated the URL, and
-// sends only the hash of the URL's secret.
+// Controller decisions for inbound webhooks. The broker that received the request has already authorized the caller and
+// generated the URL. It sends the controller only the hash of the URL's secret.
 
 import { isInternalName, limits } from '../base/index.ts'
 import type { StateMachineDecision } from '../machine/index.ts'

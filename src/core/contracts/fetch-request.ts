@@ -62,12 +62,12 @@ export interface CursorEntry {
   partition: number
   offset: number
   epoch: number | null
-  /** Number of offsets consumed by the poll that produced this entry. */
+  /** Number of offsets that the poll consumed in this partition before it returned this cursor entry. */
   read?: number
 }
 
 /**
- * The mutable read position in one partition. `offset` is the next offset to read, and the consumer of the bytes
+ * The mutable read position in one partition. `offset` is the next offset to read. The code that consumes the batches
  * advances it.
  */
 export interface FetchPosition extends ReadMode {

@@ -28,7 +28,10 @@ export interface PartitionReader {
   readonly highWatermark: number
   /** The offset after the last visible record. Only aborted records and markers lie between it and `readableEnd`. */
   readonly visibleEnd: number
-  /** All records below this offset are archived and immutable. 0 if this broker knows of no archived records. */
+  /**
+   * All records below this offset are archived and immutable. It is 0 if this broker has no information about archived
+   * records.
+   */
   readonly sealedEnd: number
   /** Whether the start position is resolved. For a remote partition, this requires a response from the leader. */
   readonly isPositioned: boolean
@@ -37,15 +40,16 @@ export interface PartitionReader {
   /** True if the partition's retirement has completed. */
   readonly isRetired: boolean
   /**
-   * Returns the offset up to which records can be read. Unless `isUncommitted` is set, all transactions below it are
-   * decided. If it is below the high watermark, an open transaction is blocking readers.
+   * Returns the offset up to which records can be read. Unless `isUncommitted` is set, every transaction below that
+   * offset has committed or aborted. If the offset is below the high watermark, an open transaction is blocking
+   * readers.
    */
   readableEnd(isUncommitted: boolean): number
   /** Returns the error that explains why the partition is no longer readable, or null if it is readable. */
   removal(topic: TopicImage): RoutingRefusal | null
   /** Returns the error that the leader reported for this offset, or null if there is none. */
   problemAt(offset: number): FetchRefusal | null
-  /** Returns the error for a request that timed out while waiting for in-flight data. */
+  /** Returns the error for a request that timed out while its data was in flight. */
   timeoutRefusal(): FetchRefusal
   /**
    * Whether `readBorrowed` can return the batch at this offset. For a remote partition, the batch must have arrived.
@@ -95,8 +99,8 @@ export interface PartitionWriter {
   /** True if the partition is a local replica, so that this broker's free disk space matters. */
   readonly isLocal: boolean
   /**
-   * The wait list on which a batch waits for its predecessor in the producer's sequence. For a remote partition, the
-   * leader does the waiting.
+   * The wait list for batches that arrive before the preceding batch of the same producer. For a remote partition, such
+   * batches wait on the leader instead.
    */
   readonly waitList: FetchWaitList
   /**

@@ -17,7 +17,7 @@ export interface ReaderPacing {
   readonly workMs: number
   readonly restMs: number
   /**
-   * How long after an append producers still count as active. During this time, paused readers wait for the next append
+   * Producers count as active for this long after an append. During this time, paused readers wait for the next append
    * and resume directly after it.
    */
   readonly quietMs: number
@@ -25,7 +25,10 @@ export interface ReaderPacing {
 
 /** Pacing for readers that have a large backlog and may need to keep up with producers. */
 export const CATCH_UP_READER_PACING: ReaderPacing = { workMs: 1, restMs: 1, quietMs: 0 }
-/** Pacing for archive readers, which have a lower priority than tail readers and get about a tenth of the time. */
+/**
+ * Pacing for readers of the archive. They have a lower priority than readers at the end of the log, and may run for
+ * about a tenth of the time.
+ */
 export const ARCHIVE_READER_PACING: ReaderPacing = { workMs: 0, restMs: 4, quietMs: 20 }
 
 export class ReaderScheduler {

@@ -1,5 +1,6 @@
-// Commands that brokers forward to the controller in addition to those of core/cluster, and the replies to both. These
+// Defines additional commands that brokers forward to the controller, besides those of core/cluster. The additional
 // commands change the voters or the feature level, and the controller handles them outside the metadata state machine.
+// This file also defines the replies to both sets of commands.
 
 import type { BrokerReply, ClusterCommand, ClusterReply } from '../cluster/index.ts'
 import type { ControllerCommandResult } from './metadata.ts'

@@ -49,14 +49,17 @@ export class BrokerFailureDetector {
   }
 
   /**
-   * Probes all live brokers. Called when this broker becomes the controller, because until then it ignored broken
-   * connections to brokers other than the controller.
+   * Probes all live brokers. Called when this broker becomes the controller. Until then, it probed only the controller
+   * and ignored other broken connections.
    */
   checkAllBrokers(): void {
     for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.checkBroker(nodeId)
   }
 
-  /** Probes a broker after the connection to it broke. Does nothing unless one of the two brokers is the controller. */
+  /**
+   * Probes a broker after the connection to it broke. Does nothing unless either that broker or this one is the
+   * controller.
+   */
   checkBroker(nodeId: number): void {
     if (nodeId === this.#context.nodeId || this.#probing.has(nodeId) || !this.#shouldProbe(nodeId)) return
     this.#probing.add(nodeId)

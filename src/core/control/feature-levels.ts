@@ -27,8 +27,8 @@ import type { Timers } from '../timers/index.ts'
 export type FeatureUpgradePolicy = 'lone' | 'auto' | 'hold'
 
 /**
- * How long every registered broker must have supported a feature level before the `auto` policy raises the cluster to
- * it.
+ * The `auto` policy raises the cluster's feature level after every registered broker has supported the new level for
+ * this long.
  */
 const AUTO_UPGRADE_DELAY_MS = 60 * 60_000
 
@@ -52,7 +52,10 @@ export class FeatureLevelManager {
     this.#policy = policy
   }
 
-  /** Records the level in a registration or heartbeat. The controller calls it for every decided command. */
+  /**
+   * Stores the feature level that a broker reports in a registration or heartbeat. The controller calls this method for
+   * every command that it has decided.
+   */
   recordBrokerLevel(command: ClusterCommand, reply: ClusterReply): void {
     if (command.kind === 'register-broker' && reply.kind === 'registered') {
       this.#recordReport(command.nodeId, reply.brokerEpoch, command.featureLevel ?? 0)
@@ -62,7 +65,10 @@ export class FeatureLevelManager {
     }
   }
 
-  /** Raises the level or returns the brokers that block it. A dry run changes nothing. Runs on the controller. */
+  /**
+   * Raises the feature level, or returns the brokers that block the upgrade. A dry run changes nothing. Runs on the
+   * controller.
+   */
   async decide({ level: asked, isDryRun }: UpgradeFeatureLevelCommand): Promise<ControllerResponse> {
     const { image } = this.#metadata
     const level = asked ?? NEWEST_FEATURE_LEVEL
@@ -88,8 +94,8 @@ export class FeatureLevelManager {
   }
 
   /**
-   * Whether a broker that has just registered should raise the feature level. It should if it formed the cluster, even
-   * if other brokers have joined since, or if it is the only registered broker.
+   * Whether a broker that has just registered should raise the feature level. True if it is the only registered broker.
+   * Also true if it formed the cluster, even if other brokers have joined since.
    */
   shouldRaiseAtStartup(image: ClusterImage, nodeId: number, forms: boolean): boolean {
     if (this.#policy === 'hold' || image.featureLevel >= NEWEST_FEATURE_LEVEL) return false
@@ -119,8 +125,7 @@ export class FeatureLevelManager {
   #recordReport(nodeId: number, brokerEpoch: number, level: number): void {
     const known = this.#reports.get(nodeId)
     const isSame = known !== undefined && known.level === level
-    // When a broker restarts, the waiting time before an automatic upgrade starts again only if the broker now supports
-    // a different level.
+    // A broker restart resets the delay of the automatic upgrade only if the broker now supports a different level.
     this.#reports.set(nodeId, { nodeId, brokerEpoch, level, sinceMs: isSame ? known.sinceMs : this.#timers.nowMs() })
   }
 }

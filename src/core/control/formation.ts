@@ -50,8 +50,8 @@ export interface FormationOptions {
 type Probed = readonly (readonly [address: string, status: SeedStatus])[]
 
 /**
- * Probes until the broker can join or form a cluster. The caller must stop reporting itself as empty when this
- * resolves.
+ * Probes until the broker can join or form a cluster. When this resolves, the caller must stop responding to probes
+ * with the status `empty`.
  */
 export async function discoverOrFormCluster(options: FormationOptions): Promise<ClusterFormationDecision> {
   const { clock, mayForm } = options

@@ -191,7 +191,7 @@ export class CommandForwarder implements PeerListener {
   }
 
   /**
-   * Fails the pending requests to the brokers that match `isLost` with `unknown-outcome`. The controller may have
+   * Fails pending requests with `unknown-outcome` if `isLost` is true for their target broker. The controller may have
    * executed them, but its response can no longer arrive.
    */
   #abandonRequests(isLost: (nodeId: number) => boolean): void {

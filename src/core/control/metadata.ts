@@ -1,7 +1,7 @@
-// The local copy of the cluster metadata: the cluster state machine running on a Raft log. The Raft leader is the
-// controller and decides commands. Every broker has an image of the committed state. Local replicas are reconciled with
-// the latest image, one change at a time. After `followed` resolves, they match the image that was current when it was
-// read, or a later one.
+// The local copy of the cluster metadata, which is the cluster state machine running on a Raft log. The Raft leader is
+// the controller and decides commands. Every broker has an image of the committed state. Local replicas are reconciled
+// with the latest image, one change at a time. When the `followed` promise resolves, the replicas match an image that
+// is at least as new as the one that was current when the promise was obtained.
 
 import { topicIdFromRandomBytes } from '../base/index.ts'
 import {
@@ -151,7 +151,7 @@ export class MetadataService {
     else if (this.#follow !== null) this.#halt('failed to apply the metadata log', this.#unreadable.message)
   }
 
-  /** The current Raft term. On a standalone broker it is higher than the epoch of every earlier start. */
+  /** The current Raft term. On a standalone broker, it is higher than the epoch of any previous run. */
   get leaderEpoch(): number {
     return this.#journal.leaderEpoch
   }
@@ -199,8 +199,9 @@ export class MetadataService {
   }
 
   /**
-   * Whether the image includes an entry of the current Raft term, and therefore all entries of earlier terms. A new
-   * controller accepts commands before that. After a restart, its image can be outdated or empty until then.
+   * True if the image includes an entry of the current Raft term, and therefore all entries of earlier terms. A new
+   * controller accepts commands even before this is true. After a restart, its image can be outdated or empty until
+   * this becomes true.
    */
   get isImageOfCurrentTerm(): boolean {
     const { raft } = this.quorum
@@ -213,8 +214,8 @@ export class MetadataService {
   }
 
   /**
-   * Transfers the controller role to another voter, if this broker has it and one is available. Called before a
-   * shutdown.
+   * If this broker is the controller, transfers that role to another voter, provided that one is available. Called
+   * before a shutdown.
    */
   transferLeadership(): Promise<void> {
     return this.#journal.transferLeadership()

@@ -7,8 +7,8 @@ import type { MetadataReply } from './metadata.ts'
 
 const IDS_PER_BLOCK = 1_000
 /**
- * The producer epoch of a producer id that no principal owns. For an owned id, the HTTP layer uses the epoch to
- * identify the owner.
+ * The producer epoch that is used if no principal owns the producer id. If the id has an owner, the HTTP layer uses the
+ * epoch to identify that owner.
  */
 const UNOWNED_PRODUCER_EPOCH = 0
 

@@ -37,8 +37,8 @@ export interface BrokerRegistrationDeps {
 }
 
 /**
- * Heartbeat interval below feature level 2, where leaders do not fail over. It is still well below the lease duration,
- * so that leaders already hold a valid lease when the cluster is raised to level 2.
+ * The heartbeat interval at feature levels below 2, which have no leader failover. The interval is still much shorter
+ * than the lease, so that leaders already hold a valid lease when the cluster is raised to level 2.
  */
 const LEGACY_HEARTBEAT_INTERVAL_MS = 1_000
 /** Several heartbeats fit in `BROKER_SESSION_TIMEOUT_MS`, so losing one is harmless. */
@@ -46,7 +46,10 @@ const HEARTBEAT_INTERVAL_MS = 500
 /** Maximum time to wait for a heartbeat response before scheduling the next heartbeat. */
 const HEARTBEAT_TIMEOUT_MS = 1_000
 const LEASE_MS = BROKER_SESSION_TIMEOUT_MS - 1_000
-/** A shorter interval for a fenced broker or a failed heartbeat, so that the broker can lead again soon. */
+/**
+ * The shorter heartbeat interval that applies while the broker is fenced or after a heartbeat has failed. It lets the
+ * broker become a leader again sooner.
+ */
 const FENCED_HEARTBEAT_INTERVAL_MS = 200
 /** Maximum number of corrupt replicas in one heartbeat. Later heartbeats report the rest. */
 const CORRUPT_REPLICAS_MAX = 1_000

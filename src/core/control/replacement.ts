@@ -8,7 +8,7 @@ import type { MetadataRefusal } from './metadata.ts'
 
 export type ReplaceBrokerReply = OperatorReply | Extract<QuorumReply, { kind: 'voters-refused' }> | MetadataRefusal
 
-/** Removes the broker's vote and then frees its node id. Resolves to `forgotten` on success. */
+/** Removes the broker from the voters and then frees its node id. Resolves to `forgotten` on success. */
 export async function replaceBroker(
   member: Pick<ClusterMember, 'catchUp' | 'changeVoters' | 'operate'>,
   image: () => ClusterImage,

@@ -1,7 +1,7 @@
-// Decides which brokers should vote on the metadata. The quorum has one, three or five voters, depending on the number
-// of registered brokers, and is spread over racks so that it survives the loss of a rack if any placement does. A
-// broker without a rack counts as a rack of its own. Among equally good racks, voters are spread over hosts. A broker
-// that is down still counts, so a failure alone never changes the voters.
+// Decides which brokers should be voters in the metadata quorum. The quorum has one, three or five voters, depending on
+// the number of registered brokers. They are spread over racks so that, if possible, the quorum survives the loss of a
+// rack. A broker without a rack counts as a rack of its own. Among equally good racks, voters are spread over hosts. A
+// broker that is down still counts, so a failure alone never changes the voters.
 
 import { type BrokerLocation, hostOfBroker } from '../cluster/index.ts'
 import { majorityQuorumSize } from '../raft/index.ts'
@@ -40,8 +40,8 @@ export function rackWithMajority(voters: readonly VoterCandidate[]): string | nu
 }
 
 /**
- * Returns the next step towards the target placement, or null if none is possible. A voter is moved to another rack by
- * adding the new one first. Brokers in `excluded` are not added.
+ * Returns the next voter change that leads towards the target placement, or null if no change is possible. To move a
+ * voter to another rack, a new voter is added before the old one is removed. Brokers in `excluded` are not added.
  */
 export function nextVoterChange(
   voterIds: readonly number[],
@@ -75,7 +75,10 @@ export function nextVoterChange(
   return countOnHost(withNext, next) < countOnHost(voters, surplusVoter(withNext)) ? add : null
 }
 
-/** Chooses the voter to remove: one that is down, or otherwise one in the fullest rack and on its fullest host. */
+/**
+ * Chooses the voter to remove. Prefers a voter that is down. Otherwise takes the rack with the most voters, and in it a
+ * voter on the host with the most voters.
+ */
 function surplusVoter(voters: readonly VoterCandidate[]): VoterCandidate {
   return voters.toSorted(
     (a, b) =>

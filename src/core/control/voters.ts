@@ -18,11 +18,14 @@ export class VoterManager {
   readonly #events: EventLogger
   #isGrowing = false
   /**
-   * The brokers that an operator removed from the voters, each with its broker epoch at that time. Such a broker is not
-   * added back automatically until it restarts.
+   * Maps each broker that an operator removed from the voters to its broker epoch at the time of removal. The
+   * controller does not add such a broker back automatically until the broker restarts.
    */
   readonly #dismissed = new Map<number, number>()
-  /** After an operator adds a voter, none is moved or removed automatically until the number of brokers changes. */
+  /**
+   * The number of brokers when an operator last added a voter. No voter is moved or removed automatically until the
+   * number of brokers changes.
+   */
   #brokerCountAtManualAdd: number | null = null
 
   constructor(metadata: MetadataService, timers: Timers, events: EventLogger) {

@@ -31,7 +31,7 @@ export interface PeerProtocol<Command extends PeerCommand> {
   readonly commands: { readonly [Kind in Command['kind']]: Schema }
   /** Field validators for the replies, excluding `CoordinatorRefusal`, which every coordinator may return. */
   readonly replies: ReplySchemasByKind<CommandReply>
-  /** Converts a command to the form that is sent, if the two differ. */
+  /** Converts a command to its wire format. It is needed only if that format differs from the command. */
   normalize?(command: Command): Command
 }
 

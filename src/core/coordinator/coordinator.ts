@@ -16,7 +16,7 @@ import { PartitionStateLog } from './partition-state-log.ts'
 
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 
-/** The error returned after the lease has expired, when another broker may already be the coordinator. */
+/** The error that is returned after the lease has expired. By then, another broker may be the coordinator. */
 const UNKNOWN_COORDINATOR: NotCoordinatorRefusal = { kind: 'not-coordinator', leader: null }
 
 /** How long a caller waits for a commit, which can stall if followers are unavailable. */
@@ -44,12 +44,16 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly onView: (view: View) => void
   /** Called when the state machine has loaded for the first time. */
   readonly onLoaded: () => void
-  /** Called when leadership is lost or the state machine fails. The owner must then complete its waiting calls. */
+  /**
+   * Called when leadership is lost or the state machine fails. The owner of the coordinator must then respond to the
+   * calls that are still waiting.
+   */
   readonly onEnded: () => void
   /** Builds the error that identifies the partition's current leader. */
   readonly notCoordinator: () => NotCoordinatorRefusal
   /**
-   * Whether the leader lease is valid, so that no other broker can be the leader. Calls that write nothing require it.
+   * Whether the leader lease is valid. While it is, no other broker can be the leader. Calls that write nothing require
+   * a valid lease.
    */
   readonly hasLease: () => boolean
 }
@@ -157,8 +161,8 @@ export class Coordinator<Command, Rec, Reply, View> {
   }
 
   /**
-   * Returns a function that gives the wall-clock due time of a state machine timer, or null if the timer is not set or
-   * the state machine is not loaded.
+   * Returns a function that maps the name of a state machine timer to its wall-clock due time. That function returns
+   * null if the timer is not set or the state machine is not loaded.
    */
   async timerTimes(): Promise<(timer: string) => number | null> {
     const { clock } = this.#options
@@ -177,8 +181,8 @@ export class Coordinator<Command, Rec, Reply, View> {
   async close(): Promise<void> {
     const { clock } = this.#options
     this.#stopReason ??= 'closing'
-    // The timeout also applies if the coordinator is still loading, because loading waits until the existing log
-    // records are committed and so depends on the followers too.
+    // The timeout also applies while the coordinator is still loading. Loading depends on the followers too, because it
+    // waits until the existing log records are committed.
     const cancel = clock.wakeAt(clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#stateLog.endLead())
     const runtime = await this.#opened
     await runtime?.close()

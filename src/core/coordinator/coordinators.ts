@@ -1,6 +1,7 @@
-// Manages this broker's coordinators for one internal topic: one per partition that it leads, opened and closed as
-// leadership changes. Names are mapped to partitions by hash. The topic is created on first use. Each kind of state
-// machine has its own instance, with its own topic and `open` factory.
+// Manages this broker's coordinators for one internal topic. There is one coordinator for each partition that the
+// broker leads. They are opened and closed as leadership changes. Names are mapped to partitions by hash. The topic is
+// created on first use. Each kind of state machine has its own instance of this class, with its own topic and `open`
+// factory.
 
 import type { InternalTopic } from '../cluster/index.ts'
 import { hashSlotOfKey } from '../record/index.ts'
@@ -19,7 +20,10 @@ export interface CoordinatorRegistryContext {
 export type InternalTopicRouteResult =
   TopicRoutingTable | { kind: 'closing' | 'no-space' | 'unknown-outcome' | 'loading' }
 
-/** A coordinator, or a feature's wrapper around one, that exists while this broker leads its partition. */
+/**
+ * A coordinator, or a feature-specific wrapper around a coordinator. It exists only while this broker leads its
+ * partition.
+ */
 export interface ClosableCoordinator {
   close(): Promise<void>
 }
@@ -62,8 +66,8 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   }
 
   /**
-   * Opens the coordinators of all partitions that this broker leads. They load in the background, and calls to them
-   * wait.
+   * Opens the coordinators of all partitions that this broker leads. They load in the background. Calls to a
+   * coordinator wait until it has loaded.
    */
   start(): void {
     this.#hasStarted = true
@@ -144,7 +148,7 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
     return this.#localCoordinators.get(partition)?.coordinator ?? null
   }
 
-  /** Returns the error for a name that has no local coordinator. */
+  /** Returns the error to report if the coordinator for `name` is not open on this broker. */
   refusalOf(name: string): CoordinatorRefusal {
     return this.remoteCoordinator(name) ?? { kind: 'coordinator-loading' }
   }

@@ -1,6 +1,6 @@
-// Takes state machine snapshots on followers, so that a follower can become the leader without replaying a long log. No
-// state machine stays in memory: one is periodically built from the last snapshot and the newer records, saved and
-// discarded.
+// Takes state machine snapshots on followers, so that a follower can become the leader without replaying a long log. A
+// follower keeps no state machine in memory. Instead, it periodically builds one from the last snapshot and the newer
+// records, saves a new snapshot and discards the state machine.
 
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { RecordCodec, StoredRecord } from '../machine/index.ts'

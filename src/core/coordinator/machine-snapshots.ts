@@ -36,7 +36,9 @@ const END_MARKER_RECORD: StoredRecord = { key: null, value: null }
 
 const RENEWAL_MS_MIN = 60 * 60_000
 
-/** Returns the age at which a snapshot should be replaced if the log has grown. */
+/**
+ * Returns the maximum age of a snapshot. An older snapshot should be replaced if the log has grown since it was taken.
+ */
 export function snapshotRenewalIntervalMs({ deleteRetentionMs }: { readonly deleteRetentionMs: number }): number {
   return Math.max(deleteRetentionMs / 4, RENEWAL_MS_MIN)
 }
@@ -152,7 +154,9 @@ export class StateSnapshotStore {
     return endOffset > nextOffset && this.#context.clock.now() - savedAt >= deleteRetentionMs / 2
   }
 
-  /** Whether the file is intact and the log still contains the record after which the snapshot was taken. */
+  /**
+   * Returns true if the snapshot file is intact and the log still contains the last record that the snapshot covers.
+   */
   async #isValid(file: DiskFile, nextOffset: number): Promise<boolean> {
     const reader = new RecordReader()
     let epoch = -1

@@ -29,8 +29,8 @@ export class PartitionStateLog implements StateLog {
   readonly #snapshots: StateSnapshotStore | null
   #listener: StateLogListener | null = null
   /**
-   * The end offset and the committed offset last reported to the listener. The replica can be ahead of them within one
-   * tick.
+   * The end offset and the committed offset that were last reported to the listener. The replica's own offsets can
+   * briefly be higher, within one event-loop tick.
    */
   #endOffset: number
   #committedEnd: number
@@ -159,8 +159,8 @@ export async function readStateLog(
     if (hasGap) return
     nextOffset = lastOffsetOf(bytes, at) + 1
     if (isControlBatch(bytes, at)) return
-    // The checksum is valid, so a newer version wrote this batch or an older one wrote it incorrectly. Replay cannot
-    // continue.
+    // The checksum is valid, so either a newer version wrote this batch or an older version wrote it incorrectly.
+    // Replay cannot continue.
     if (!reader.open(bytes, at, codec)) throw new UnreadableRecordError('the batch cannot be decoded')
     for (let record = reader.next(); record !== null; record = reader.next()) {
       if (record.offset < from || record.offset >= upTo) continue

@@ -1,5 +1,5 @@
-// Determines the offsets of a topic that groups and queues still need. Each of their coordinators is queried before
-// consumed records are deleted.
+// Determines which offsets of a topic are still needed by groups and queues. All group and queue coordinators are
+// queried before consumed records are deleted.
 
 import type { TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -26,7 +26,8 @@ export interface MinRequiredOffsets {
 }
 
 /**
- * Queries the coordinator named in the request for its required offsets. Returns an error if it is not on this broker.
+ * Asks one coordinator for the lowest offsets of a topic that its groups or queues still need. Returns an error if that
+ * coordinator is not on this broker.
  */
 export async function queryMinRequiredOffsets(
   coordinators: CoordinatorRegistry<

@@ -1,6 +1,6 @@
 // Hides batches whose TTL has expired. They remain in the log until retention deletes them, but readers receive empty
-// batches instead, as for aborted transactions. The check runs on delivery, so it also covers remote, buffered and
-// archived batches.
+// batches instead. Aborted transactions are hidden in the same way. The check runs on delivery, so it also covers
+// remote, buffered and archived batches.
 
 import type { Codec } from '../ports/index.ts'
 import { maskHiddenBatches } from '../partition/index.ts'

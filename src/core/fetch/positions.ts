@@ -137,7 +137,7 @@ async function resolveRemotePosition(
   return position
 }
 
-/** Creates a position that `read` updates once the leader has responded. */
+/** Creates a fetch position in a remote partition. `read` updates the position once the leader has responded. */
 export function createRemotePosition(
   topic: TopicImage,
   read: RemoteFetch,
@@ -148,7 +148,7 @@ export function createRemotePosition(
   return position
 }
 
-/** The request options that a position copies: the end time and the read mode. */
+/** The options that a position copies from the fetch request: the end time and the read mode. */
 export type FetchPositionOptions = Pick<FetchPosition, 'untilMs'> & ReadMode
 
 /** Creates a position at the first record of a new partition. */
@@ -273,8 +273,8 @@ function buildPosition(
 }
 
 /**
- * Whether the request depends on the high watermark, which a new leader knows only after it has committed in its own
- * epoch.
+ * Returns true if the request depends on the high watermark. A new leader knows the high watermark only after a commit
+ * in its own leader epoch.
  */
 function needsCommitted({ start, until }: FetchRequest): boolean {
   return start.kind === 'latest' || start.kind === 'last' || start.kind === 'time' || until?.kind === 'latest'
@@ -295,7 +295,7 @@ function needsStart(
   return start.kind === 'cursor' && (entryFor(topic, partition, start.entries)?.offset ?? 0) < startOffset
 }
 
-/** The requested start offset in one partition, with the error if it is unreadable. */
+/** The start offset that the request specifies for one partition, and an error if that offset cannot be read. */
 interface StartOffsetResult {
   readonly offset: number
   readonly refusal: FetchRefusal | null
@@ -382,8 +382,9 @@ function validateStartOffset(
 }
 
 /**
- * Returns the requested topics that were deleted and recreated since the cursor was issued. If the cursor contains a
- * topic id that no requested topic has, every requested topic that is missing from the cursor counts as recreated.
+ * Returns the requested topics that were deleted and recreated since the cursor was issued. This is inferred from topic
+ * ids. If the cursor contains an id that matches none of the requested topics, all requested topics that are absent
+ * from the cursor count as recreated.
  */
 function recreatedTopics(routes: readonly TopicRoutingTable[], start: FetchStart): string[] {
   if (start.kind !== 'cursor') return []

@@ -1,5 +1,5 @@
-// Hides the credentials of queues that push from fetches of `__queues`. The settings record of such a queue contains its
-// signing secret and header values, so readers receive the batch without that record.
+// Hides push credentials from clients that fetch `__queues`. The settings record of a push queue contains its signing
+// secret and header values, so readers receive the batch without that record.
 
 import { concatBytes } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'

@@ -21,7 +21,8 @@ import {
 import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
 /**
- * The offsets from `from` up to but excluding `end`, and the filters of their reader. `end` must be a batch boundary.
+ * An offset range, together with the filters of the reader for which it is counted. `from` is inclusive. `end` is
+ * exclusive and must be a batch boundary.
  */
 export interface CountedRange {
   readonly topicId: TopicId
@@ -37,12 +38,12 @@ export interface RecordCount {
   count: number
   /** If true, `count` is an upper bound, because some offsets were counted without reading them. */
   isEstimate: boolean
-  /** An offset in the batch of the first counted record, or null if `count` is 0. */
+  /** An offset within the batch that contains the first counted record. Null if `count` is 0. */
   firstOffset: number | null
 }
 
 const READ_BYTES = 256 * 1024
-/** The least that a read costs from the budget, which limits the number of reads. */
+/** Every read is charged at least this many bytes against the budget. This limits the number of reads. */
 const READ_COST_BYTES_MIN = 8 * 1024
 const REMOTE_READ_TIMEOUT_MS = 1_000
 
@@ -92,7 +93,7 @@ export class RecordCounter {
       while (isAffordable && position.offset < end && !this.isExhausted) {
         if (session.ready() === null) {
           if (!session.isPending) break
-          // One unresponsive leader ends all scans, so that the timeouts do not add up.
+          // If one leader does not respond, stop all remaining scans, so that their timeouts do not add up.
           if (!(await session.waitForInFlight(host.monotonicMs() + REMOTE_READ_TIMEOUT_MS))) this.#bytesLeft = 0
           continue
         }
@@ -136,8 +137,9 @@ export class RecordCounter {
 }
 
 /**
- * Counts the readable records in the locally led partitions of topics, in the given order and within one budget. Topics
- * beyond the budget, and topics with a partition whose commit point is unknown, are left out of the result.
+ * Counts the readable records of topics, in the partitions that this broker leads. The topics are counted in the given
+ * order and share one read budget. The result omits the topics that remain after the budget is used up. It also omits a
+ * topic if the high watermark of one of its partitions is unknown.
  */
 export async function countLocalRecords(
   host: FetchSessionDependencies,
@@ -165,14 +167,14 @@ function emptyCount(): RecordCount {
   return { count: 0, isEstimate: false, firstOffset: null }
 }
 
-/** Adds offsets that were not read to a count, as one record each. */
+/** Increases `total` by the length of an offset range that was not read. Each offset counts as one record. */
 function addUnreadOffsets(total: RecordCount, from: number, end: number): RecordCount {
   return from >= end
     ? total
     : { count: total.count + end - from, isEstimate: true, firstOffset: total.firstOffset ?? from }
 }
 
-/** Counts the records of a batch, starting at index `first`, that have one of the wanted tags. */
+/** Counts the records in a batch that have one of the wanted tags. Counting starts at the record with index `first`. */
 function countTagged(bytes: Uint8Array, at: number, first: number, wanted: ReadonlySet<string>): number {
   const metaStart = at + BATCH_HEADER_BYTES
   const entry = findMetaEntry(bytes, metaStart, metaStart + metaBytesOf(bytes, at), MetaEntryType.tags)

@@ -41,7 +41,10 @@ export interface FetchedBatches {
  */
 export type FetchReadOutcome = 'batches' | 'nothing' | 'problem'
 
-/** How far a reader got in the borrowed batches. `corruptUntilOffset` is negative if it found no corruption. */
+/**
+ * The progress that a reader made through the borrowed batches. `corruptUntilOffset` is negative if it found no
+ * corruption.
+ */
 export interface BatchReadProgress {
   readonly nextOffset: number
   readonly corruptUntilOffset: number
@@ -76,8 +79,8 @@ export class FetchSession {
   /** An additional wait list, for events other than new records. */
   readonly #extraWaitList: FetchWaitList | null
   /**
-   * The total number of wake-ups on this session's wait lists at the last refresh. A different total means that a
-   * partition may have new data.
+   * The total number of wake-ups on this session's wait lists at the last refresh. If the total has changed since then,
+   * a partition may have new data.
    */
   #wakesSeen: number
   #roundRobinIndex = 0
@@ -131,8 +134,8 @@ export class FetchSession {
   }
 
   /**
-   * Adds positions for new partitions and removes the positions of retired partitions. No other code removes positions,
-   * but note that `availableBytes` calls this method.
+   * Adds positions for new partitions and removes the positions of retired partitions. Only this method removes
+   * positions. `availableBytes` calls it, so that method can remove positions too.
    */
   refreshPartitions(): void {
     const remaining = this.positions.filter((position) => !this.#isDropped(position))
@@ -143,7 +146,7 @@ export class FetchSession {
     this.#refresh()
   }
 
-  /** Estimates the stored bytes between the positions and their ends, for comparison with `minBytes`. */
+  /** Estimates the number of stored bytes that remain to be read in all partitions, for comparison with `minBytes`. */
   availableBytes(): number {
     this.refreshPartitions()
     let bytes = 0
@@ -191,8 +194,8 @@ export class FetchSession {
     for (let i = 0; i < count; i++) {
       const at = (this.#roundRobinIndex + i) % count
       const position = this.positions[at]
-      // Call `isAvailable` even at the end of the log, because it returns credit to a remote leader. A leader without
-      // credit sends neither batches nor a new end offset.
+      // Call `isAvailable` even at the end of the log, because that call grants new flow-control credit to a remote
+      // leader. A leader without credit sends neither batches nor a new end offset.
       if (!this.#canRead(position) || !position.reader.isAvailable(position.offset)) continue
       if (position.offset >= endOf(position)) continue
       this.#roundRobinIndex = at
@@ -207,8 +210,8 @@ export class FetchSession {
   }
 
   /**
-   * Passes the batches at the position returned by `ready` to `use` as borrowed bytes, synchronously or asynchronously,
-   * and moves on to the next partition.
+   * Reads the batches at the position that `ready` returned, and moves on to the next partition. The batches are passed
+   * to `use` as borrowed bytes, either synchronously or asynchronously.
    */
   read(
     position: FetchPosition,
@@ -280,7 +283,7 @@ export class FetchSession {
     this.#roundRobinIndex = (this.#roundRobinIndex + 1) % this.positions.length
   }
 
-  /** Completes an asynchronous read, whose files may be missing if the topic was deleted meanwhile. */
+  /** Completes an asynchronous read. The partition's files may be missing if the topic was deleted during the read. */
   async #finishAsyncRead(position: FetchPosition, readResult: Promise<PartitionReadResult>): Promise<FetchReadOutcome> {
     try {
       const read = await readResult
@@ -312,8 +315,8 @@ export class FetchSession {
   }
 
   /**
-   * Waits until a partition advances. Returns immediately if one has advanced since the last refresh or all have an
-   * error. `deadlineMs` is a monotonic time, or infinity for no deadline.
+   * Waits until a partition has new data. Returns immediately if new data has arrived since the last refresh, or if all
+   * partitions have an error. `deadlineMs` is a monotonic time, or infinity for no deadline.
    */
   wait(deadlineMs: number): Promise<WakeReason> {
     const waitLists = this.positions.filter((p) => this.#canRead(p)).map((p) => p.reader.waitList)
@@ -432,7 +435,10 @@ function firstPartitionIndex(positions: readonly FetchPosition[]): number {
   return (Math.imul(sum, 0x9e3779b1) >>> 8) % Math.max(1, positions.length)
 }
 
-/** Sets the position's end offset to the first of `batches` that was appended at or after `untilMs`. */
+/**
+ * Finds the first batch in `batches` that was appended at or after `untilMs`, and lowers the position's end offset to
+ * that batch's base offset.
+ */
 export function applyFetchEndTimestamp(position: FetchPosition, batches: Uint8Array): void {
   for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
     if (position.reader.wallMsOf(appendedAtOf(batches, at)) < position.untilMs) continue

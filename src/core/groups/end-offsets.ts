@@ -1,5 +1,5 @@
-// Fetches the end offsets of partitions from their leaders, for `from: latest` and for lag on remote partitions. Each
-// lookup opens a read at the leader and closes it as soon as the offsets arrive.
+// Fetches the end offsets of partitions from their leaders. They are needed for `from: latest` and to compute the lag
+// of remote partitions. Each lookup opens a read at the leader and closes it as soon as the offsets arrive.
 
 import type { TopicId } from '../base/index.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
@@ -46,8 +46,8 @@ export async function fetchOffsetBounds(
 }
 
 /**
- * Fetches the end offsets of the remotely led partitions of these topics, keyed by `<topic id>/<partition>`. See
- * `Join.ends`.
+ * Fetches the end offsets of these topics in all partitions that other brokers lead. The result is keyed by `<topic
+ * id>/<partition>`. See `JoinCommand.ends`.
  */
 export async function fetchRemoteEndOffsets(
   host: FetchSessionDependencies,

@@ -1,7 +1,7 @@
-// Opens a fetch position in each of a member's partitions, at the committed offset or at the first record if there is
-// none. An out-of-range offset is clamped to the log and reported as a jump, or rejected if the group uses `from:
-// none`. The commit's leader epoch is validated like a cursor's: if the committed records were truncated, the group
-// resumes at the truncation offset.
+// Opens a fetch position in each of a member's partitions. It starts at the committed offset, or at the first record if
+// there is none. An out-of-range offset is clamped to the log and reported as an offset reset. If the group uses `from:
+// none`, such an offset is rejected instead. The leader epoch of the commit is validated like that of a cursor: if the
+// committed records were truncated, the group resumes at the truncation offset.
 
 import type { GroupReply, AssignedPosition, OffsetCommit } from './machine/commands.ts'
 import type { FetchPosition, FetchRequest, FetchStart, PartitionReader, FetchRefusal } from '../contracts/index.ts'
@@ -18,8 +18,8 @@ export interface AssignedFetchPositions {
 }
 
 /**
- * Opens all positions concurrently. An unavailable leader does not delay other partitions and is retried for the
- * duration of the poll.
+ * Opens all positions concurrently. If a partition's leader is unavailable, that partition is retried for the duration
+ * of the poll and does not delay the others.
  */
 export async function openAssignedPositions(
   host: FetchSessionDependencies,
@@ -83,8 +83,8 @@ export function offsetAfterTruncation(
 }
 
 /**
- * Returns the leader epoch of the record before `nextOffset`. Returns null if the log starts at or after that offset or
- * the epoch is not known locally.
+ * Returns the leader epoch of the record before `nextOffset`. Returns null if the log starts at or after `nextOffset`,
+ * or if this broker does not have the epoch.
  */
 export function leaderEpochBeforeOffset(
   reader: Pick<PartitionReader, 'startOffset' | 'epochAt'>,

@@ -1,6 +1,6 @@
-// Coordinates the groups in one partition of `__groups` by running the group state machine. It also parks polls and
-// heartbeats until their member's status changes, and reconciles groups with the topic metadata after a load and after
-// every topic change.
+// Coordinates the groups in one partition of `__groups` by running the group state machine. It also delays the
+// responses to long polls and heartbeats until the member's status changes. After loading and after every topic change,
+// it reconciles the groups with the topic metadata.
 
 import { GROUPS_TOPIC, type TopicImage } from '../cluster/index.ts'
 import type { TimerListener, Timers } from '../timers/index.ts'
@@ -43,7 +43,7 @@ export interface GroupCoordinatorContext {
 }
 
 const NO_GROUPS: GroupsView['groups'] = new Map()
-/** How many groups are refreshed at the same time. */
+/** Maximum number of groups that are refreshed concurrently. */
 const CONCURRENT_REFRESHES_MAX = 64
 const REFRESH_RETRY_MS = 1_000
 /**
@@ -61,7 +61,7 @@ const FINAL_REFRESH_REPLIES = new Set([
 
 export class GroupCoordinator implements TimerListener {
   readonly #context: GroupCoordinatorContext
-  /** The watchers of waiting long polls and heartbeats, by group name. */
+  /** The watchers for the long polls and heartbeats that are currently waiting, by group name. */
   readonly #watchers = new Map<string, Set<MembershipWatcher>>()
   readonly #coordinator: Coordinator<GroupCommand, GroupRecord, GroupReply, GroupsView>
   /** The most recently loaded state machine. */
@@ -129,7 +129,7 @@ export class GroupCoordinator implements TimerListener {
   }
 
   /**
-   * Returns the lowest offset in each partition of a topic that any group still has to read. A group without a
+   * For each partition of a topic, returns the lowest offset that any group still has to read. A group without a
    * committed offset needs the entire partition.
    */
   async needed({ id, name, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
@@ -159,8 +159,9 @@ export class GroupCoordinator implements TimerListener {
   }
 
   /**
-   * Creates a watcher that is woken when the member's status differs from `told`, or when the pending transactional
-   * offset of a partition in `undecided` is resolved. The caller must end the watcher.
+   * Creates a watcher for a member. The watcher is woken when the member's status differs from `reported`. It is also
+   * woken when a transaction's pending offset is resolved for a partition in `undecided`. The caller must end the
+   * watcher.
    */
   watch(reported: Membership, undecided: readonly PartitionWithPendingOffset[] = []): MembershipWatcher {
     const watcher = new MembershipWatcher(reported, undecided, (ended) => this.#forget(ended))

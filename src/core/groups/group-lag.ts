@@ -21,7 +21,7 @@ const TOPIC_LAGS_MAX = 500
 /** Maximum number of partitions on other brokers that one lag measurement queries. */
 const REMOTE_LOOKUPS_MAX = 1_000
 const CONCURRENT_LOOKUPS_MAX = 64
-/** Maximum number of lagging group partitions for which the age of the lag is reported. */
+/** Maximum number of group and partition pairs for which the age of the oldest unread record is reported. */
 const UNREAD_MAX = 1_000
 /** How long `refresh` reuses a measurement. */
 const MEASUREMENT_CACHE_MS = 2_000
@@ -49,11 +49,14 @@ export interface CommittedOffsetSource {
 /** The position of a group in a partition, and the tags that the group reads. */
 interface LagPosition extends GroupFirstUnreadOffset {
   readonly tags: readonly string[]
-  /** Null if the group has not committed in the partition and starts at its first record. */
+  /**
+   * The group's committed offset. Null if the group has not committed in the partition, in which case it starts at the
+   * partition's first record.
+   */
   readonly committed: CommittedOffset | null
 }
 
-/** A remotely led partition and the positions of groups in it. */
+/** A partition that another broker leads, and the position of each group in it. */
 interface RemotePartitionOffsets {
   readonly topicId: TopicId
   readonly partition: number
@@ -120,7 +123,10 @@ export class GroupLagTracker {
     return this.#byGroup.get(group) ?? null
   }
 
-  /** The lagging group partitions and their ages at the last measurement, limited to `UNREAD_MAX` entries. */
+  /**
+   * The first unread offset and its age for each partition in which a group lagged at the last measurement. Limited to
+   * `UNREAD_MAX` entries.
+   */
   get unread(): readonly UnreadOffsetWithAppendTime[] {
     return this.#unread
   }
@@ -187,7 +193,10 @@ export class GroupLagTracker {
     this.#measuredAtMs = this.#context.nowMs()
   }
 
-  /** Yields each group's position in every partition of the topics that it subscribes to or has committed in. */
+  /**
+   * Yields each group's position in every partition of its topics. These are the topics to which it subscribes or for
+   * which it has committed offsets.
+   */
   *#positionsOf(coordinator: CommittedOffsetSource): Iterable<LagPosition> {
     const { image } = this.#context.routes
     const offsetsByGroup = new Map(Array.from(coordinator.committed(), ({ group, offsets }) => [group, offsets]))
@@ -197,7 +206,7 @@ export class GroupLagTracker {
       members,
     } of coordinator.groups.values()) {
       const committedIn = new Map<TopicId, Set<number>>()
-      // A partition without a committed offset has been waiting since the group last committed or gained a member.
+      // If a partition has no committed offset, measure the age of its lag from the group's last commit or member join.
       let activeAt = 0
       for (const committed of offsetsByGroup.get(group) ?? []) {
         const { topicId, partition, nextOffset, committedAt } = committed
@@ -289,7 +298,10 @@ class LagSums {
     this.#counter = counter
   }
 
-  /** Counts the records that a group would receive from the offsets `from` up to `end`, and adds them to its lag. */
+  /**
+   * Counts the records between the offsets `from` and `end` that a group would receive, and adds them to the group's
+   * lag.
+   */
   async add({ group, topicId, partition, committedAt, tags }: LagPosition, from: number, end: number): Promise<void> {
     const {
       count: records,

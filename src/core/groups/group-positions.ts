@@ -1,5 +1,5 @@
-// Computes a group's position in every partition of the topics that it subscribes to or has committed in. Also resolves
-// the target of an offset reset at the leader of each partition.
+// Computes a group's position in every partition of its topics. These are the topics that the group subscribes to or
+// has committed offsets for. Also resolves the target of an offset reset at the leader of each partition.
 
 import type { TopicId } from '../base/index.ts'
 import type { Assignment, GroupSettings, MemberView } from './machine/view.ts'
@@ -83,7 +83,8 @@ export function listGroupPositions(
 }
 
 /**
- * Builds one position. `replica` is null if the partition is remote or not open yet, or if its commit point is unknown.
+ * Builds the group's position in one partition. `replica` is null if the partition is remote, is not open yet, or has
+ * an unknown high watermark.
  */
 function buildPosition(
   position: Pick<GroupPartitionPosition, 'topic' | 'topicId' | 'partition' | 'member' | 'pending'>,
@@ -108,13 +109,16 @@ function buildPosition(
 
 /** Returns the number of offsets from the group's position to the last consumable record. */
 export function computeOffsetLag(replica: Replica, at: CommittedOffset | null): number {
-  // The group resumes below its committed offset if the log was truncated, and above it if the log was trimmed. Without
-  // a committed offset, it starts at the first record.
+  // If the end of the log was truncated, the group resumes below its committed offset. If the start of the log was
+  // deleted, it resumes above that offset. Without a committed offset, it starts at the first record.
   const reads = Math.max(at === null ? 0 : offsetAfterTruncation(replica, at), replica.startOffset)
   return Math.max(0, replica.visibleEnd - reads)
 }
 
-/** Replaces each lag in offsets with the number of records that the group would receive, as far as a budget allows. */
+/**
+ * Converts the lag of each position from a number of offsets to the number of records that the group would receive. The
+ * counting stops when its read budget is used up.
+ */
 export async function countLagRecords(
   host: FetchSessionDependencies,
   positions: readonly GroupPartitionPosition[],
@@ -206,8 +210,8 @@ async function addRemoteEndOffset(
 }
 
 /**
- * Selects the partitions to reset: those in `only`, even if the group has never read them, or otherwise all of the
- * group's partitions.
+ * Selects the partitions to reset. If `only` is given, selects its partitions, even those that the group has never
+ * read. Otherwise selects all of the group's partitions.
  */
 function selectResetPartitions(
   host: FetchSessionDependencies,

@@ -68,7 +68,7 @@ export interface GroupServiceOptions extends CoordinatorRegistryContext, Transac
   codec: Codec
   events: EventLogger
   timers: Timers
-  /** How long the offsets of a group without members are retained. */
+  /** Retention period for the offsets of a group that has no members. */
   offsetsRetentionMs: number
   /** Whether this broker holds the lease that allows it to respond as a leader. */
   hasLease: () => boolean
@@ -196,14 +196,16 @@ export class GroupService implements CoordinatedService {
     return this.coordinators.remoteAddresses()
   }
 
-  /** Lists the partitions of `__groups`, each with its coordinator if that is another broker. */
+  /**
+   * Lists the partitions of `__groups`. If another broker coordinates a partition, the entry identifies that broker.
+   */
   coordinated(): ReturnType<CoordinatorRegistry<GroupCoordinator>['partitions']> {
     return this.coordinators.partitions()
   }
 
   /**
-   * Returns the offsets of a topic that are still required by the groups in one locally coordinated partition of
-   * `__groups`.
+   * Returns the lowest offsets of a topic that groups still require. It covers the groups in one partition of
+   * `__groups`, which this broker must coordinate.
    */
   localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     return queryMinRequiredOffsets(this.coordinators, this.#routes, request)
@@ -294,8 +296,8 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Opens the fetch session for a result of `submitPoll`. This works on any broker, because `coordinator` provides the
-   * calls to the group's coordinator. Ends `watcher` on failure.
+   * Opens the fetch session for a result of `submitPoll`. This works on any broker, because all calls to the group's
+   * coordinator go through `coordinator`. Ends `watcher` on failure.
    */
   async openPoll(
     polled: GroupPollReply,
@@ -313,8 +315,8 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Waits until a member's status differs from `reported`, or the offset of a partition in `undecided` is resolved.
-   * Resolves to `changed` also if this broker is not, or may no longer be, the coordinator.
+   * Waits until a member's status differs from `reported`, or until the pending offset of a partition in `undecided` is
+   * resolved. Also resolves to `changed` if this broker is not the coordinator or may have lost that role.
    */
   async waitForChange(
     reported: Membership,
@@ -372,8 +374,8 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Restarts a member's session timer when the response to its long poll or waiting heartbeat is sent. Does not wait
-   * for the result.
+   * Restarts the session timer of a member. Called when the response to a long poll or a waiting heartbeat is sent.
+   * Does not wait for the result.
    */
   touch({ group, member: { member } }: Membership): void {
     void this.#request({ kind: 'touch', group, member }, 'touched')
@@ -390,8 +392,9 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Adds offsets to a transaction. They are validated as in `commit` and stay pending until the transaction is settled
-   * in the group. The group must be registered in the transaction first, so that it is settled even if this call fails.
+   * Adds offsets to a transaction. They are validated as in `commit`, and stay pending until the group applies the
+   * outcome of the transaction. The group must be registered in the transaction first, so that it receives the outcome
+   * even if this call fails.
    */
   async commitPendingOffsets(
     request: TransactionalOffsetCommitRequest,
@@ -408,7 +411,7 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Commits or discards the offsets that an ended transaction has pending in the group. The call is idempotent and must
+   * Commits or discards the group's pending offsets for a transaction that has ended. The call is idempotent and must
    * be retried until it succeeds.
    */
   async settle(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {
@@ -425,8 +428,8 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Adds offsets to a transaction for a group that this broker coordinates. Unlike `hold`, it never forwards the
-   * request. It also serves requests from other brokers.
+   * Adds offsets to a transaction for a group that this broker coordinates. Unlike `commitPendingOffsets`, it never
+   * forwards the request. It also serves requests from other brokers.
    */
   async commitPendingOffsetsLocally(
     request: TransactionalOffsetCommitRequest,
@@ -439,7 +442,7 @@ export class GroupService implements CoordinatedService {
     return this.#request({ ...request, kind: 'settle' }, 'settled', true)
   }
 
-  /** Commits the offsets of the records that a poll is about to send, for at-most-once delivery. */
+  /** Commits offsets before a poll sends the corresponding records. This implements at-most-once delivery. */
   claim(command: ClaimOffsetsCommand): Promise<{ kind: 'claimed' } | GroupServiceRefusal> {
     return this.#request(command, 'claimed')
   }
@@ -470,8 +473,8 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Deletes the offsets of a topic that no member subscribes to, in all partitions if `partition` is null. Resolves to
-   * the number deleted.
+   * Deletes the group's offsets for a topic. No member may be subscribed to that topic. If `partition` is null, deletes
+   * the offsets of all partitions. Resolves to the number of deleted offsets.
    */
   async deleteOffsets(
     group: string,
@@ -522,8 +525,8 @@ export class GroupService implements CoordinatedService {
   }
 
   /**
-   * Describes a group, its members, and its position in every partition that it subscribes to, owns or has committed
-   * in.
+   * Describes a group, its members and its positions. A position is listed for every partition that the group
+   * subscribes to, owns or has a committed offset for.
    */
   async describe(group: string): Promise<DescribedGroup | GroupServiceRefusal> {
     const reply = await this.#request({ kind: 'describe', group }, 'described')
@@ -537,7 +540,10 @@ export class GroupService implements CoordinatedService {
     }
   }
 
-  /** Describes a group like `describe`, but counts the lag in records instead of offsets, which requires reads. */
+  /**
+   * Describes a group like `describe`, but counts the lag in records instead of offsets. Counting records requires
+   * reading the log.
+   */
   async describeWithLag(name: string): Promise<DescribedGroup | GroupServiceRefusal> {
     const described = await this.describe(name)
     if ('kind' in described) return described

@@ -28,15 +28,15 @@ export class MemberPoll {
   readonly membership: Membership
   readonly session: FetchSession
   /**
-   * Set if the session omits an assigned partition because a transaction has an offset pending there. Null if it covers
-   * all of them.
+   * Set if the session omits an assigned partition because a transaction has a pending offset for that partition. Null
+   * if the session covers all assigned partitions.
    */
   readonly undecided: GroupServiceRefusal | null
   /** The tags to filter records by, or null to deliver all records. */
   readonly tags: ReadonlySet<string> | null
   readonly #host: MemberPollDependencies
   readonly #watcher: PollWatcher
-  /** Whether the request may wait, in which case the session timer restarts when the response is sent. */
+  /** Whether the request may wait for records. If so, the member's session timer restarts when the response is sent. */
   readonly #isParked: boolean
   /** The initial offset of each position in the session. */
   readonly initialOffsets: readonly number[]
@@ -60,8 +60,8 @@ export class MemberPoll {
   }
 
   /**
-   * Whether the response may include this partition. The number of partitions is limited so that the client can send
-   * the cursor back.
+   * Whether the response may include this partition. The number of partitions per response is limited, so that the
+   * cursor stays small enough for the client to send back.
    */
   mayRead(position: FetchPosition): boolean {
     const { positions } = this.session
@@ -102,14 +102,14 @@ export class MemberPoll {
   async end(): Promise<MembershipResult> {
     this.#watcher.end()
     this.session.close()
-    // The coordinator may have moved during the wait, which a new request detects.
+    // The coordinator may have moved to another broker during the wait. A new request to the coordinator detects that.
     if (this.#watcher.isChanged || !this.#host.hasLease()) return this.#host.refreshMembership(this.membership)
     if (this.#isParked) this.#host.touch(this.membership)
     return this.membership
   }
 
   /**
-   * Commits the offsets after the records about to be sent. Fails if a concurrent retry of this poll has already
+   * Commits offsets past the records that are about to be sent. Fails if a concurrent retry of this poll has already
    * claimed the same records.
    */
   async #claimSent(): Promise<GroupServiceRefusal | null> {

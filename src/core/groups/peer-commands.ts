@@ -24,7 +24,7 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
       group: isString,
       member: nullable(isString),
       generation: nullable(isNumber),
-      // Sent only at feature levels at which members have owners.
+      // Sent only if the cluster's feature level supports member ownership.
       by: optional(isString),
       offsets: listOf(
         strictObject({

@@ -20,7 +20,9 @@ export interface HostMeasurements {
   readonly openDescriptors: number
   readonly descriptorsMax: number
   readonly connections: number
-  /** The number of connections that the descriptor limit allows after reserving descriptors for files and peers. */
+  /**
+   * The maximum number of connections. It is the descriptor limit minus the descriptors reserved for files and peers.
+   */
   readonly connectionsMax: number
   readonly budgets: readonly { readonly pool: string; readonly usedBytes: number; readonly limitBytes: number }[]
   /** The ids of the brokers that were connected earlier and are disconnected now. */
@@ -33,7 +35,7 @@ const DESCRIPTORS_SHARE_MAX = 0.8
 const CONNECTIONS_SHARE_MAX = 0.9
 const BUDGET_SHARE_MAX = 0.9
 const SYNC_MS_MAX = 100
-/** Memory pools that evict entries automatically, for which being full is normal. */
+/** Memory pools that evict entries automatically. It is normal for them to be full. */
 const CACHE_POOLS = new Set(['recent-writes', 'archive'])
 /** How long the archive storage may be unavailable before it is reported. */
 const ARCHIVE_OUTAGE_MS = 60_000
@@ -68,8 +70,8 @@ function corruptionFindings(broker: Broker): HealthFinding[] {
   const { nodeId } = broker.identity
   const topics = Map.groupBy(broker.corruptPartitions(), ({ topic }) => topic)
   return [...topics].slice(0, FINDINGS_PER_CODE_MAX).map(([topic, all]) => {
-    // List the partitions that cannot be repaired automatically first, because the finding's advice refers to the first
-    // partition.
+    // The finding's advice refers to the first partition in the list, so start with those that cannot be repaired
+    // automatically.
     const damaged = all.toSorted((a, b) => Number(a.isRepairable) - Number(b.isRepairable))
     const partitions = damaged.map(({ partition }) => partition)
     const [{ offset, nextReadableOffset, isLastCopy, isRepairable }] = damaged

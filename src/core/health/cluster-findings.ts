@@ -40,7 +40,7 @@ export async function collectClusterFindings(
 
 /**
  * Returns one finding per topic and health state. If more than `FINDINGS_PER_CODE_MAX` topics are affected, the
- * remaining topics share one finding, which names the first of them as its subject.
+ * remaining topics share one finding. The subject of that finding is the first of those topics.
  */
 async function partitionFindings(broker: Broker, image: ClusterImage): Promise<HealthFinding[]> {
   const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()

@@ -7,12 +7,12 @@ import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDIN
 
 /** Age at which an open transaction is reported. Most transactions end within their one-minute timeout. */
 const TRANSACTION_HANG_MS = 5 * 60_000
-/** How long a group must have unread records without committing before it is reported as stuck. */
+/** A group is reported as stuck if it has unread records and has not committed for this long. */
 const GROUP_STUCK_MS = 10 * 60_000
 const MINUTE_MS = 60_000
 /** How long a queue must stay full before it is reported. Fast workers drain a full queue quickly. */
 const QUEUE_FULL_MS = 2 * MINUTE_MS
-/** How long a queue is reported after it has lost records. */
+/** How long the health finding remains after a queue has lost records. */
 const QUEUE_LOSS_REPORT_MS = 60 * MINUTE_MS
 const { QUEUE_HELD_MAX } = limits
 
@@ -26,8 +26,8 @@ export async function collectCoordinatorFindings(broker: Broker): Promise<Health
 }
 
 /**
- * Returns one finding per stuck group, for the topic on which it has been stuck longest. Uses the last result of
- * `GroupLagTracker.refresh`.
+ * Returns one finding per stuck group. The finding names the topic on which the group has been stuck longest. Uses the
+ * last result of `GroupLagTracker.refresh`.
  */
 function groupFindings(broker: Broker): HealthFinding[] {
   const { groups, image } = broker

@@ -22,7 +22,10 @@ export interface HealthFinding {
   readonly subject: HealthFindingSubject
   /** A description of the problem, including the measured values. */
   readonly what: string
-  /** Replaces the catalogue's advice, if that does not apply to this case. It may use the same placeholders. */
+  /**
+   * Advice that replaces the default from the catalogue, for a case in which the default does not apply. It may use the
+   * same placeholders as the catalogue.
+   */
   readonly doNext?: string
   /** For a partition finding: the brokers whose replicas are needed to resolve it. Used to group findings by cause. */
   readonly waitingForBrokers?: readonly number[]

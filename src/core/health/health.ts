@@ -17,7 +17,10 @@ export interface TrackedHealthFinding extends HealthFinding {
   readonly sinceMs: number
 }
 
-/** The cached findings for one metadata image, which changes rarely and can contain very many partitions. */
+/**
+ * The cached findings for one metadata image. They are cached because the image changes rarely and can contain a very
+ * large number of partitions.
+ */
 interface ClusterFindingsCache {
   readonly image: ClusterImage
   readonly controller: number | null

@@ -8,7 +8,7 @@ import type { Broker } from '../broker/index.ts'
 import type { HealthFinding } from './finding.ts'
 
 const CHECK_INTERVAL_MS = 60_000
-/** Minimum local produce rate of a topic for it to be checked. */
+/** A topic is checked only if this broker receives at least this many records per second for it. */
 const RECORDS_PER_S_MIN = 50
 /** Maximum number of topics per check, which limits the requests to other leaders. */
 const TOPICS_MAX = 20

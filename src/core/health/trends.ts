@@ -1,5 +1,5 @@
-// Conditions that only show in metrics over time. The alert rules detect them; the health report does not. Each has a
-// runbook page, like a finding.
+// Conditions that are visible only in the metrics over time. The alert rules detect them, but the health report does
+// not. Each condition has a runbook page, as each health finding does.
 
 import type { HealthFindingDefinition } from './catalogue.ts'
 

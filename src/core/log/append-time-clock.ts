@@ -92,8 +92,8 @@ export class AppendTimeClock {
   }
 
   /**
-   * Loads the stored difference between this log's clock and the wall clock. Ignores it if its recording time is in the
-   * future or the batches that caused it no longer exist.
+   * Loads the stored difference between this log's clock and the wall clock. Ignores the difference if the time at
+   * which it was stored is in the future. Also ignores it if the batches that caused it no longer exist.
    */
   #load(appendedAtMax: number): void {
     const { disk, codec, clock } = this.#context

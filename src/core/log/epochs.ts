@@ -21,7 +21,7 @@ export class LeaderEpochCache {
   #file: DiskFile | null = null
   readonly #epochs: number[] = []
   readonly #starts: number[] = []
-  /** The checksum of each entry, which seeds that of the next entry. */
+  /** The checksum of each entry. It is the seed for the checksum of the next entry. */
   readonly #sums: number[] = []
   /** Number of leading entries that have been written to the file. */
   #writtenCount = 0

@@ -123,7 +123,10 @@ export class RecoveryCheckpoint {
     return this.writeBothSlots(fields)
   }
 
-  /** Reinitializes a readable, newly created checkpoint in place, because a full disk has no space for another file. */
+  /**
+   * Reinitializes a newly created, readable checkpoint. It overwrites the existing file, because a full disk would have
+   * no space for a second one.
+   */
   reinitialize(fields: RecoveryCheckpointFields): DiskFile {
     this.#sequence = 0
     return this.writeBothSlots(fields)

@@ -57,7 +57,9 @@ export class SegmentSet {
     return new SegmentSet([...this.list, segment])
   }
 
-  /** Returns a copy in which the segment `by` replaces the adjacent segments `group`. */
+  /**
+   * Returns a copy of this list. In the copy, the adjacent segments in `group` are replaced by the single segment `by`.
+   */
   replaced(group: readonly Segment[], by: Segment): SegmentSet {
     return new SegmentSet(
       this.list.flatMap((segment) => (segment === group[0] ? [by] : group.includes(segment) ? [] : [segment])),

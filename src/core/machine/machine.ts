@@ -23,8 +23,8 @@ export interface StateMachineDecision<Rec, Reply, Command = never> {
   readonly records: readonly Rec[]
   readonly reply: Reply
   /**
-   * Timer changes that need no record, such as extending a session. They are applied after the timer changes of the
-   * records.
+   * Timer changes that need no record, such as extending a session. They are applied after any timer changes that
+   * result from applying the records.
    */
   readonly timers?: readonly TimerChange<Command>[]
   /**
@@ -104,7 +104,10 @@ export function createUnkeyedCodec<Rec>(values: ValueCodec<Rec>): RecordCodec<Re
   }
 }
 
-/** Thrown if a record can be decoded but refers to state that does not exist. No version produces such a record. */
+/**
+ * Thrown if a record can be decoded but refers to state that does not exist. No version of the broker writes such a
+ * record.
+ */
 export class InapplicableRecordError extends Error {
   constructor(why: string) {
     super(why)

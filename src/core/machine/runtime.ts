@@ -32,7 +32,10 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
   records: RecordCodec<Rec>
   journal: StateLog
   clock: Clock
-  /** A snapshot is taken when the log has grown by this many bytes, and by at least the size of the last snapshot. */
+  /**
+   * A snapshot is taken when the log has grown by at least this many bytes and by at least the size of the last
+   * snapshot.
+   */
   snapshotBytes: number
   /**
    * A snapshot is also taken when the last one reaches this age and the log has grown. By default there is no age
@@ -55,8 +58,9 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
 export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'closed'
 
 /**
- * The result of a command or read. `refused` means that nothing was changed. `lost` means that an append that the reply
- * depends on was lost, and `outcome` indicates whether that append may still have been committed.
+ * The result of a command or read. `refused` means that nothing was changed. `lost` means that the reply depended on an
+ * append, and that this append was lost. In that case, `outcome` indicates whether the append may nevertheless have
+ * been committed.
  */
 export type SubmitResult<Reply> =
   | { kind: 'committed'; reply: Reply }
@@ -80,8 +84,8 @@ interface SnapshotCapture<Rec> {
 }
 
 /**
- * Delay before a timer retries a command whose append was rejected, for example if the disk is full or leadership is
- * unconfirmed.
+ * Delay before a timer resubmits its command after the append was rejected. An append is rejected if, for example, the
+ * disk is full or leadership is unconfirmed.
  */
 const TIMER_RETRY_MS = 1_000
 const NO_RECORDS: readonly StoredRecord[] = []
@@ -94,8 +98,8 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   /** Generation number of the current load. A load stops if a newer one has started. */
   #loadGeneration = 0
   /**
-   * All records below this offset are applied. While the runtime is active, the log end offset serves this purpose
-   * instead.
+   * All records below this offset have been applied. While the runtime is active, the log end offset is used instead of
+   * this field.
    */
   #appliedEnd = 0
   #isCatchingUp = false
@@ -197,7 +201,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     this.#cancelSnapshotTimer?.()
     if (!wasActive) return
     this.#writer.flush()
-    // Records that could not be flushed are dropped, which lazy decisions allow.
+    // Drop the records that could not be flushed. They belong to lazy decisions, which are allowed to be lost.
     this.#writer.clear()
     await this.#replyWhenCommitted(null, null)
   }
@@ -377,7 +381,10 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     this.#options.onFailed?.(error)
   }
 
-  /** Delays a reply that wrote nothing until all earlier appends are committed and leadership is confirmed. */
+  /**
+   * Delays the reply to a request that wrote nothing. The reply is released when all earlier appends are committed and
+   * leadership is confirmed.
+   */
   async #replyWhenConfirmed<Result>(result: Result): Promise<SubmitResult<Result>> {
     const confirmed = this.#options.journal.confirm()
     const parked = await this.#replyWhenCommitted(result, null)
@@ -422,7 +429,10 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     this.#writer.writtenBytes = 0
   }
 
-  /** Takes an age-based snapshot from a timer, because the next append may be a long time away. */
+  /**
+   * Takes a snapshot when the last one has reached its maximum age. A timer triggers this, because the next append may
+   * not come for a long time.
+   */
   #snapshotByAge(): void {
     this.#cancelSnapshotTimer = null
     if (this.#phase !== 'active' || this.#writer.hasPostponed) return

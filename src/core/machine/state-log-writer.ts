@@ -1,6 +1,6 @@
-// Writes a state machine's decisions to its state log. Records of lazy decisions are buffered and written with the next
-// append (in the same batch if they fit) or after a short delay. The log therefore always holds a prefix of the
-// decisions.
+// Writes the decisions of a state machine to its state log. The records of a lazy decision are buffered. They are
+// written after a short delay or with the next append, in the same batch if they fit. The log therefore always holds a
+// prefix of the sequence of decisions.
 
 import { limits } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
@@ -11,7 +11,7 @@ import type { StoredRecord } from './machine.ts'
 const LAZY_FLUSH_DELAY_MS = 20
 /** Delay before retrying a rejected write, for example if the disk is full or leadership is unconfirmed. */
 const WRITE_RETRY_INTERVAL_MS = 1_000
-/** Maximum payload of a batch. It reserves space for the batch header and the overhead of each record. */
+/** Maximum payload size of a batch. It leaves space for the batch header and for the overhead of each record. */
 const BATCH_BYTES_MAX = limits.BATCH_BYTES_MAX - 40 * limits.BATCH_RECORDS_MAX - 4096
 const NO_RECORDS: readonly StoredRecord[] = []
 
@@ -25,7 +25,7 @@ export class StateLogWriter {
   #postponedBytes = 0
   #cancelWrite: (() => void) | null = null
 
-  /** `onWritten` is called when buffered records are flushed without an accompanying append. */
+  /** `onWritten` is called when buffered records are written by a flush instead of by an append. */
   constructor(journal: StateLog, clock: Clock, onWritten: () => void) {
     this.#stateLog = journal
     this.#clock = clock

@@ -13,12 +13,12 @@ export interface StateLog {
   readonly committedEnd: number
   /** True if this broker is the leader. On a follower, records are committed without a local call to `append`. */
   readonly isLeading: boolean
-  /** True if no other broker has a replica, so leadership cannot move unnoticed. */
+  /** True if no other broker has a replica, so no other broker can have become the leader. */
   readonly isOnlyReplica: boolean
   listen(listener: StateLogListener): void
   /**
-   * Confirms that no other broker was the leader at the time of the call. Returns null if that is certain without
-   * waiting. Requests that wrote nothing must wait for this before responding.
+   * Confirms that no other broker was the leader at the time of the call. Returns null instead of a promise if this is
+   * already certain. A request that wrote nothing must wait for this confirmation before it responds.
    */
   confirm(): Promise<boolean> | null
   /** Appends the records atomically, as one batch. */

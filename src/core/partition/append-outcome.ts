@@ -30,7 +30,10 @@ export type AppendRefusal =
   | { kind: 'producer-unknown' }
   /** A marker has ended the transaction in this partition. Only the coordinator knows who ended it. */
   | { kind: 'transaction-ended'; isCommitted: boolean; by: null }
-  /** The partition has reached its limit of open and recently ended transactions. */
+  /**
+   * The partition has reached the maximum number of transactions that it tracks, counting both open and recently ended
+   * ones.
+   */
   | { kind: 'too-many-transactions' }
   /**
    * The Idempotency-Key was already used with different records, or this batch does not directly follow the records

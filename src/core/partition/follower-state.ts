@@ -21,7 +21,10 @@ import type { ProducerStateManager } from './producer-state-manager.ts'
 export interface FetchPosition {
   readonly offset: number
   readonly lastEpoch: number
-  /** Bytes of the leader's producer state received so far for a log reset, or 0 if there are none. */
+  /**
+   * Number of bytes of the leader's producer state that the follower has received so far in order to reset its log. It
+   * is 0 if none have been received.
+   */
   readonly stateBytes: number
 }
 
@@ -65,7 +68,7 @@ export class FollowerState {
   #leaderWatermark = 0
   #leaderStart = 0
   #stableEnd = 0
-  /** The log end offset when the leader first returned an empty fetch response. */
+  /** This replica's log end offset at the time of the leader's first empty fetch response. */
   #reachedEnd = Infinity
   /** Progress of the producer state transfer that precedes a log reset, or null if none is in progress. */
   #stateTransfer: { readonly startOffset: number; readonly bytes: number } | null = null
@@ -131,7 +134,9 @@ export class FollowerState {
     return durableEnd > log.startOffset && log.epochAt(durableEnd - 1) === this.leaderEpoch
   }
 
-  /** The offset to trim this log to: the leader's log start offset, capped by the committed end known here. */
+  /**
+   * The offset to trim this log to. It is the leader's log start offset, capped by this replica's committed end offset.
+   */
   get targetStartOffset(): number {
     return Math.min(this.#leaderStart, this.committedEnd)
   }

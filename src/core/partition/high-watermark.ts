@@ -1,6 +1,7 @@
 // The high watermark and the requests that wait for it. Records below it are durable on every required replica, so
-// consumers can read them and producers are acknowledged. It never decreases. With one replica it equals the synced end
-// of the log. A second instance tracks the synced end, for requests that wait only for the leader's disk.
+// consumers can read them and producers receive their acknowledgements. It never decreases. With one replica it equals
+// the synced end of the log. A second instance of this class tracks the synced end, for requests that wait only for the
+// leader's disk.
 
 import { assert, Deque } from '../base/index.ts'
 
@@ -20,7 +21,10 @@ export interface CommitWaiter {
 
 export class HighWatermark {
   #value: number
-  /** Waiters in offset order. Retries of earlier batches, which arrive out of order, are in `#outOfOrder`. */
+  /**
+   * The waiters in offset order. Waiters for retries of earlier batches arrive out of order, so they are stored in
+   * `#outOfOrder` instead.
+   */
   readonly #waiters = new Deque<CommitWaiter>()
   readonly #outOfOrder: CommitWaiter[] = []
   /** Cancelled waiters that are still queued and must not be notified. */

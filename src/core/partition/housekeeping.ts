@@ -1,6 +1,6 @@
-// Serializes the maintenance of one partition: segment rolling by age, retention, trimming and closing. Producer state
-// outlives the records that it was derived from, so a snapshot is synced before records are deleted. Only `Partition`
-// uses this class.
+// Runs the maintenance tasks of one partition one at a time: segment rolling by age, retention, trimming and closing.
+// Producer state must outlive the records that it was derived from, so a snapshot is synced before records are deleted.
+// Only `Partition` uses this class.
 
 import { SerialExecutor } from '../base/index.ts'
 import type { Log, LogConfig, LogContext } from '../log/index.ts'
@@ -32,7 +32,7 @@ export class PartitionMaintenance {
   readonly #whenCommitted: WhenCommitted
   readonly #exclusive = new SerialExecutor()
   #sealedEnd: number
-  /** At the previous maintenance run, no aborted records remained below this offset. */
+  /** All aborted records below this offset had already been deleted at the previous maintenance run. */
   #settledEnd = 0
   #isClosed = false
 
@@ -130,8 +130,8 @@ export class PartitionMaintenance {
   }
 
   /**
-   * Returns the offset that retention may delete up to: the end of the sealed segments, or `deletableBelow` if even the
-   * last record is about to expire.
+   * Returns the offset below which retention may delete records. This is normally the end of the sealed segments. It is
+   * `deletableBelow` if even the last record is about to expire.
    */
   #retentionLimit({ cleanup, retentionMs, retentionBytes }: PartitionConfig, deletableBelow: number): number {
     if (cleanup === 'compact') return 0

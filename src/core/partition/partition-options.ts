@@ -7,7 +7,10 @@ import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 /** The kind of change reported to `PartitionOptions.onChange`. */
 export type PartitionChange = 'committed' | 'appended' | 'synced' | 'cut' | 'refused' | 'damaged'
 
-/** A high watermark and the leader epoch of the preceding record, which ties the offset to one history of the log. */
+/**
+ * A high watermark and the leader epoch of the record before it. The epoch shows whether the offset still refers to the
+ * same log contents.
+ */
 export interface HighWatermarkWithEpoch {
   readonly offset: number
   readonly epoch: number
@@ -20,7 +23,8 @@ export interface PartitionOptions {
   config: PartitionConfig
   context: LogContext
   /**
-   * The current leader epoch in the metadata. A log with a later epoch belongs to another history and is taken offline.
+   * The current leader epoch in the metadata. If the log contains a later epoch, it does not belong to this metadata
+   * and is taken offline.
    */
   leaderEpoch: number
   /**
@@ -34,16 +38,16 @@ export interface PartitionOptions {
    * - `damaged`: a read found a checksum mismatch.
    */
   onChange: (change: PartitionChange) => void
-  /** Set if the partition has been opened before, so that an empty folder counts as data loss. */
+  /** Set if the partition has been opened before. An empty folder then counts as data loss. */
   mustExist?: boolean
   /** The first offset of a newly created log. Defaults to 0. */
   beginOffset?: number | undefined
   /**
-   * The high watermark that was checkpointed before the restart. It is ignored if the log no longer contains the last
-   * record that it covers.
+   * The high watermark that was checkpointed before the restart. It is ignored if the log no longer contains the record
+   * just below it.
    */
   committed?: HighWatermarkWithEpoch | undefined
-  /** The limit on tracked idempotency keys that all partitions of a broker share. */
+  /** The limit on the number of tracked idempotency keys. All partitions of a broker share this limit. */
   keyBudget?: IdempotencyKeyBudget
 }
 

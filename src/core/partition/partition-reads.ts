@@ -43,7 +43,7 @@ export abstract class ReadablePartition {
   protected watermark = new HighWatermark(0)
   /** All offsets below this are archived. 0 if no archived data is known. */
   archivedEnd = 0
-  /** On a leader, returns whether readers can get records from the archive that are no longer in the log. */
+  /** On a leader, returns whether the archive can serve records that the log no longer contains. */
   hasOlderArchived: () => boolean = () => false
   /**
    * The lowest offset that a running backup still has to copy, or infinity if there is none. While it is finite, the
@@ -144,7 +144,7 @@ export abstract class ReadablePartition {
   }
 
   /**
-   * The offset below which records can be archived: they are in sealed segments, are committed and belong to no open
+   * Records below this offset can be archived. They are committed, are in sealed segments, and do not belong to an open
    * transaction.
    */
   get archivableEnd(): number {
@@ -178,7 +178,10 @@ export abstract class ReadablePartition {
     return this.keeper.state?.keys.count ?? 0
   }
 
-  /** The number of idempotency key ranges evicted before their expiry since the state was loaded. */
+  /**
+   * The number of idempotency key ranges that were evicted before they expired. The count starts when the state is
+   * loaded.
+   */
   get keyRangesForgottenEarly(): number {
     return this.keeper.state?.keys.forgottenEarly ?? 0
   }
@@ -323,7 +326,7 @@ export abstract class ReadablePartition {
     return this.keeper.state?.keys.lookup(keyHash) ?? null
   }
 
-  /** Returns the offset of the first of the last `count` records that a reader sees. */
+  /** Counts `count` visible records back from the end of the partition, and returns the offset of the earliest one. */
   offsetOfLast(count: number, isUncommitted = false): number | Promise<number> {
     const end = this.readableEnd(isUncommitted)
     const { transactions } = this.keeper
@@ -369,7 +372,8 @@ export abstract class ReadablePartition {
 }
 
 /**
- * Returns a predicate for batches that readers must not see: control batches and, unless `isUncommitted`, aborted ones.
+ * Returns a predicate that matches the batches hidden from readers. Control batches are always hidden. Aborted batches
+ * are hidden unless `isUncommitted` is set.
  */
 function hiddenBatchPredicate(transactions: PartitionTransactions, isUncommitted: boolean): HiddenBatchPredicate {
   return (bytes, at) => isControlBatch(bytes, at) || (!isUncommitted && transactions.isAborted(bytes, at))

@@ -24,7 +24,10 @@ export class ProducerStateManager {
   #log!: Log
   /** Null while the state is being reloaded from the snapshot and the log. */
   #state: ProducerState | null = null
-  /** The transactions of the latest state. Below the high watermark they stay valid during a reload. */
+  /**
+   * The transactions in the latest producer state. During a reload, this information stays valid for offsets below the
+   * high watermark.
+   */
   #transactions = new PartitionTransactions()
   readonly #loads = new SerialExecutor()
   /** The state captured at a segment roll. It is saved once the batches that it covers are committed. */
@@ -170,8 +173,8 @@ export class ProducerStateManager {
   }
 
   /**
-   * Captures the producer state for a snapshot after a segment roll. Skips this if fewer bytes were appended since the
-   * last snapshot than the size of that snapshot.
+   * Captures the producer state for a snapshot after a segment roll. Does nothing if the data appended since the last
+   * snapshot is smaller than that snapshot.
    */
   rolled(): void {
     const state = this.#state

@@ -44,7 +44,7 @@ export class IdempotencyRangeRingBuffer {
     this.#pageOf(range)[(range % RANGES_PER_PAGE) * RANGE_WORDS + word] = value
   }
 
-  /** Reads two words as one integer, either unsigned below 2^53 or a negative timestamp. */
+  /** Reads two words as one integer. The value is either a non-negative integer below 2^53 or a negative timestamp. */
   number(range: number, word: number): number {
     return this.word(range, word) + (this.word(range, word + 1) | 0) * TWO_32
   }

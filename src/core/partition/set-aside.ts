@@ -1,5 +1,6 @@
-// Copies committed records to a file before they are truncated because an operator accepted their loss. The file holds
-// the stored batches back to back, like a segment. The broker never reads or deletes it.
+// Saves committed records to a file before they are truncated. Such a truncation happens after an operator has accepted
+// the loss of the records. The file contains consecutive stored batches, like a segment. The broker never reads or
+// deletes it.
 
 import { yieldToEventLoop } from '../base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'

@@ -58,7 +58,10 @@ export class ProducerSnapshotStore {
     return this.#offsets[0] ?? Infinity
   }
 
-  /** Loads the state at the log end from the newest snapshot that matches this log, plus the later batches. */
+  /**
+   * Rebuilds the producer state at the log end. It loads the newest snapshot that matches this log and applies the
+   * batches after it.
+   */
   async load(log: Log, budget: IdempotencyKeyBudget, expiryMs: number): Promise<ProducerState> {
     this.#offsets = [...new Set(this.#files.list().map(({ offset }) => offset))]
     let state: ProducerState | null = null

@@ -8,8 +8,8 @@ export interface ArchiveStorage {
   /** The storage location for display, without credentials. */
   readonly address: string
   /**
-   * Writes or overwrites an object, and resolves when it is durable. After a rejection the object may still exist or
-   * appear later, but never partially.
+   * Writes or overwrites an object, and resolves when it is durable. If the promise rejects, the object may still exist
+   * or appear later. A partially written object is never visible.
    */
   put(name: string, bytes: Uint8Array): Promise<void>
   /** Reads the bytes in [start, end). Returns fewer if the object is shorter. */

@@ -12,8 +12,8 @@ export interface Disk {
   list(folder: string): string[]
   exists(path: string): boolean
   /**
-   * Returns an id that a file or folder keeps across renames and reboots, and that a copy of it does not have. Returns
-   * null if the path does not exist or the file system has no such ids.
+   * Returns an id for a file or folder. The id stays the same across renames and reboots, but a copy gets a different
+   * id. Returns null if the path does not exist or the file system has no such ids.
    */
   fileId?(path: string): string | null
   /** Creates the folder and its parents. Succeeds if it already exists. */

@@ -1,6 +1,6 @@
 // Appends the finished batches of one produce request in order, stops at the first error, and tracks the commit of each
 // batch. Appends to a local replica are synchronous unless a batch must wait for its predecessor in the producer's
-// sequence. Any log state that an error reveals is durable before the request ends.
+// sequence. If an error reveals the state of the log, the request ends only after that state is durable.
 
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -17,7 +17,10 @@ import { appendInSequence, appendResultToRefusal } from './batches.ts'
 import type { PartitionBuffer } from './partition-buffers.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
 
-/** Maximum size of a request's records for joining. For larger requests, the extra copy costs more than it saves. */
+/**
+ * Maximum size of a request's records if they are to share a batch with other requests. For larger requests, the extra
+ * copy costs more than the shared batch saves.
+ */
 const JOINED_REQUEST_BYTES_MAX = 2 * 1024
 
 /** A pending commit that determines the outcome of the records from `firstRecord` onwards. */
@@ -42,7 +45,9 @@ export class AppendQueue {
   readonly #buffers: PartitionBuffer[]
   /** The expected base offset of the next batch, which starts where the previous batch ended. */
   #expectOffset: number | null
-  /** The pending commits, unordered. A streaming request's window limits their number. */
+  /**
+   * The pending commits, in no particular order. For a streaming request, the flow-control window limits their number.
+   */
   readonly #pendingCommits: PendingCommit[] = []
   #onSettled: (() => void) | null = null
   #backlogBytes = 0
@@ -101,7 +106,7 @@ export class AppendQueue {
     }
   }
 
-  /** Rejects an idempotent producer's request if it has too many batches for a retry to be deduplicated. */
+  /** Rejects a request from an idempotent producer if it has so many batches that a retry could not be deduplicated. */
   checkBatchCount(): void {
     const batchesMax = limits.PRODUCER_BATCHES_KEPT
     for (const { batches } of this.#buffers) {
@@ -347,8 +352,8 @@ class CommitWait implements CommitWaiter, PendingCommit {
 }
 
 /**
- * Returns true if the records in `builder` may share a batch with those of other requests. They may not if the batch
- * header identifies the request, if the append is conditional, or if the request can end before the append.
+ * Returns true if the records in `builder` may share a batch with those of other requests. Sharing is not allowed if
+ * the batch header identifies the request, if the append is conditional, or if the request can end before the append.
  */
 function isJoinable(request: ProduceRequest, builder: BatchBuilder): boolean {
   if (request.producer !== null || request.idempotency !== null || request.expectOffset !== null) return false

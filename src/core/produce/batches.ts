@@ -1,5 +1,6 @@
 // Produces batches that are already in the storage format to one partition. All batches are validated before the first
-// is appended. They are appended in order until one is rejected, and each is acknowledged by its own commit.
+// is appended. They are appended in order until one is rejected. Each batch is acknowledged separately when it is
+// committed.
 
 import { limits } from '../base/index.ts'
 import type { CommitOutcome, CommitWaiter } from '../partition/index.ts'
@@ -28,8 +29,8 @@ import { validateTtlSupport } from './record-refusal.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 
 /**
- * Bytes of records to validate before yielding to the event loop, which takes a few milliseconds. A single batch may be
- * larger.
+ * Number of record bytes to validate before yielding to the event loop. Validating that many takes a few milliseconds.
+ * A single batch may be larger.
  */
 const YIELD_AFTER_BYTES = 2 * 1024 * 1024
 
@@ -193,8 +194,8 @@ function outcomeOf(
 }
 
 /**
- * Appends a batch. If it is ahead of the producer's sequence, waits briefly for its predecessor, because several
- * batches can be in flight.
+ * Appends a batch. If its sequence number is higher than expected, waits briefly for the producer's previous batch,
+ * because several batches can be in flight.
  */
 export async function appendInSequence(
   host: ProduceSessionDependencies,

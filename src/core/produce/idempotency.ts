@@ -7,9 +7,10 @@ import type { PartitionProduceResult, ProduceRefusal, IdempotencyKeyPartitionRec
 import type { Replica } from '../replicas/index.ts'
 
 /**
- * Returns the records that the replicas store under a key, once all of them are committed, so that a retry never
- * reports records that could still be lost. Returns an error with an unknown outcome if they cannot be committed
- * because the ISR is too small or leadership was lost. No records are appended under the key meanwhile.
+ * Returns the records that the replicas store under an idempotency key. Waits until all of them are committed, so that
+ * a retry never reports records that could still be lost. No records are appended under the key during the wait. If the
+ * ISR is too small or leadership was lost, the records cannot be committed, and the result is an error with an unknown
+ * outcome.
  */
 export async function findRecordsByIdempotencyKey(
   replicas: readonly Replica[],
@@ -42,12 +43,12 @@ export async function findRecordsByIdempotencyKey(
 export class PreviousProduceAttempt {
   readonly hasStoredRecords: boolean
   /**
-   * The topic's partition count when the key was first used. A retry is routed by this count even if the topic has
-   * changed.
+   * The topic's partition count when the key was first used. The records of a retry are partitioned with this count,
+   * even if the topic's count has changed since.
    */
   readonly partitionCount: number
   readonly firstAppendedAt: number
-  /** Selects the first partition for records without a key. It is derived from the idempotency key only. */
+  /** Selects the first partition for records that have no record key. The value depends only on the idempotency key. */
   readonly spread: number
   readonly #byPartition: ReadonlyMap<number, IdempotencyKeyState>
 
@@ -66,8 +67,8 @@ export class PreviousProduceAttempt {
   }
 
   /**
-   * If a stored batch ends with the request's record number `ordinal` in this partition, returns the digest of the
-   * records up to and including that one. Otherwise returns null.
+   * Returns the digest of the request's records in this partition, up to and including record number `ordinal`. Returns
+   * null unless a stored batch ends with that record.
    */
   digestAt(partition: number, ordinal: number): bigint | null {
     const stored = this.#byPartition.get(partition)

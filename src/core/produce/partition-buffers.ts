@@ -118,8 +118,8 @@ export class PartitionBuffers {
   }
 
   /**
-   * Returns the partition's buffer. A request uses only one per partition, because two paths to another broker could
-   * reorder records.
+   * Returns the partition's buffer. A request uses only one buffer per partition, because two buffers would send to a
+   * remote leader independently and could reorder the records.
    */
   #at(partition: number): PartitionBuffer | null {
     if (this.#latest?.writer.partition === partition) return this.#latest

@@ -252,7 +252,10 @@ export class ProduceService implements ProduceSessionDependencies {
     return refusal?.kind === 'transaction-ended' && refusal.isCommitted ? null : refusal
   }
 
-  /** Locks the idempotency key at the leader of the lowest partition, which all requests with this key use. */
+  /**
+   * Locks the idempotency key at the leader of the lowest-numbered partition. All requests with this key take the lock
+   * on that broker.
+   */
   #lockKey(route: TopicRoutingTable, keyRequest: IdempotencyKeyRequest): Promise<(() => void) | ProduceRefusal> {
     const { topic } = route
     const lowest = topic.partitions[0]?.partition ?? 0
@@ -345,14 +348,17 @@ export class ProduceService implements ProduceSessionDependencies {
 }
 
 /**
- * Whether the topic was already created for this request, by the forwarding broker or by an earlier attempt on this
- * one.
+ * Whether this request has already caused the topic to be created, either on the forwarding broker or in an earlier
+ * attempt on this broker.
  */
 function wasTopicCreatedFor({ isTopicNew }: ProduceRequest): boolean {
   return isTopicNew === true
 }
 
-/** Whether the route has the same topic id and partition count as when the key's lock was requested. */
+/**
+ * Whether the topic id and partition count of the route are unchanged since the lock on the idempotency key was
+ * requested.
+ */
 function hasSamePartitionCount(route: TopicRoutingTable | RoutingRefusal, { id, nextPartition }: TopicImage): boolean {
   return route instanceof TopicRoutingTable && route.topic.id === id && route.topic.nextPartition === nextPartition
 }

@@ -55,7 +55,10 @@ export interface ProduceRequest {
 export interface RecordAuthor {
   /** The value of the `naru-writer` header. */
   readonly writerName: string
-  /** The keys and tags to which the client's ticket is limited, where null allows all. Null without a scoped ticket. */
+  /**
+   * The keys and tags to which the client's ticket is limited. If either set is null, it imposes no limit. The entire
+   * field is null if the client has no scoped ticket.
+   */
   readonly ticket: { readonly keys: ReadonlySet<string> | null; readonly tags: ReadonlySet<string> | null } | null
 }
 
@@ -94,7 +97,10 @@ export interface ProduceSessionDependencies {
   readonly joiner: BatchJoiner
   /** Returns the topic's current route, or null if the topic was deleted. */
   route(topicId: TopicId): TopicRoutingTable | null
-  /** Returns a counter that increases with each sticky batch, to spread keyless records across partitions. */
+  /**
+   * Returns a counter that increases with each batch of keyless records. The sticky partitioner uses it to spread these
+   * batches across partitions.
+   */
   nextSticky(): number
   /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */
   openRemoteWriter(route: TopicRoutingTable, partition: number, request: ProduceRequest): PartitionWriter | null

@@ -33,7 +33,7 @@ export class ProduceSession {
   readonly #queue: AppendQueue
   readonly #policy: WriterPolicy | null
   #freshCount = 0
-  /** The digest that includes the record being added. Used only with an Idempotency-Key. */
+  /** The running digest, including the record that is being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
   #hasEnded = false
 
@@ -63,7 +63,7 @@ export class ProduceSession {
     return this.#queue.refusal
   }
 
-  /** The partitions to which the records added so far were routed. */
+  /** The partitions that have received records from this request so far. */
   get partitions(): number[] {
     return this.#buffers.list.map(({ writer }) => writer.partition)
   }
@@ -74,7 +74,8 @@ export class ProduceSession {
   }
 
   /**
-   * Bytes that are appended but not yet committed. Above its limit, a streaming caller pauses until `drained` resolves.
+   * Number of bytes that are appended but not yet committed. If this exceeds the backlog limit, a streaming caller
+   * pauses until `drained` resolves.
    */
   get backlogBytes(): number {
     return this.#queue.backlogBytes
@@ -98,14 +99,17 @@ export class ProduceSession {
     )
   }
 
-  /** Returns the record as this session would store it, with the writer header if the topic records writers. */
+  /**
+   * Returns the record as this session would store it. If the topic has `writerHeader` enabled, the result includes the
+   * writer header.
+   */
   withWriter(record: RecordFieldSpans): RecordFieldSpans {
     return this.#policy === null ? record : this.#policy.withWriter(record)
   }
 
   /**
-   * Adds a record. `start` and `end` delimit its original bytes in `source`, which a retry with the same
-   * Idempotency-Key must match.
+   * Adds a record. `start` and `end` delimit its original bytes in `source`. A retry with the same Idempotency-Key must
+   * send the same bytes.
    */
   add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
     if (this.#queue.refusal !== null) return

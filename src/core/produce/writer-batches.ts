@@ -31,7 +31,10 @@ import { WRITER_HEADER } from './writer-policy.ts'
 
 /** Records to copy before yielding to the event loop. */
 const YIELD_AFTER_RECORDS = 4_096
-/** Maximum growth of a request. Its batches grow if they have shared headers, which are copied to each record. */
+/**
+ * Maximum number of bytes by which a request may grow. Its batches grow if they have shared headers, because those are
+ * copied to each record.
+ */
 const GROWTH_BYTES_MAX = limits.BATCH_INFLATED_BYTES_MAX
 
 /** Returns the rebuilt batches. `bytes` must contain validated batches, and must not change until the call resolves. */
@@ -64,7 +67,8 @@ export async function addWriterToBatches(
     for (let record = reader.next(); record !== null; record = reader.next()) {
       record.tags = reader.tags?.tagsOf(reader.ordinal) ?? []
       record.ttlMs = ttlMs
-      // Readers omit a shared header if the record would exceed the header limits, so such a record needs its own.
+      // Readers omit a shared header if it would push the record over the header limits. Such a record therefore needs
+      // its own copy of the writer header.
       const isFull =
         record.headerCount >= limits.RECORD_HEADERS_MAX ||
         record.headersEnd - record.headersStart + shared.length > limits.RECORD_HEADERS_BYTES_MAX
@@ -87,7 +91,10 @@ export async function addWriterToBatches(
   return joined
 }
 
-/** Returns the header fields for the part of the batch at `at` that starts with the record at index `firstOrdinal`. */
+/**
+ * Returns the header fields for one part of a split batch. The original batch is at `at`, and the part starts with its
+ * record at index `firstOrdinal`.
+ */
 function copyHeaderFields(bytes: Uint8Array, at: number, firstOrdinal: number): BatchHeaderOptions {
   const codecId = codecOf(bytes, at)
   const compression = codecId === BatchCodec.none ? 'none' : codecId === BatchCodec.gzip ? 'gzip' : 'zstd'

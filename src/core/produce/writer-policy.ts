@@ -1,5 +1,6 @@
-// The rules that depend on who produces a record: the keys and tags that a ticket may write, and the `naru-writer`
-// header of topics with `writerHeader: on`. Other requests have no policy and skip these steps.
+// Rules that depend on who produces a record. A ticket may write only certain keys and tags, and topics with
+// `writerHeader: on` add a `naru-writer` header. If neither rule applies to a request, it has no policy and skips these
+// steps.
 
 import type { TopicConfig } from '../cluster/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
@@ -7,7 +8,10 @@ import { RecordFieldSpans, RecordKeySet, setRecordHeaders } from '../record/inde
 import type { ProduceRequest, RecordAuthor } from './request.ts'
 
 export const WRITER_HEADER = 'naru-writer'
-/** The writer of the records that the broker copies, such as dead letters. Their source may contain any header. */
+/**
+ * The writer name for records that the broker copies, such as dead letters. The source record of a copy may contain any
+ * header.
+ */
 const BROKER_WRITER = 'broker'
 
 export class WriterPolicy {
@@ -22,7 +26,10 @@ export class WriterPolicy {
     this.#tags = ticket?.tags ?? null
   }
 
-  /** Returns the policy for a request, or null if the topic does not record writers and the request has no ticket. */
+  /**
+   * Returns the policy for a request. Returns null if the topic has `writerHeader` disabled and the request has no
+   * ticket.
+   */
   static of(request: ProduceRequest, { writerHeader }: TopicConfig): WriterPolicy | null {
     const ticket = request.author?.ticket ?? null
     if (writerHeader === 'off' && ticket === null) return null
@@ -38,8 +45,8 @@ export class WriterPolicy {
   }
 
   /**
-   * Returns the record to store. If the topic records writers, that is a copy whose writer header replaces the client's.
-   * The copy is valid until the next call.
+   * Returns the record to store. If the topic has `writerHeader` enabled, the result is a copy with the broker's writer
+   * header, which replaces any that the client set. The copy is valid until the next call.
    */
   withWriter(record: RecordFieldSpans): RecordFieldSpans {
     if (this.#writerName === null) return record

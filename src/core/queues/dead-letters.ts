@@ -19,8 +19,8 @@ export interface DeadLetterWriterContext extends RecordCopierContext {
 /** Maximum number of groups of dead records that are copied concurrently. */
 const CONCURRENT_COPIES_MAX = 16
 /**
- * Initial backoff after a failed copy. It starts low because the dead-letter topic may merely not exist yet, and then
- * doubles.
+ * Initial backoff after a failed copy. It is short, because the cause may only be that the dead-letter topic does not
+ * exist yet. The backoff then doubles with each failure.
  */
 const BACKOFF_MS_MIN = 10
 const BACKOFF_MS_MAX = 1_000
@@ -86,7 +86,7 @@ export class DeadLetterWriter {
       if (receipts.length === 0) continue
       const wereCopied = kind === 'copied'
       const noted = await this.#coordinator.submit({ kind: 'dead-copied', ...name, receipts, wereCopied })
-      // A full disk fails immediately, so retrying without a backoff would block the event loop.
+      // If the disk is full, the command fails immediately, so retrying without a backoff would block the event loop.
       if (noted.kind !== 'copies-kept') return false
     }
     return !copied.includes(RETRY_LATER)

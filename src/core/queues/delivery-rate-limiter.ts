@@ -1,10 +1,13 @@
 // A token bucket that enforces a queue's `ratePerS`. The rate is replicated with the queue's settings, but the tokens
-// are soft state of the coordinator. A coordinator that loads a limited queue starts with an empty bucket, so a
-// failover or a restart never adds deliveries.
+// are soft state of the coordinator. A coordinator that loads a rate-limited queue starts with an empty bucket, so a
+// failover or a restart never lets the queue exceed its rate.
 
 import { isBugInjected } from '../base/index.ts'
 
-/** The bucket holds one token plus the tokens of this period, so that short delays do not lower the rate. */
+/**
+ * The bucket's capacity is one token plus the tokens that accrue in this time, so that short delays do not lower the
+ * rate.
+ */
 const BURST_MS = 100
 
 export class DeliveryRateLimiter {

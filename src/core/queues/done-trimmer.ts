@@ -1,6 +1,7 @@
-// Deletes acknowledged records from topics whose queues use `deleteDone`. Shortly after a queue makes progress, it
-// queries every queue and group coordinator for the lowest offset still required, and trims each partition below the
-// minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the topic has `deleteDone` disabled.
+// Deletes acknowledged records from topics whose queues use `deleteDone`. Shortly after a queue makes progress, the
+// trimmer asks every queue coordinator and group coordinator for the lowest offset that it still requires. It then
+// trims each partition below the minimum. Nothing is trimmed if a coordinator does not respond or if any queue of the
+// topic has `deleteDone` disabled.
 
 import type { TopicId } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
@@ -30,7 +31,7 @@ export interface RecordTrimmerContext {
 }
 
 const TRIM_AFTER_MS = 5_000
-/** Recheck interval for a topic that is blocked by a consumer group or an unresponsive coordinator. */
+/** Interval between checks of a topic whose trimming is blocked by a consumer group or an unresponsive coordinator. */
 const RECHECK_INTERVAL_MS = 30_000
 
 export class AcknowledgedRecordTrimmer implements TimerListener {
@@ -48,7 +49,7 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
 
   /** Schedules a trim. Called when records of the topic have been acknowledged. */
   progressed(topicId: TopicId): void {
-    // Cancel a pending recheck, because its delay is longer.
+    // Cancel a pending recheck, because the trim that is scheduled now runs sooner.
     if (this.#topics.size === 0) this.#cancel()
     this.#topics.add(topicId)
     this.#wakeIn(TRIM_AFTER_MS)
@@ -73,8 +74,8 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
     deleteDone: boolean,
   ): Promise<QueueRefusal | CoordinatorRefusal | null> {
     const all = await this.#collectRequiredOffsets(topicId, 'queues')
-    // Records that any queue requires are never trimmed, so a queue without `deleteDone` is safe to create even if some
-    // coordinators did not respond.
+    // A record is never trimmed while a queue requires it. It is therefore safe to create a queue without `deleteDone`
+    // even if some coordinators did not respond.
     if (all.kind !== 'needed') return deleteDone ? all : null
     const other = all.queues.find((one) => one.queue !== queue && one.deletesDone !== deleteDone)
     return other === undefined ? null : { kind: 'queue-differs', queue: other.queue, setting: 'deleteDone' }

@@ -1,4 +1,4 @@
-// Checks for the replies to the commands in `peer-commands.ts`.
+// Validates the replies to the commands in `peer-commands.ts`.
 
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind, MinRequiredOffsets } from '../coordinator/index.ts'

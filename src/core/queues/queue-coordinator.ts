@@ -58,7 +58,10 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   /** The most recently loaded state machine. */
   #machine: QueueMachine | null = null
   readonly #feeds = new Map<string, QueueDispatcher>()
-  /** The rate limiters by queue key. They outlive idle dispatchers, because a low rate spans long pauses. */
+  /**
+   * The rate limiters by queue key. They are retained after an idle dispatcher closes, because at a low rate the pauses
+   * between deliveries are long.
+   */
   readonly #rateLimiters = new Map<string, DeliveryRateLimiter>()
   readonly #deadLetters: DeadLetterWriter
   readonly #trimmedRecordSweeper: TrimmedRecordSweeper
@@ -85,7 +88,7 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
       records: queueRecordCodec,
       onView: () => this.#wakeReady(),
       onLoaded: () => {
-        // The previous coordinator may have just used all tokens.
+        // The previous coordinator may have just used up the tokens of a queue's rate limiter.
         for (const view of this.views()) {
           if (view.settings.ratePerS !== null)
             this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
@@ -129,8 +132,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   }
 
   /**
-   * Returns the lowest unacknowledged offset in each partition of a topic across its queues. Dead records count,
-   * because they can be redriven.
+   * Returns the lowest offset in each partition of a topic that any of its queues has not acknowledged. Dead records
+   * count as unacknowledged, because they can be redriven.
    */
   async needed({ id, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })
@@ -223,8 +226,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   }
 
   /**
-   * Finds dead records that can no longer be delivered because they were deleted or have expired. Stops after it has
-   * seen `limit` deliverable ones.
+   * Finds dead records that can no longer be delivered because they were deleted or have expired. The search stops
+   * after it has found `limit` dead records that can still be delivered.
    */
   async findUndeliverable(
     route: TopicRoutingTable,

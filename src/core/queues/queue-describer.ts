@@ -8,7 +8,10 @@ import type { QueueView } from './machine/commands.ts'
 import type { DescribedQueue, QueuePartitionDescription } from './requests.ts'
 
 interface CountedPartition extends QueuePartitionDescription {
-  /** An offset in the batch of the oldest record that is neither acknowledged nor dead, or null if there is none. */
+  /**
+   * An offset within the batch that contains the oldest outstanding record. A record is outstanding if it is neither
+   * acknowledged nor dead. Null if there is no such record.
+   */
   readonly oldestOffset: number | null
 }
 
@@ -35,7 +38,10 @@ export class QueueDescriber {
     this.#times = new OldestUnreadTimestampCache(fetchPath)
   }
 
-  /** Describes queues with cached append times, stopping before their total partition count exceeds `partitionsMax`. */
+  /**
+   * Describes queues, using the cached append times. Stops before the total number of partitions would exceed
+   * `partitionsMax`.
+   */
   async measure(
     views: Iterable<QueueView>,
     partitionsMax: number,
@@ -58,7 +64,10 @@ export class QueueDescriber {
     return (await this.describeAll([view]))[0]
   }
 
-  /** Describes queues without using cached append times. They share one budget for counting their backlogs. */
+  /**
+   * Describes queues without using the cached append times. All queues share one read budget for counting their
+   * backlogs.
+   */
   async describeAll(views: readonly QueueView[]): Promise<DescribedQueue[]> {
     const counter = new RecordCounter(this.#fetchPath)
     const counted: CountedQueue[] = []
@@ -91,7 +100,10 @@ export class QueueDescriber {
     return { ...view, places: await Promise.all(positions) }
   }
 
-  /** Adds to each queue the append time of its oldest record that is neither acknowledged nor dead. */
+  /**
+   * For each queue, looks up the append time of the oldest record that is neither acknowledged nor dead, and adds it to
+   * the description.
+   */
   async #withOldestTime<Counted extends CountedQueue>(
     queues: readonly Counted[],
     times: OldestUnreadTimestampCache,

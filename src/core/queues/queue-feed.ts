@@ -32,7 +32,7 @@ export interface QueueDispatcherCoordinator {
 const RECEIVERS_PER_ROUND = 64
 /** Retry interval for ready records that could not be read. */
 const READ_RETRY_INTERVAL_MS = 1_000
-/** Delay before the next round if the position after skipped records could not be stored. */
+/** Delay before the next round if records were skipped and the queue's new position could not be stored. */
 const REOPEN_DELAY_MS = 100
 const NO_PARTS: readonly LeasedPartitionRecords[] = []
 
@@ -173,7 +173,7 @@ export class QueueDispatcher {
       : this.#parkUntilAllowed(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
   }
 
-  /** Reads the next records of each deferred key whose turn has come, and marks them as ready. */
+  /** Reads the next records of each deferred key that can now be resumed, and marks those records as ready. */
   async #resumeKeys(queue: QueueState): Promise<'none' | 'advanced' | 'failed'> {
     let outcome: 'none' | 'advanced' | 'failed' = 'none'
     for (const key of findResumableKeys(queue)) {
@@ -240,7 +240,10 @@ export class QueueDispatcher {
     return refusal
   }
 
-  /** Submits the candidates of one partition to the state machine. Resolves to null if no record was leased. */
+  /**
+   * Proposes the candidate records of one partition to the state machine for leasing. Resolves to null if no record was
+   * leased.
+   */
   async #propose(
     queue: QueueState,
     { partition, recordsMax, redeliveries, gone, expired, next, logStartOffset, batches }: LeaseCandidates,

@@ -31,7 +31,7 @@ export interface LeaseCandidates {
   readonly redeliveries: readonly number[]
   /** Offsets that are ready for redelivery but no longer exist in the topic. */
   readonly gone: readonly number[]
-  /** Offsets whose TTL has expired, if the queue treats expired records as dead. */
+  /** Offsets of records whose TTL has expired. Listed only if the queue treats expired records as dead. */
   readonly expired: readonly number[]
   readonly next: NextDeliverableRecords | null
   readonly logStartOffset: number
@@ -39,13 +39,13 @@ export interface LeaseCandidates {
   readonly isAlone: boolean
 }
 
-/** Number of skipped offsets after which the queue's position is stored even though the search continues. */
+/** After a search has skipped this many offsets, the queue's position is stored, even though the search continues. */
 const SKIPPED_OFFSETS_MAX = 10_000
 /** Maximum age of buffered records before they are read again. */
 const READ_AHEAD_AGE_MS_MAX = 1_000
-/** Number of reads without a matching record between yields to the event loop. */
+/** The search yields to the event loop after this many reads that found no matching record. */
 const READS_PER_YIELD = 4
-/** Factor by which the scan grows if key order blocked all records of the previous scan. */
+/** Factor by which the next scan grows if per-key ordering blocked every record of the previous scan. */
 const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
 const NO_RECORDS: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
@@ -57,7 +57,7 @@ export interface QueueRecordPrefetcherContext {
 }
 
 export class QueueRecordPrefetcher {
-  /** The queue state from whose positions this prefetcher was opened. */
+  /** The queue's state. This prefetcher was opened at the positions in that state. */
   readonly queue: QueueState
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
@@ -89,7 +89,9 @@ export class QueueRecordPrefetcher {
     this.#expectedOffsets = expectedOffsets
   }
 
-  /** Opens a prefetcher at the queue's positions. The caller wakes `waitList` for events other than new records. */
+  /**
+   * Opens a prefetcher at the queue's positions. For events other than new records, the caller must wake `waitList`.
+   */
   static async open(
     queue: QueueState,
     context: QueueRecordPrefetcherContext,
@@ -140,7 +142,8 @@ export class QueueRecordPrefetcher {
 
   /**
    * Returns the next candidate records, or null if there are none. A result without records only reports skipped
-   * offsets. Pass `mayBeAlone` as false if the receiver already gets other records.
+   * offsets. Some records must be the only record in their delivery. To exclude them, pass `mayBeAlone: false` when the
+   * receiver is already getting other records.
    */
   async find(
     queue: QueueState,
@@ -160,7 +163,10 @@ export class QueueRecordPrefetcher {
     return this.#findNext(wanted, recordsMax)
   }
 
-  /** Returns a candidate without records for each partition in which offsets were skipped since the last proposal. */
+  /**
+   * Reports the offsets that were skipped since the last proposal. Returns one entry, without records, for each
+   * affected partition.
+   */
   takeSkipped(): LeaseCandidates[] {
     const skipped: LeaseCandidates[] = []
     for (const { reader, offset: nextOffset } of this.#session.positions) {
@@ -174,7 +180,10 @@ export class QueueRecordPrefetcher {
     return skipped
   }
 
-  /** Counts the unread offsets and the records of deferred keys in the partitions that are not full. */
+  /**
+   * Counts the unread offsets and the records of deferred keys. Partitions that have reached their limit of
+   * unacknowledged records are not counted.
+   */
   backlogOf(queue: QueueState): number {
     let count = 0
     for (const { reader, offset } of this.#session.positions) {
@@ -185,7 +194,7 @@ export class QueueRecordPrefetcher {
     return count
   }
 
-  /** Reports whether a receiver got any of the proposed records. If not, the next scan is wider. */
+  /** Reports whether a receiver got any of the proposed records. If not, the next scan reads more records. */
   reportLeaseResult(isAny: boolean): void {
     this.#width = isAny ? 1 : Math.min(this.#width * SCAN_GROWTH_FACTOR, SCAN_RECORDS_MAX)
   }
@@ -247,8 +256,8 @@ export class QueueRecordPrefetcher {
   async #bufferAt(position: FetchPosition): Promise<RecordSlicer | null> {
     const { reader, offset } = position
     const left = this.#buffers.get(position)
-    // Discard the buffer if its records were trimmed. The age limit bounds how long records removed by compaction are
-    // still delivered.
+    // Discard the buffer if its records were trimmed. Compaction may also have removed buffered records. The age limit
+    // bounds how long those can still be delivered.
     const isFresh = left !== undefined && this.#host.monotonicMs() - left.readAtMs < READ_AHEAD_AGE_MS_MAX
     if (isFresh && left.nextOffset === offset && offset >= reader.startOffset) {
       this.#session.rotatePartition()
@@ -273,7 +282,8 @@ export class QueueRecordPrefetcher {
 
   /**
    * Reads the records that are ready for redelivery, starting at the lowest offset. Returns null if there are none or
-   * they are currently unreadable. A record with an unexplained failure is returned alone.
+   * they are currently unreadable. If a record's last delivery failed without a response from the receiver, that record
+   * is never returned together with others.
    */
   async #findRedeliveries(
     queue: QueueState,

@@ -1,5 +1,5 @@
-// Looks up in this broker's metadata which topics and partitions are permanently removed. Used by state machines with
-// per-topic state.
+// Uses this broker's metadata to determine which topics and partitions are permanently removed. State machines that
+// keep per-topic state use this lookup.
 
 import type { QueueTopicLookup } from './machine/queue-machine.ts'
 import type { TopicRouter } from '../replicas/index.ts'

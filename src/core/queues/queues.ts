@@ -67,7 +67,9 @@ export interface QueueServiceOptions
   readonly createTopic: (name: string) => Promise<unknown>
   readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
   readonly groups: MinRequiredOffsetProviders
-  /** Whether a backup is running. Its queue state may still need records that `deleteDone` would delete. */
+  /**
+   * Whether a backup is running. The queue state in that backup may refer to records that `deleteDone` would delete.
+   */
   readonly hasRunningBackup: () => boolean
   readonly callRemoteCoordinator: QueueCommandSender
   readonly clock: Clock
@@ -171,8 +173,8 @@ export class QueueService implements CoordinatedService {
   }
 
   /**
-   * Returns the offsets of a topic that are still required by the queues in one locally coordinated partition of
-   * `__queues`.
+   * Returns the lowest offsets of a topic that its queues still require. Considers only the queues in one partition of
+   * `__queues`, which this broker coordinates.
    */
   localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     return queryMinRequiredOffsets(this.#coordinators, this.#routes, request)
@@ -250,7 +252,9 @@ export class QueueService implements CoordinatedService {
     return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
   }
 
-  /** Replaces the signing secret of a queue that pushes. The old secret also signs requests for another `graceMs`. */
+  /**
+   * Replaces the signing secret of a push queue. For the next `graceMs`, requests are also signed with the old secret.
+   */
   rotatePushSecret(
     address: QualifiedQueueName,
     secret: string,
@@ -283,7 +287,10 @@ export class QueueService implements CoordinatedService {
     return this.#describer.describeAll(views.sort((a, b) => (a.queue < b.queue ? -1 : 1)))
   }
 
-  /** Lists the first `limit` wanted queues that this broker coordinates, sorted by `<topic>/<queue>`. */
+  /**
+   * Lists the queues that this broker coordinates and for which `isWanted` returns true. Returns the first `limit` of
+   * them, sorted by `<topic>/<queue>`.
+   */
   async listAll(
     isWanted: (name: QualifiedQueueName) => boolean,
     limit: number,
@@ -372,7 +379,8 @@ export class QueueService implements CoordinatedService {
   }
 
   /**
-   * Settles receipts. Resolves to the indexes of those whose lease no longer holds the record. All others were settled.
+   * Settles the leased records that the receipts identify. Resolves to the indexes of the receipts whose lease was
+   * lost. All other receipts were settled.
    */
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
@@ -388,8 +396,8 @@ export class QueueService implements CoordinatedService {
   }
 
   /**
-   * Redrives dead records with their attempts reset, or discards them, once they are in the dead-letter topic. Resolves
-   * to the number settled and whether more remain.
+   * Redrives or discards dead records after they have been copied to the dead-letter topic. A redrive resets their
+   * attempt counts. Resolves to the number of records affected and to whether more dead records remain.
    */
   async settleDead(
     address: QualifiedQueueName,
@@ -488,7 +496,8 @@ export class QueueService implements CoordinatedService {
     const isEarliest = request.from.kind === 'earliest'
     if (isEarliest && !mayBeNew) return []
     const offsets = await this.#offsetsAt(request, request.from)
-    // The earliest offsets are optional. They only keep records that were deleted earlier from counting as lost.
+    // A queue that starts at the earliest offsets can be created even if the lookup fails. It needs those offsets only
+    // so that previously deleted records do not count as lost.
     if ('kind' in offsets) return isEarliest ? [] : offsets
     const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
     return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
@@ -520,7 +529,10 @@ function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number
   return offsets
 }
 
-/** How long a request waits for dead-letter copies. It must stay below the 15 s for which a forwarding broker waits. */
+/**
+ * How long a request waits for dead records to be copied to the dead-letter topic. It must stay below 15 s, which is
+ * the timeout of a broker that forwards the request.
+ */
 const DEAD_LETTER_WAIT_MS = 10_000
 const DEAD_LETTER_POLL_INTERVAL_MS = 20
 

@@ -33,7 +33,10 @@ export interface QualifiedQueueName {
   readonly queue: string
 }
 
-/** A position that is resolved in every partition of the topic. An explicit offset applies to each partition. */
+/**
+ * The position at which a queue starts. It is resolved separately in each partition of the topic. An explicit offset
+ * applies to every partition.
+ */
 export type QueueStartPosition = Exclude<FetchStart, { kind: 'cursor' }>
 
 /** Identifies a record in the topic of a queue. */
@@ -62,7 +65,7 @@ export interface PutQueueRequest extends QualifiedQueueName {
 
 export interface PutQueueResult {
   readonly isNew: boolean
-  /** Whether the request enabled push, so that its `secretIfNew` is now the signing secret. */
+  /** Whether this request enabled push. If so, the request's `secretIfNew` is now the signing secret. */
   readonly isPushNew: boolean
   readonly queue: DescribedQueue
 }
@@ -101,14 +104,15 @@ export interface QueueDelivery {
   /** Partitions that deliver no new records because they have reached the limit of leased, waiting and dead records. */
   readonly full: readonly number[]
   /**
-   * Number of records currently available to other receivers. Records that were never delivered are counted by offset.
+   * Number of records currently available to other receivers. For records that were never delivered, the number is
+   * calculated from their offset range.
    */
   readonly ready: number
   /** Number of records that are waiting for their next attempt. */
   readonly waiting: number
   /**
-   * Whether the delivery is one record whose last attempt ended without a response. The receiver should process no
-   * other record at the same time, because this one may crash it.
+   * Whether the delivery consists of one record whose previous receiver never responded. That record may crash its
+   * receiver, so the receiver should process no other record at the same time.
    */
   readonly isAlone: boolean
 }

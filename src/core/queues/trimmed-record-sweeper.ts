@@ -1,7 +1,7 @@
-// Periodically removes the queue state of records that were trimmed, compacted or have expired, and moves a queue's
-// position to the log start offset if retention has passed it. Such records can no longer be delivered. They would
-// otherwise stay in the queue's counts, block later records with the same key and count toward the limit of
-// unacknowledged records. The state machine counts the trimmed ones as lost.
+// Periodically removes a queue's state for records that were trimmed, were compacted or have expired. It also moves the
+// queue's position to the log start offset if retention has passed that position. Such records can no longer be
+// delivered. Without the sweep, they would stay in the queue's counts, block later records with the same key and count
+// toward the limit of unacknowledged records. The state machine counts trimmed records as lost.
 
 import { limits } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
@@ -19,9 +19,15 @@ export interface TrimmedRecordSweeperContext {
 }
 
 const SWEEP_INTERVAL_MS = 10_000
-/** Every this many sweeps also check the partitions in which a queue has no ready, waiting or dead records. */
+/**
+ * Number of sweeps per full sweep. A full sweep also checks partitions in which a queue has no ready, waiting or dead
+ * records.
+ */
 const SWEEPS_PER_FULL_SWEEP = 3
-/** Maximum number of reads per sweep, partition and state that look for compacted and expired records. */
+/**
+ * Maximum number of reads in one search for compacted and expired records. A sweep runs one search per partition and
+ * record state.
+ */
 const READS_MAX = 4
 /** The states to sweep. Leased records are left for their receiver to settle. */
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
@@ -123,7 +129,10 @@ export class TrimmedRecordSweeper implements TimerListener {
     return gone
   }
 
-  /** Reads the lowest of the ascending offsets, and returns those for which the topic has no record. */
+  /**
+   * Returns the offsets at which the topic has no record. `offsets` must be ascending. The number of reads is limited,
+   * so only the lowest offsets may be checked.
+   */
   async #findMissing(
     route: TopicRoutingTable,
     partition: number,

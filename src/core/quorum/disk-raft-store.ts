@@ -66,7 +66,10 @@ type PendingWrite =
 export interface DiskRaftStoreOptions {
   readonly folder: string
   readonly replica: ReplicaId
-  /** The initial voters of a new folder: the replica itself, or none if it joins an existing cluster. */
+  /**
+   * The initial voters if the data folder is new. This is the replica itself if it forms a cluster, and an empty list
+   * if it joins an existing one.
+   */
   readonly forms: readonly ReplicaId[]
   /** Whether the replica has run before, in which case its log or a snapshot must exist. */
   readonly isUsed: boolean
@@ -242,8 +245,7 @@ export class DiskRaftStore implements RaftStore, LogListener {
    */
   #processQueue(): void {
     const { damage } = this.#log
-    // A read may have found a corrupt part of the log on its way to the requested entries, even though the read
-    // succeeded.
+    // Even a successful read may have found corruption while it scanned the log for the requested entries.
     if (damage !== null) return this.#fail(new Error(`the metadata log cannot be read at offset ${damage.offset}`))
     while (this.#working === null && this.#work.length > 0) {
       const work = this.#work.shift()!
@@ -327,7 +329,7 @@ export class DiskRaftStore implements RaftStore, LogListener {
     this.#listener?.onRefused()
   }
 
-  /** Resolves when no write is in progress, and accepts appends again. */
+  /** Waits until no write is in progress, and then lets the store accept appends again. */
   async settled(): Promise<void> {
     await this.#working
     this.#isRefused = false
@@ -413,7 +415,10 @@ export class DiskRaftStore implements RaftStore, LogListener {
 
   // --- opening -------------------------------------------------------------------------------------------------------
 
-  /** Reads every entry once. If a corrupt entry is covered by the newest snapshot, trims the log to that snapshot. */
+  /**
+   * Reads every entry once. If an entry is corrupt but the newest snapshot covers it, trims the log up to that
+   * snapshot.
+   */
   async #scan(folder: string): Promise<void> {
     const { startOffset } = this.#log
     const coveredEnd = (this.#snapshot?.index ?? 0) + 1

@@ -1,4 +1,4 @@
-// The metadata folder of a stopped broker, opened without Raft for a quorum recovery.
+// Opens the metadata folder of a stopped broker for a quorum recovery, without running Raft.
 
 import type { LogContext } from '../log/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
@@ -35,8 +35,8 @@ export class OfflineMetadata {
   }
 
   /**
-   * Visits the records of the snapshot and of the entire log. No entry is skipped as uncommitted, because the commit
-   * index is not stored on disk.
+   * Visits the records of the snapshot and of the entire log. This includes entries that may be uncommitted, because
+   * the commit index is not stored on disk.
    */
   async read(visit: (record: StoredRecord) => void): Promise<void> {
     const store = this.#store

@@ -90,8 +90,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   }
 
   /**
-   * Opens the log. If this replica is the sole voter and its folder was neither copied nor rolled back, it is the
-   * leader under a durable term when this resolves. Rejects with `StartupRefusedError` if the folder is unusable.
+   * Opens the log. A sole voter is already the leader when this resolves, and its term is durable. That does not apply
+   * if its folder was copied or rolled back. Rejects with `StartupRefusedError` if the folder is unusable.
    */
   static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup
@@ -246,8 +246,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   // --- driver callbacks ----------------------------------------------------------------------------------------------
 
   /**
-   * Handles a change of role, term or leader. A new term of the same leader is a new leadership, because earlier
-   * uncommitted entries may be lost.
+   * Handles a change of role, term or leader. If the same leader starts a new term, this counts as a leadership change,
+   * because earlier uncommitted entries may be lost.
    */
   onSoftState(softState: RaftSoftState): void {
     if (softState.leader !== null && softState.leader !== this.#leader) {

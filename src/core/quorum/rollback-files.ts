@@ -40,8 +40,8 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
   #isRolledBack: boolean
 
   /**
-   * If `isTrusted` is true, a copied data folder is not treated as rolled back. This is for a folder without a log, and
-   * for a broker without peers to compare it with.
+   * If `isTrusted` is true, a copied data folder is not treated as rolled back. Pass true if the folder has no log, or
+   * if the broker has no peers with which to compare its data.
    */
   constructor(folder: string, context: Context, isTrusted: boolean) {
     this.#folder = folder
@@ -154,8 +154,8 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
 }
 
 /**
- * Deletes the rollback evidence about this folder and the other voters, so that the folder is trusted at the next
- * start.
+ * Deletes the files that are used to detect a rollback of this folder or of another voter. The folder is then trusted
+ * at the next start.
  */
 export async function removeRollbackFiles(folder: string, { disk }: Context): Promise<void> {
   for (const name of [ORIGIN, WITNESS]) disk.remove(`${folder}/${name}`)

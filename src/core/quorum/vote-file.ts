@@ -38,7 +38,7 @@ export class VoteFile {
     return this.#vote
   }
 
-  /** Reads the file and rewrites a corrupt or outdated copy before it resolves. */
+  /** Reads the file. If one copy is corrupt or outdated, rewrites that copy before resolving. */
   async read(): Promise<VoteStateFileContents> {
     const path = `${this.#folder}/${NAME}`
     const { disk, codec, events, commits } = this.#context

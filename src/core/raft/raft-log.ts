@@ -15,7 +15,7 @@ import { type RaftEntry, entryBytes, lastIndexOf } from './log/entry.ts'
 
 interface InFlightWrite {
   readonly seq: number
-  /** The last index that this write makes durable, lowered by any later truncation. */
+  /** The last index that this write makes durable. A later truncation lowers it. */
   last: number
   readonly install: RaftSnapshotMetadata | null
 }
@@ -33,7 +33,7 @@ export class RaftLog {
   #seq = 0
   #commit: number
   #applied: number
-  /** The last index that has been returned for applying. */
+  /** The last index that has been passed to the driver to be applied. */
   #applying: number
 
   constructor(storage: RaftStorage) {
@@ -83,7 +83,9 @@ export class RaftLog {
     return this.#installing === null ? this.#storage.snapshot() : null
   }
 
-  /** Returns the term at `index`, or null if that index is neither in the log nor the snapshot's last. */
+  /**
+   * Returns the term at `index`. Returns null if the index is not in the log and is not the last index of the snapshot.
+   */
   term(index: number): number | null {
     if (index === 0) return 0
     if (index > this.lastIndex) return null
@@ -102,8 +104,8 @@ export class RaftLog {
   }
 
   /**
-   * Returns the highest index ≤ `index` whose term is ≤ `term`, using the fact that terms never decrease. If that index
-   * precedes the log, returns some index below the log's start.
+   * Returns the highest index that is at most `index` and has a term of at most `term`. The search relies on terms
+   * never decreasing. If the result would lie before the start of the log, returns an arbitrary index below the start.
    */
   findConflictByTerm(index: number, term: number): number {
     let low = this.firstIndex - 1
@@ -231,8 +233,8 @@ export class RaftLog {
   }
 
   /**
-   * Returns the next entries to apply, up to `limit` and the durable end. Returns none until the previous ones have
-   * been applied.
+   * Returns the next entries to apply. They end at `limit` or at the last durable index, whichever is lower. Returns no
+   * entries until the previous ones have been applied.
    */
   takeCommitted(limit: number, bytesMax: number): readonly RaftEntry[] {
     if (this.#applying > this.#applied || this.#restorable !== null) return []

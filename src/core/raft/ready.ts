@@ -25,7 +25,10 @@ export type RaftWrite =
   | { readonly kind: 'install'; readonly seq: number; readonly head: RaftSnapshotMetadata }
 
 export interface RaftReady {
-  /** Set if the role, term or leader changed. Uncommitted proposals of an ended leadership have an unknown outcome. */
+  /**
+   * Set if the role, term or leader changed. If this replica has lost leadership, its uncommitted proposals have an
+   * unknown outcome.
+   */
   readonly softState: RaftSoftState | null
   /** The term and vote to sync to both copies of the state file. Call `voteSaved` afterwards. */
   readonly vote: VoteState | null

@@ -1,6 +1,6 @@
-// Extracts selected records from stored batches in successive slices. Each batch is scanned only once, even if several
-// receivers share its records. A slice consists of batches with only the selected records and their original offsets,
-// timestamps and tags, so it is encoded like any other fetch response.
+// Extracts selected records from stored batches, one slice at a time. Each batch is scanned only once, even if its
+// records go to several receivers. A slice consists of batches that contain only the selected records, with their
+// original offsets, timestamps and tags. It can therefore be encoded like any other fetch response.
 
 import type { Codec } from '../ports/index.ts'
 import {

@@ -1,6 +1,7 @@
-// Handles records that a group member failed to process. They are copied to the group's retry topic, which the group
-// consumes like any other, or to its dead-letter topic after too many failures. Each record is copied exactly once even
-// if the request is repeated, so a member requests the copy first and then commits past the record.
+// Handles records that a group member failed to process. Each record is copied to the group's retry topic, which the
+// group consumes like any other topic. After too many failures, it is copied to the group's dead-letter topic instead.
+// A record is copied exactly once, even if the request is repeated. A member therefore requests the copy first and then
+// commits past the record.
 
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -174,8 +175,8 @@ interface RecordLocation {
   readonly partition: number
   readonly offset: number
   /**
-   * The time at which the consumer group was created or last reset. It is part of the idempotency key, so a record that
-   * the group reads again after a reset can be retried again.
+   * The time at which the consumer group was created or last reset. It is part of the idempotency key. If the group
+   * rereads a record after a reset, that record can therefore be retried again.
    */
   readonly begunAt: number | null
 }

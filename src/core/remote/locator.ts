@@ -6,7 +6,7 @@ import type { RoutingRefusal } from '../contracts/index.ts'
 
 export type LeaderLocation =
   | { readonly kind: 'led'; readonly nodeId: number }
-  /** The partition has no leader until one is elected or returns. */
+  /** The partition has no leader until a new one is elected or the previous one returns. */
   | { readonly kind: 'leaderless' }
   /** The topic or the partition has been deleted. */
   | { readonly kind: 'gone'; readonly refusal: RoutingRefusal }
@@ -43,8 +43,8 @@ export class LeaderLocator {
   }
 
   /**
-   * Returns a broker in this broker's rack that has an in-sync replica, preferring the leader. Returns null if there is
-   * none.
+   * Returns a broker that has an in-sync replica and is in the same rack as this broker. The leader is preferred.
+   * Returns null if there is no such broker.
    */
   nearest(topicId: TopicId, partition: number, isUp: (nodeId: number) => boolean): number | null {
     const image = this.#image()

@@ -113,7 +113,7 @@ const BATCH_ERROR_KINDS: readonly BatchValidationError['kind'][] = [
   'structure',
 ]
 
-/** The transaction coordinator's error kinds, which a partition leader never returns. */
+/** The kinds of error that only the transaction coordinator returns. A partition leader never returns them. */
 type CoordinatorOnlyKind = Exclude<TransactionServiceRefusal['kind'], RoutingRefusal['kind'] | 'transaction-ended'>
 
 const PRODUCE_REFUSAL_SCHEMAS = {

@@ -28,7 +28,7 @@ import {
   type PeerDataItem,
 } from './message.ts'
 
-/** A message is closed when it reaches this size or the item limit below. */
+/** A message accepts no more items once it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
 /** Maximum number of event-loop ticks during which batches are collected for one message. */
@@ -224,7 +224,7 @@ export class PeerDataTransport implements PeerListener {
   #flush(outbox: Outbox): void {
     const { to, queue } = outbox
     outbox.isDue = false
-    // The connection has failed since, and the requesters have been notified.
+    // The connection has failed in the meantime, and the requesters have already been notified.
     if (this.#outboxes.get(to) !== outbox) return
     if (to === this.#context.nodeId) {
       // Items queued by these deliveries are handled in a later tick.

@@ -60,7 +60,7 @@ export interface RemoteFetchContext {
 /** The options of a fetch for one partition. */
 export type RemoteFetchOptions = Pick<FetchRequest, 'start' | 'until' | 'clamp'> & ReadMode
 
-/** The fields of a position that the leader's response determines. */
+/** The fields of a fetch position that are set from the leader's response. */
 type ResolvedPositionFields = Pick<FetchPosition, 'offset' | 'untilOffset' | 'jump'>
 
 /** The start and end offsets that the leader resolved. */
@@ -76,8 +76,8 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   sealedEnd = 0
   #readableEnd = 0
   /**
-   * True while a new leader's high watermark is only a lower bound, so committed records may exist beyond
-   * `#readableEnd`.
+   * True while the high watermark of a new leader is only a lower bound. During that time, committed records may exist
+   * beyond `#readableEnd`.
    */
   #isEndUnknown = false
   readonly #context: RemoteFetchContext
@@ -148,7 +148,10 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#findLeader()
   }
 
-  /** Binds a position to this fetch, so that it receives the resolved offsets now or when the leader responds. */
+  /**
+   * Binds a position to this fetch. The position receives the resolved offsets immediately if they are known, and
+   * otherwise when the leader responds.
+   */
   bindPosition(position: ResolvedPositionFields): void {
     this.#position = position
     if (this.#streamOffset >= 0) position.offset = this.#beginOffset
@@ -321,8 +324,8 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   expire(): void {
     this.#retry = null
     if (this.#state === 'opening') {
-      // Retry, because a starting broker accepts connections before it serves fetches and drops the requests that
-      // arrive meanwhile.
+      // Retry, because the request may have been dropped. A starting broker accepts connections before it serves
+      // fetches, and it drops the requests that arrive in between.
       this.#openTimeoutMs *= 2
       this.#endAtLeader()
       this.#state = 'seeking'
@@ -447,8 +450,8 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   }
 
   /**
-   * Lets the leader send as many more bytes as the reader has consumed. One grant has a maximum size that a batch can
-   * exceed, so several grants may be needed to resume the stream.
+   * Grants the leader new credit for the bytes that the reader has consumed. A batch can be larger than the maximum
+   * grant, so several grants may be needed to resume the stream.
    */
   #grant(): void {
     while (this.#readBytes >= limits.PLACE_CREDIT_BYTES_MAX / 2) {

@@ -61,7 +61,7 @@ export class RemoteFetchManager {
     return read
   }
 
-  /** Opens a fetch that continues at the offset that a previous reader reached. */
+  /** Opens a fetch that continues from the position of a previous reader. */
   openAt(
     topic: TopicImage,
     partition: number,

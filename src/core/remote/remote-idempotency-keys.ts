@@ -126,7 +126,8 @@ export class RemoteIdempotencyKeys {
   }
 
   /**
-   * Sends one request. Resolves to null on timeout or a leader change, and then releases any lock that is granted late.
+   * Sends one request. Resolves to null if it times out or the leader changes. If the lock is granted after that, it is
+   * released.
    */
   async #requestOnce(
     topic: TopicImage,

@@ -37,7 +37,7 @@ export interface VerifyResponse {
   readonly nextOffset: number | null
   /** Number of corrupt ranges that were repaired during this request. */
   readonly repaired: number
-  /** The first ranges that are still corrupt, anywhere in the log. */
+  /** The ranges that are still corrupt anywhere in the log. Only the first ones are listed. */
   readonly corrupt: readonly OffsetRange[]
   /** Whether the replica is being copied from its leader, and so is incomplete. */
   readonly isRebuilding: boolean

@@ -12,7 +12,10 @@ import { NO_PAYLOAD, RepairTransport, type RepairReply, UNAVAILABLE_REPLY } from
 
 /** A corrupt replica stays in the ISR for this long, so that a quick repair causes no failover. */
 const ISR_GRACE_MS = 2_000
-/** Readers of the last eligible replica wait this long for an unreachable replica before they get an error. */
+/**
+ * If the last eligible replica is corrupt and another replica is unreachable, readers wait this long for the repair
+ * before they get an error.
+ */
 const READER_WAIT_MS = 30_000
 const RETRY_MS_MIN = 250
 const RETRY_MS_MAX = 10_000
@@ -48,7 +51,9 @@ export type ReplicaVerification = { readonly nodeId: number } & (
   VerifyResponse | { readonly kind: 'unavailable' | 'unsupported' }
 )
 
-/** The repair of one replica, from the first corruption found until the replica is intact or closed. */
+/**
+ * The repair of one replica. It starts when corruption is first found, and ends when the replica is intact or closed.
+ */
 interface RepairJob {
   readonly startedMs: number
   retryMs: number
@@ -90,7 +95,10 @@ export class ReplicaRepairManager {
     for (const [replica, job] of this.#jobs) this.#finish(replica, job)
   }
 
-  /** Starts to repair a corrupt replica, unless it has no other replica or the cluster is below feature level 6. */
+  /**
+   * Starts to repair a corrupt replica. Does nothing if the partition has no other replica or the cluster is below
+   * feature level 6.
+   */
   onDamaged(replica: LocalPartition): void {
     if (this.#jobs.has(replica) || !this.#isRepairable(replica)) return
     const { timers, halt } = this.#context
@@ -219,9 +227,9 @@ export class ReplicaRepairManager {
   }
 
   /**
-   * Checks whether this replica can be rebuilt from the leader. A rebuild discards its intact batches, which may be the
-   * only intact copies. The leader therefore first verifies its entire log, and repairs itself from this replica if
-   * necessary.
+   * Checks whether this replica can safely be rebuilt from the leader. A rebuild discards this replica's intact
+   * batches, which may be the only intact copies. The leader therefore first verifies its entire log, and repairs
+   * itself from this replica if necessary.
    */
   async #isRebuildSafe(replica: LocalPartition, unreachable: ReadonlySet<number>): Promise<boolean> {
     const { topicId, partition, leader, image } = replica
@@ -263,7 +271,10 @@ export class ReplicaRepairManager {
     }
   }
 
-  /** Serves any intact batch, even if this replica is out of sync or corrupt elsewhere. The requester checks it. */
+  /**
+   * Returns the requested batches if they are intact, even if this replica is out of sync or corrupt at other offsets.
+   * The requesting broker validates them.
+   */
   async #read({ live }: LocalPartition, { offset, anchorOffset = offset }: RepairRequest): Promise<RepairReply> {
     const read = await live.readForFollower(Math.max(offset, live.startOffset), READ_BYTES)
     if (read.kind !== 'batches') return { body: { kind: 'missing' }, payload: NO_PAYLOAD }

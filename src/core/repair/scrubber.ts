@@ -1,12 +1,15 @@
-// The background scrub: reads every local replica at a limited rate, so that corruption in data that no client reads is
-// found while other replicas still have an intact copy. Between passes it costs one timer.
+// The background scrub reads every local replica at a limited rate. It finds corruption even in data that no client
+// reads, while other replicas still have an intact copy. Between passes, it only keeps one timer running.
 
 import { readU32 } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Counter, EventLogger, Meter, Random } from '../ports/index.ts'
 import type { LocalPartition } from '../replicas/index.ts'
 
-/** The first pass waits this long, or for the interval if that is shorter, so that it does not slow down a start. */
+/**
+ * Delay before the first pass, so that the scrub does not slow down broker startup. If the scrub interval is shorter,
+ * that interval is used instead.
+ */
 const FIRST_PASS_DELAY_MS = 10 * 60_000
 /** Each step counts as at least this many bytes, which limits the rate of disk requests for small segments. */
 const STEP_BYTES_MIN = 64 * 1024
@@ -67,7 +70,8 @@ export class Scrubber {
     const { clock, timers, events, random } = this.#context
     const startedMs = timers.nowMs()
     const replicas = [...this.#context.localPartitions()]
-    // Progress is not persisted. A random first replica spreads the coverage on brokers that restart during a pass.
+    // Progress is not persisted, so each pass starts at a random replica. A broker that often restarts during a pass
+    // then does not always scrub the same replicas.
     const seed = new Uint8Array(4)
     random.fill(seed)
     const first = readU32(seed, 0)
@@ -85,8 +89,8 @@ export class Scrubber {
   }
 
   /**
-   * Verifies one replica up to the end offset that it had at the start, because producers may append faster than the
-   * scrub reads.
+   * Verifies one replica up to the end offset that it had when this verification began, because producers may append
+   * faster than the scrub reads.
    */
   async #scrub(localPartition: LocalPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
     const { live } = localPartition

@@ -1,5 +1,6 @@
 // A partition that is open on this broker in any role. Its files stay open across role changes. While this broker is
-// the leader, the produce and fetch paths use it through a `Replica`, which is created for each period of leadership.
+// the leader, the produce and fetch paths access the partition through a `Replica`. A new `Replica` is created each
+// time the broker becomes the leader.
 
 import type { TopicId } from '../base/index.ts'
 import {
@@ -44,14 +45,17 @@ interface OpenConditions {
   readonly folderState?: DataFolderState
 }
 
-/** The consequences of an unfinished repair for a corrupt replica. `ReplicaRepairManager` sets them. */
+/**
+ * Determines how a corrupt replica is treated while its repair is in progress. `ReplicaRepairManager` sets these
+ * fields.
+ */
 export interface ReplicaRepairState {
-  /** Whether another replica may still supply the corrupt batches. */
+  /** Whether another replica may still supply intact copies of the corrupt batches. */
   readonly isPossible: boolean
   readonly staysInSync: boolean
   /** Whether readers wait for the repair even if this is the last eligible replica. */
   readonly holdsReaders: boolean
-  /** Whether the leader is known to be intact, so that this replica may be replaced by a copy of it. */
+  /** Whether the leader's log is known to be intact. If so, this replica may be replaced by a copy of that log. */
   readonly allowsRebuild: boolean
 }
 
@@ -67,7 +71,10 @@ export class LocalPartition {
   /** Serves nearest-replica reads. Null if this broker is the leader, or is out of sync while a leader exists. */
   followed: FollowerReplica | null = null
   isClosed = false
-  /** How often this leader has checked its followers' logs in the current leader epoch. See `isComparingLogs`. */
+  /**
+   * The number of times that this leader has checked its followers' logs in the current leader epoch. See
+   * `isComparingLogs`.
+   */
   comparisonChecks = 0
   /** The maximum lag of an in-sync follower. */
   lagBounds: ReplicaLagLimits = { lagMsMax: Infinity, lagMessagesMax: -1 }
@@ -113,8 +120,8 @@ export class LocalPartition {
   }
 
   /**
-   * The state of the repair in progress. Null if the replica is intact, has no other replica, or the cluster is below
-   * feature level 6.
+   * The state of the repair in progress. Null if the replica is intact, if it is the partition's only replica, or if
+   * the cluster is below feature level 6.
    */
   get repair(): ReplicaRepairState | null {
     return this.#repair
@@ -151,7 +158,8 @@ export class LocalPartition {
   }
 
   /**
-   * Whether a power loss or recovery may have removed the end of the log, and the replica has not been in sync since.
+   * Whether the end of the log may be missing because of a power loss or recovery. It becomes false once the replica is
+   * in sync again.
    */
   get mayLackTail(): boolean {
     return this.#mayLackTail
@@ -171,8 +179,8 @@ export class LocalPartition {
   }
 
   /**
-   * Marks the log as complete after no reachable replica was found to have more records, and starts serving if this is
-   * the leader.
+   * Marks the log as complete, and starts serving if this is the leader. Called after a check has found that no
+   * reachable replica has more records.
    */
   markComplete(): void {
     this.#clearSuspicion()

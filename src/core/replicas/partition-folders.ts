@@ -27,7 +27,7 @@ export class PartitionFolders {
   readonly #sweeps = new SerialExecutor()
   #isClosing = false
   /**
-   * The number in the name of each partition's current folder, keyed by the path of the partition's original folder.
+   * The numeric suffix of each partition's current folder. The key is the path of the partition's original folder.
    * There is no entry if the original folder is still in use.
    */
   readonly #latest = new Map<string, number>()
@@ -103,8 +103,8 @@ export class PartitionFolders {
   }
 
   /**
-   * Makes the next open of a corrupt replica use a new folder. After repeated corruption, the first corrupt folder is
-   * retained, because it has the most records.
+   * Ensures that a corrupt replica gets a new folder the next time it is opened. If the replica is corrupted
+   * repeatedly, the first corrupt folder is retained, because it has the most records.
    */
   replaceCorrupt(topicId: TopicId, partition: number): void {
     const first = folderOf(topicId, partition)
@@ -114,7 +114,7 @@ export class PartitionFolders {
     this.#latest.set(first, (this.#latest.get(first) ?? 0) + 1)
   }
 
-  /** Whether the folder in use replaces a corrupt one that still exists. */
+  /** Returns true if the partition's current folder replaces a corrupt folder that has not been deleted yet. */
   isReplacement(topicId: TopicId, partition: number): boolean {
     return this.#corruptFolders.has(folderOf(topicId, partition))
   }

@@ -26,7 +26,10 @@ import { TopicRoutingTable } from './routing.ts'
 import type { DataFolderState } from './start-history.ts'
 import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
-/** Maximum number of partitions opened concurrently. Some concurrency hides disk latency, and more would only queue. */
+/**
+ * Maximum number of partitions that are opened concurrently. Some concurrency hides disk latency, but with a higher
+ * limit the additional opens would only wait.
+ */
 const CONCURRENT_OPENS_MAX = 16
 
 export interface ReplicaManagerOptions extends ReplicaContext {
@@ -67,13 +70,19 @@ export class ReplicaManager {
   readonly #unopened = new Map<TopicId, TopicImage>()
   readonly #opened: CreatedPartitionRegistry
   readonly #folders: PartitionFolders
-  /** The partitions that may be corrupt or rebuilding, so that finding them needs no full scan. */
+  /**
+   * The partitions that may be corrupt or may be undergoing a rebuild. This set avoids a scan of all partitions to find
+   * them.
+   */
   readonly #suspects = new Set<LocalPartition>()
   readonly #changes = new SerialExecutor()
   readonly #checkpoint: WatermarkCheckpoint
-  /** The partitions, as "<topic id> <partition>", to which `folderState` applies and that have not been opened yet. */
+  /**
+   * The partitions that have not been opened yet and to which `folderState` still applies. Each entry has the form
+   * "<topic id> <partition>".
+   */
   readonly #unverified = new Set<string>()
-  /** The partitions, by topic, that `activateLeader` has queued for a route update. */
+  /** The partitions that `activateLeader` has queued for a route update, grouped by topic. */
   readonly #pendingActivations = new Map<TopicId, Set<LocalPartition>>()
 
   constructor(options: ReplicaManagerOptions) {
@@ -114,8 +123,8 @@ export class ReplicaManager {
   }
 
   /**
-   * Yields the replicas that should leave the ISR. A corrupt last copy stays in service, because its intact records are
-   * still readable.
+   * Yields the replicas that should leave the ISR. A corrupt replica stays in service if it is the last copy of its
+   * partition, because its intact records are still readable.
    */
   *ineligibleReplicas(): Iterable<CorruptReplica> {
     for (const { topicId, partition, isRebuilding, isLastCopy, repair } of this.unusable()) {
@@ -145,8 +154,8 @@ export class ReplicaManager {
   }
 
   /**
-   * Marks all assigned partitions as unverified. This includes those without a folder, because the data folder may be a
-   * copy that predates them.
+   * Marks all assigned partitions as unverified. This includes partitions that have no folder, because the data folder
+   * may have been copied before they were created.
    */
   #markUnverified(image: ClusterImage): void {
     for (const { id, partitions } of image.topics()) {
@@ -196,15 +205,15 @@ export class ReplicaManager {
     })
   }
 
-  /** Retries opening the partitions that failed because the disk was full. */
+  /** Tries again to open the partitions that could not be opened because the disk was full. */
   retryUnopened(): Promise<void> {
     if (this.#unopened.size === 0 || this.#options.space.isLow) return Promise.resolve()
     return this.#changes.run(() => this.#reconcile([...this.#unopened.values()]))
   }
 
   /**
-   * Rebuilds corrupt replicas from their leaders once the metadata no longer lists them as eligible. The corrupt folder
-   * is retained until the new replica is complete.
+   * Rebuilds each corrupt replica from its leader, once the metadata no longer lists the replica as eligible for
+   * leadership. The corrupt folder is retained until the new replica is complete.
    */
   async rebuildCorrupt(): Promise<void> {
     const { nodeId, world } = this.#options
@@ -476,7 +485,10 @@ export class ReplicaManager {
   }
 }
 
-/** Whether a partition that is no longer assigned here has a leader, so that the local copy can be deleted. */
+/**
+ * Returns true if a partition that is no longer assigned to this broker has a leader. The local copy can then be
+ * deleted.
+ */
 function hasLeader({ partitions }: TopicImage, partition: number): boolean {
   const image = partitions.find((one) => one.partition === partition)
   return image !== undefined && image.leader !== null

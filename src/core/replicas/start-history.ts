@@ -1,6 +1,7 @@
-// Detects whether the data folder is in the state in which the cluster last saw it. The file `starts` (feature level 6)
-// lists the incarnation ids of the latest processes that ran on the folder, and names the last one that stopped
-// cleanly. It is compared with the previous incarnation that the controller returns on registration.
+// Detects whether the data folder has been replaced by an older copy since the broker last ran. The file `starts`
+// (feature level 6) lists the incarnation ids of the latest processes that ran on the folder. It also names the last
+// process that stopped cleanly. On registration, the controller returns the broker's previous incarnation id, which is
+// compared with this file.
 
 import { type ChecksummedFileContext, readChecksummedFile, writeChecksummedFile } from './checksummed-file.ts'
 
@@ -21,15 +22,15 @@ interface StoredStarts {
 
 const PATH = 'starts'
 /**
- * Number of ids to retain. A process that exits before registering also adds one, so the last registered id may not be
- * the latest.
+ * Number of incarnation ids to retain. A process adds its id even if it exits before it registers, so the last
+ * registered id may not be the newest in the list.
  */
 const INCARNATIONS_MAX = 64
 
 export class BrokerStartHistory {
   readonly #context: ChecksummedFileContext
   readonly #incarnationId: string
-  /** The file as this process found it. Null if it was missing or corrupt. */
+  /** The contents of the file when this process started. Null if the file was missing or corrupt. */
   readonly #found: StoredStarts | null
   #isRecorded = false
 
@@ -57,8 +58,8 @@ export class BrokerStartHistory {
   }
 
   /**
-   * Adds this process to the file. If the file exists, call this before registering, or a crash would look like a
-   * rollback.
+   * Adds this process to the file. If the file exists, call this before registering with the controller. Otherwise a
+   * crash in between would look like a rollback.
    */
   async recordStart(): Promise<void> {
     if (!this.#isRecorded) this.#isRecorded = await this.#write(this.#found?.stoppedCleanly ?? null)

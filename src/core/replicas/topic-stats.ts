@@ -1,5 +1,5 @@
-// A topic's size and throughput on this broker, covering the partitions that it leads and the readers that it serves.
-// Sum over all brokers for the topic's totals.
+// The size and throughput of a topic on this broker. The figures cover the partitions that this broker leads and the
+// readers that it serves. To get the topic's totals, add up the figures of all brokers.
 
 import type { TopicRoutingTable } from './routing.ts'
 import type { TopicThroughputCounters, BrokerThroughputMetrics } from './traffic.ts'

@@ -20,7 +20,9 @@ export type ElectionKind = 'clean' | 'moved' | 'unclean'
 
 export const ELECTION_KINDS: readonly ElectionKind[] = ['clean', 'moved', 'unclean']
 
-/** The records and bytes of one topic that this broker appended as leader or delivered to readers. */
+/**
+ * Counts, for one topic, the records and bytes that this broker has appended as leader and has delivered to readers.
+ */
 export interface TopicThroughputCounters {
   readonly producedRecords: number
   readonly producedBytes: number
@@ -44,7 +46,7 @@ export class TopicThroughputMetrics implements TopicThroughputCounters {
   fetchedBytes = 0
   /** The rates per second between the last two calls of `sample`. */
   rates: TopicThroughputCounters = ZERO_COUNTS
-  /** Bytes produced and fetched recently, decaying exponentially with a time constant of ten minutes. */
+  /** An exponentially decaying sum of the bytes produced and fetched. The time constant of the decay is ten minutes. */
   recentBytes = 0
   #before: TopicThroughputCounters = ZERO_COUNTS
 

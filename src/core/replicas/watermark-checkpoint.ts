@@ -40,8 +40,8 @@ export class WatermarkCheckpoint {
   }
 
   /**
-   * Writes the file if a value has changed. A sole replica needs no entry, because all of its synced records are
-   * committed.
+   * Writes the file if a value has changed. A partition with only one replica needs no entry, because all of its synced
+   * records are committed.
    */
   save(partitions: Iterable<LocalPartition>): Promise<void> {
     return this.#writes.run(async () => {

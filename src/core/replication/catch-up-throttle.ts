@@ -22,7 +22,10 @@ export class CatchUpThrottle {
     return Math.max(0, this.#nextSendAtMs - nowMs)
   }
 
-  /** Accounts for sent bytes. They are charged after the send, so that a large batch can be sent at any rate limit. */
+  /**
+   * Charges sent bytes against the rate limit. They are charged after the send, so that even a very low limit lets a
+   * large batch through.
+   */
   recordSent(bytes: number, nowMs: number): void {
     if (this.#bytesPerS > 0)
       this.#nextSendAtMs = Math.max(this.#nextSendAtMs, nowMs) + (bytes * 1_000) / this.#bytesPerS

@@ -5,7 +5,7 @@ import type { LocalPartition } from '../replicas/index.ts'
 import type { ReplicaResponseEntry, ReplicaFetchEntry, TopicPartitionId } from './fetch-codec.ts'
 
 export const NO_OFFSETS_SENT: LeaderLogOffsets = { highWatermark: -1, startOffset: -1, stableEnd: -1 }
-/** The position check result for a follower that is still receiving the leader's producer state. */
+/** The result of validating the position of a follower that is still receiving the leader's producer state. */
 const STATE_TRANSFER_RESULT: FetchPositionCheck = { kind: 'below-start' }
 
 export class FollowerPartitionState {
@@ -18,8 +18,8 @@ export class FollowerPartitionState {
   /** The next offset to send. */
   next = 0
   /**
-   * The end offset and accounted size of each response that the follower has not yet confirmed as synced. Used only in
-   * streaming sessions.
+   * The responses that the follower has not yet confirmed as synced. Each entry has the end offset of a response and
+   * the number of bytes counted for it. Used only in streaming sessions.
    */
   readonly unsynced: { readonly end: number; readonly bytes: number }[] = []
   /** The leader's offsets as last sent to the follower. */
@@ -75,7 +75,7 @@ export class FollowerPartitionState {
 /** The part of a response that was prepared for one partition. */
 export interface PreparedPartitionResponse {
   readonly entry: FollowerPartitionState
-  /** The follower's position from which the data was read. */
+  /** The fetch position of the follower at the time when the data was read. */
   readonly position: ReplicaFetchEntry
   readonly response: ReplicaResponseEntry
   /** The offset after the last batch. */

@@ -44,8 +44,8 @@ export interface FollowerFetchSessionContext {
   /** Sends a message to the follower. Returns false if it was not sent. */
   send(follower: number, message: ReplicaMessage): boolean
   /**
-   * Called when a follower outside the ISR reports its position. While the leader is still comparing its log with those
-   * of its followers, it is called for every follower.
+   * Called when a follower outside the ISR reports its position. It is also called for followers in the ISR while the
+   * leader is still comparing its log with theirs.
    */
   onBehind(localPartition: LocalPartition): void
 }
@@ -230,11 +230,12 @@ export class FollowerFetchSession {
     if (entry.position.leaderEpoch !== synced.leaderEpoch || synced.offset > entry.next) return
     this.#forget(entry, synced.offset)
     this.#reportProgress(entry, synced)
-    // Do not queue a partition that is part of the response being built. It continues after that response is sent.
+    // Do not queue the partition if it is part of the response that is being built. Its replication continues after
+    // that response is sent.
     if (!entry.isAwaitingPosition && entry.isBehind) this.#ready.add(entry)
   }
 
-  /** Removes the responses that end at or before `end` from the in-flight accounting. */
+  /** Stops counting a response as in flight if its batches end at or before the offset `end`. */
   #forget({ unsynced }: FollowerPartitionState, end: number): void {
     while (unsynced.length > 0 && unsynced[0].end <= end) this.#catchUpBytesInFlight -= unsynced.shift()!.bytes
   }
@@ -469,8 +470,8 @@ export class FollowerFetchSession {
   }
 
   /**
-   * Returns the next part of the state at the log start offset. Restarts the transfer if the follower's partial state
-   * is outdated.
+   * Returns the next part of the producer state as of the log start offset. Restarts the transfer if the parts that the
+   * follower has already received are outdated.
    */
   #nextStatePart(entry: FollowerPartitionState, live: LocalPartition['live']): ReplicaResponseEntry {
     const { topicId, partition, stateBytes } = entry.position

@@ -41,8 +41,8 @@ export interface ReplicaFetcherContext {
 }
 
 /**
- * Limit on message numbers. They have 32 bits, which a busy session exhausts in weeks, so a new session starts at this
- * limit.
+ * A new session starts when the message number reaches this limit. Message numbers have 32 bits, and a busy session
+ * would exhaust them within weeks.
  */
 const MESSAGE_NUMBER_MAX = 2 ** 31
 
@@ -53,7 +53,7 @@ const FETCH_RETRY_INTERVAL_MS = 50
 /** Delay before retrying after the disk was full. */
 const DISK_FULL_RETRY_MS = 1_000
 
-/** Marks a partition that has no valid position at the leader. */
+/** Marks a partition for which the leader has no valid fetch position from this follower. */
 const NO_POSITION = Infinity
 
 const EMPTY_POSITION = { leaderEpoch: 0, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
@@ -68,7 +68,7 @@ export class ReplicaFetcher {
   readonly #changed = new Set<LocalPartition>()
   /** The partitions to remove from the session in the next fetch. */
   readonly #removed: LocalPartition[] = []
-  /** For each partition, the number of the fetch that last sent its position. */
+  /** For each partition, the number of the latest fetch request that carried the partition's position. */
   readonly #positionFetchNumbers = new Map<LocalPartition, number>()
   #session = 0
   #isStreamed = false
@@ -176,7 +176,7 @@ export class ReplicaFetcher {
     if (entry.kind === 'batches' && entry.pieces[0].length > 0 && !isAppended) this.#invalidatePosition(localPartition)
   }
 
-  /** Ignores responses for the partition until it sends a new position. */
+  /** Ignores responses for the partition until this follower sends a new fetch position for it. */
   #invalidatePosition(localPartition: LocalPartition): void {
     if (this.#positionFetchNumbers.has(localPartition)) this.#positionFetchNumbers.set(localPartition, NO_POSITION)
   }
@@ -191,8 +191,8 @@ export class ReplicaFetcher {
       if (localPartition !== null && this.#followed.has(localPartition) && this.#applyEntry(localPartition, entry))
         mustWait = true
     }
-    // A partition that appended batches sends its next fetch after it has synced them. The timer sends a fetch anyway,
-    // so that one slow sync does not delay the other partitions.
+    // After a partition has appended batches, its next fetch waits until they are synced. The timer sends a fetch even
+    // if a sync is still pending, so that one slow sync does not delay the other partitions.
     if (!mustWait || this.#changed.size > 0) this.#scheduleFetch()
     else this.#arm(FETCH_RETRY_INTERVAL_MS, () => this.#sendFetch())
   }
@@ -255,7 +255,7 @@ export class ReplicaFetcher {
     this.#scheduleFetch()
   }
 
-  /** Schedules a fetch in a microtask, so that all partitions synced in one round share it. */
+  /** Schedules a fetch in a microtask. All partitions that were synced in the same round then share one fetch. */
   #scheduleFetch(): void {
     if (this.#isFetchScheduled) return
     this.#isFetchScheduled = true
@@ -305,7 +305,10 @@ export class ReplicaFetcher {
     this.#arm(SESSION_TIMEOUT_MS, check)
   }
 
-  /** Drains the queues into fetch entries. A partition is omitted until it has a position. */
+  /**
+   * Builds the entries of a fetch from the removed and changed partitions, and clears them from those lists. A
+   * partition is omitted until it has a fetch position.
+   */
   #entries(number: number): ReplicaFetchEntry[] {
     const entries: ReplicaFetchEntry[] = []
     for (const { topicId, partition } of this.#removed.splice(0, REPLICA_FETCH_ENTRIES_MAX)) {

@@ -3,7 +3,10 @@
 import type { PartitionAppendResult } from '../contracts/index.ts'
 
 export type ScheduledBatchOutcome =
-  /** The batch is committed at `baseOffset`. The offset is null if it was appended too long ago to be remembered. */
+  /**
+   * The batch is committed at `baseOffset`. The offset is null if the batch is so old that the partition no longer
+   * tracks its offset.
+   */
   | { readonly kind: 'kept'; readonly baseOffset: number | null }
   /** The partition has expired the producer's state and did not append the batch. */
   | { readonly kind: 'forgotten' }
@@ -11,7 +14,7 @@ export type ScheduledBatchOutcome =
   | { readonly kind: 'retired' }
   /** The topic has been deleted. */
   | { readonly kind: 'gone' }
-  /** The batch may have been appended, or may still be. The same batch must be resent. */
+  /** The batch may have been appended, or may be appended later. The same batch must be resent. */
   | { readonly kind: 'unknown' }
 
 const SEQUENCE_MODULUS = 0x1_0000_0000
@@ -21,8 +24,8 @@ export function classifyAppendResult(offered: PartitionAppendResult, sequence: n
   const result = offered.kind === 'refused' ? offered.refusal : offered
   switch (result.kind) {
     case 'sequence-gap': {
-      // If the partition expects a later sequence, it appended the batch long ago. If it expects an earlier one, it has
-      // lost committed records.
+      // If the partition expects a later sequence number, it appended the batch long ago. If it expects an earlier
+      // sequence number, the partition has lost committed records.
       const isBehind = (result.expectedSequence - sequence + SEQUENCE_MODULUS) % SEQUENCE_MODULUS < SEQUENCE_MODULUS / 2
       return isBehind ? { kind: 'kept', baseOffset: null } : { kind: 'forgotten' }
     }

@@ -30,8 +30,9 @@ export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterM
 }
 
 /**
- * Whether the schedule's stored next occurrence is too late, because it was computed with a clock that ran ahead.
- * Occurrences within the next minute are ignored, because a small clock correction could otherwise make one fire twice.
+ * Returns true if the schedule's stored next occurrence is too late because it was computed with a clock that ran
+ * ahead. The check ignores occurrences within the next minute, because a small clock correction could otherwise make an
+ * occurrence fire twice.
  */
 export function skipsFutureOccurrence(
   times: CronEvaluator,

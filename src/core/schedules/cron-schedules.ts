@@ -51,7 +51,10 @@ export interface CronScheduleView extends Omit<CronScheduleRecord, 'record'> {
 }
 
 const LISTED_OCCURRENCES = 5
-/** Matches a step that does not follow `*` or a range, such as `0/15`. Earlier versions cannot evaluate it. */
+/**
+ * Matches a cron step such as `0/15`, in which the slash follows neither `*` nor a range. Earlier broker versions
+ * cannot evaluate such a step.
+ */
 const OPEN_ENDED_STEP = /(^|[\s,])\w*\//
 const LOADING = { kind: 'loading' } as const
 

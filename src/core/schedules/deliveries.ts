@@ -1,4 +1,5 @@
-// Runs all deliveries of one schedule state machine, from its load until it is reloaded or leadership ends.
+// Runs all deliveries of one schedule state machine. It starts when the state machine is loaded, and stops when the
+// state machine is reloaded or leadership ends.
 
 import { type TopicId, yieldToEventLoop } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'

@@ -1,4 +1,4 @@
-// The broker services and coordinator state that the delivery of scheduled records depends on.
+// The dependencies of the code that delivers scheduled records: broker services and coordinator state.
 
 import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -27,7 +27,9 @@ export interface ScheduledDeliveryContext {
 }
 
 export interface ScheduledDeliveryHost extends ScheduledDeliveryContext {
-  /** The most recently loaded state machine. If an append is lost, it is replaced and deliveries restart. */
+  /**
+   * The most recently loaded state machine. If an append is lost, the state machine is replaced and deliveries restart.
+   */
   readonly machine: ScheduleMachine
   readonly stored: ScheduledRecordReader
   readonly isOver: boolean

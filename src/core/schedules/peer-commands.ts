@@ -1,4 +1,4 @@
-// The command that a broker sends to a schedule coordinator on another broker.
+// The command that a broker sends to a remote schedule coordinator.
 
 import { schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'

@@ -25,8 +25,8 @@ export interface ForwardedScheduledRecord {
   /** The record in its stored format, encoded as Base64. */
   readonly record: string
   /**
-   * Delay from the time of receipt, which tolerates clock differences between brokers. If null, the delivery time in
-   * the record applies.
+   * The delay from the time at which the coordinator receives the record. A relative delay is not affected by clock
+   * differences between brokers. If null, the delivery time in the record applies.
    */
   readonly delayMs: number | null
 }

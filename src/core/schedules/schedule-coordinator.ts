@@ -1,6 +1,6 @@
-// Coordinates the scheduled records in one partition of `__schedules` by running the state machine and the deliveries
-// of each topic. If the state machine is reloaded after a lost append, the deliveries restart and resume unfinished
-// work from its state.
+// Coordinates the scheduled records in one partition of `__schedules`. It runs the state machine and the deliveries of
+// each topic. If an append is lost, the state machine is reloaded. The deliveries then restart and resume unfinished
+// work from the reloaded state.
 
 import { yieldToEventLoop } from '../base/index.ts'
 import { SCHEDULES_TOPIC } from '../cluster/index.ts'
@@ -70,8 +70,8 @@ export class ScheduleCoordinator {
   }
 
   /**
-   * Binds no new batch to a target partition until `released` resolves. Every batch that is delivered meanwhile is then
-   * already described in the log. Resolves to whether the earlier bindings are committed.
+   * Stops assigning new batches to target partitions until `released` resolves. Any batch that is delivered during the
+   * pause is therefore already recorded in the log. Resolves to whether the earlier assignments are committed.
    */
   async pauseDeliveries(released: Promise<void>): Promise<boolean> {
     this.#bindGate.closeUntil(released)

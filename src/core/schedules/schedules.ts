@@ -53,7 +53,9 @@ export interface ScheduleServiceOptions
 }
 
 const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
-/** Number of records read at a time for a listing. It is small, because each may have the maximum record size. */
+/**
+ * Number of records that a listing reads at a time. The number is small, because each record may have the maximum size.
+ */
 const RECORDS_PER_LIST_READ = 16
 
 export class ScheduleService implements CoordinatedService {
@@ -251,8 +253,8 @@ export class ScheduleService implements CoordinatedService {
   /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
   async cancel(topicId: TopicId, name: ScheduledRecordRef): Promise<{ kind: 'cancelled' } | ScheduleServiceRefusal> {
     if ('place' in name) {
-      // Validate the client's log position first. It may refer to a record of another topic, or to a record that must
-      // be addressed by its id.
+      // First validate the log position that the client supplied. It may refer to a record of another topic, or to a
+      // record that must be addressed by its id.
       const found = await this.find(topicId, name)
       if (!('place' in found)) {
         const isCancelled = found.kind === 'scheduled-ended' && found.ended?.isCancelled === true
@@ -283,8 +285,8 @@ export class ScheduleService implements CoordinatedService {
   }
 
   /**
-   * Lists a topic's pending records that are due before `untilMs`, earliest first, starting after `after`. A page is
-   * limited to `LISTED_BYTES` but always includes its first record.
+   * Lists the pending records of a topic that are due before `untilMs`, earliest first. The list resumes at the record
+   * that follows `after`. A page is limited to `LISTED_BYTES`, but always includes its first record.
    */
   async list(
     topicId: TopicId,
@@ -346,7 +348,9 @@ export class ScheduleService implements CoordinatedService {
     }
   }
 
-  /** Number of records that are due but not delivered. It stays high only while a partition rejects appends. */
+  /**
+   * Number of records that are due but not yet delivered. The number stays high only while a partition rejects appends.
+   */
   get dueCount(): number {
     let count = 0
     for (const coordinator of this.#coordinators.all()) count += coordinator.dueCount

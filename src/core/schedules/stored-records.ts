@@ -6,7 +6,7 @@ import { RecordReader } from '../record/index.ts'
 import { isScheduledRecordValue } from './machine/scheduled-record.ts'
 import type { Replica } from '../replicas/index.ts'
 
-/** Number of reads between yields to the event loop, which take about two milliseconds. */
+/** Number of reads between two yields to the event loop. This many reads take about two milliseconds. */
 const READS_PER_YIELD = 50
 const CONCURRENT_READS_MAX = 64
 
@@ -60,8 +60,8 @@ export class ScheduledRecordReader {
   }
 
   /**
-   * Copies the next records listed in `positions` from `batch` to `values`. Stops at a position that is outside the
-   * batch or out of order.
+   * Copies the next requested records from `batch` to `values`. `positions` lists the requested records. Stops at a
+   * position that is outside the batch or out of order.
    */
   #take(batch: Uint8Array, positions: readonly number[], values: (Uint8Array | null)[]): undefined {
     const reader = this.#reader

@@ -38,14 +38,16 @@ const BACKOFF_MS_MAX = 1_000
 export interface PartitionDeliveryListener {
   /** Called when the target can accept more records. */
   drained(): void
-  /** Called with the undelivered positions when the partition no longer accepts records. */
+  /**
+   * Called when the partition no longer accepts records. `positions` are the log positions of the undelivered records.
+   */
   retired(positions: readonly number[]): void
 }
 
 interface SequencedBatch {
   readonly bytes: Uint8Array
   readonly sequence: number
-  /** Number of bound records that the batch covers. */
+  /** Number of records in the batch, out of those assigned to the partition in this round. */
   readonly count: number
 }
 
@@ -120,7 +122,8 @@ export class ScheduledPartitionDelivery {
         continue
       }
       const outcomes = await this.#append(batches)
-      // If a later batch failed, its records stay bound and become the first batch of the next attempt.
+      // If a later batch failed, its records stay assigned to this partition and form the first batch of the next
+      // attempt.
       const [outcome] = outcomes
       if (outcome.kind === 'kept') this.#mark(target, deliveredOffsets(batches, outcomes))
       else if (outcome.kind === 'forgotten') await this.#renumber()
@@ -164,8 +167,8 @@ export class ScheduledPartitionDelivery {
   }
 
   /**
-   * Used only by an injected bug in simulations. Returns the batch assigned to this partition after one tick, without
-   * waiting for that assignment to commit.
+   * Used only by an injected bug in simulations. Waits one tick and returns the batch that is assigned to this
+   * partition, even if that assignment is not committed yet.
    */
   async #whenApplied(binding: Promise<Reply>): Promise<Reply> {
     await yieldToEventLoop(this.#host.clock)
@@ -181,7 +184,10 @@ export class ScheduledPartitionDelivery {
     return positions.slice(0, this.#fittingCount(positions))
   }
 
-  /** Whether a round may have several batches. Earlier versions would send only the first one after a failover. */
+  /**
+   * Whether a round may have several batches. After a failover, a broker of an earlier version would send only the
+   * first batch.
+   */
   get #allowsSeveralBatches(): boolean {
     return this.#host.routes.image.featureLevel >= RECOVERY_FEATURE_LEVEL
   }
@@ -213,8 +219,8 @@ export class ScheduledPartitionDelivery {
   }
 
   /**
-   * Removes records from the front of the queue. Their cached data is evicted, except for those listed in `bound`,
-   * which are about to be sent.
+   * Removes records from the front of the queue and evicts their cached data. The data of the records in `bound` stays
+   * cached, because they are about to be sent.
    */
   #shift(positions: readonly number[], bound: ReadonlySet<number> = new Set()): void {
     for (const position of positions) {
@@ -266,8 +272,8 @@ export class ScheduledPartitionDelivery {
           builder.add(this.#record, 0)
           continue
         }
-        // An older broker version assigned a record that does not fit in the batch. Leave it out, because that version
-        // may already have sent the batch without it.
+        // A broker of an older version assigned a record that does not fit in the batch. Skip the record, because that
+        // broker may already have sent the batch without it.
         events.error('delivery-failed', {
           topicId: this.#name.topicId,
           why: `record ${position} did not fit its batch`,
@@ -381,7 +387,10 @@ export class ScheduledPartitionDelivery {
   }
 }
 
-/** Returns the offset of each record before the first batch that was not committed. An unknown offset is null. */
+/**
+ * Returns the offsets of the records in the committed batches. Stops at the first batch that was not committed. An
+ * unknown offset is null.
+ */
 function deliveredOffsets(
   batches: readonly SequencedBatch[],
   outcomes: readonly ScheduledBatchOutcome[],

@@ -1,6 +1,6 @@
-// The broker's timers: one timing wheel and one clock alarm, set for the nearest deadline. Deadlines are monotonic
-// milliseconds. Pending input is processed before due timers fire, so that a stalled event loop does not time out work
-// whose response has already arrived.
+// The broker's timers. They use one timing wheel and one clock alarm, which is set for the nearest deadline. Deadlines
+// are monotonic milliseconds. Pending input is processed before due timers fire. After an event-loop stall, a request
+// therefore does not time out if its response has already arrived.
 
 import { TimingWheel, type TimingWheelHandle } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'

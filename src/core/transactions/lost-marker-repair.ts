@@ -25,8 +25,8 @@ export interface LostMarkerRepairContext {
 }
 
 /**
- * Interval between checks. A transaction is queried if it is open at two consecutive checks, which exceeds most
- * transaction timeouts.
+ * Interval between checks. The coordinators are queried about a transaction if it is open at two consecutive checks.
+ * The interval is longer than most transaction timeouts.
  */
 const CHECK_INTERVAL_MS = 60_000
 

@@ -41,8 +41,8 @@ export class TransactionMarkerWriter {
   }
 
   /**
-   * Notifies all participants. Resolves when all have confirmed, or when `isOver` returns true and another coordinator
-   * takes over.
+   * Notifies all participants. Resolves when all have confirmed. Also resolves when `isOver` returns true, in which
+   * case another coordinator continues the work.
    */
   async notifyParticipants(transaction: TransactionStateRecord, isOver: () => boolean): Promise<void> {
     const { producerId, producerEpoch, partitions, groups } = transaction
@@ -80,7 +80,7 @@ export class TransactionMarkerWriter {
   ): Promise<boolean> {
     const { routes, pipes, codec, clock } = this.#context
     const topic = routes.image.topicById(topicId)
-    // The topic may only be missing from stale metadata.
+    // The topic may still exist and be missing here only because the local metadata is stale.
     if (topic === null) return (await this.#context.isUpToDate()) && routes.image.topicById(topicId) === null
     if (!topic.partitions.some((one) => one.partition === partition)) return partition < topic.nextPartition
     const replica = routes.route(topicId)?.replica(partition) ?? null

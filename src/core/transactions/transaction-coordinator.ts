@@ -179,9 +179,9 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Whether the committed state already lists these partitions and groups in the open transaction, so that no command
-   * is needed. It is safe if the transaction ends concurrently: records that arrive after its marker are rejected, and
-   * earlier records share its outcome.
+   * Whether the committed state already lists these partitions and groups in the open transaction. If so, no command is
+   * needed. This is safe even if the transaction ends concurrently: records that arrive after its marker are rejected,
+   * and earlier records are committed or aborted with it.
    */
   #hasJoined(id: TransactionId, partitions: readonly TransactionPartition[], groups: readonly string[]): boolean {
     const known = this.#view?.get(String(id.producerId))
@@ -278,8 +278,8 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Aborts the one-shot transactions of fenced or restarted brokers, which would otherwise block readers until they
-   * time out.
+   * Aborts one-shot transactions whose broker was fenced or restarted. Such transactions would otherwise block readers
+   * until the transaction timeout.
    */
   abortOrphaned(): void {
     for (const transaction of this.#view?.values() ?? []) this.#endOrphan(transaction)

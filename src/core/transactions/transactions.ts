@@ -1,6 +1,6 @@
-// Implements `broker.transactions`, the transaction API used by the edge and the produce path. A transaction's
-// coordinator is the leader of the `__transactions` partition that its name or idempotency key hashes to, or of any
-// partition if it has neither. Calls for a remote coordinator are forwarded.
+// Implements `broker.transactions`, the transaction API used by the edge and the produce path. A transaction's name or
+// idempotency key is hashed to a partition of `__transactions`, and the leader of that partition is its coordinator. A
+// transaction that has neither can use any partition. Calls for a remote coordinator are forwarded.
 
 import {
   TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL,
@@ -89,7 +89,9 @@ export class TransactionService implements CoordinatedService {
     for (const checkLeader of this.#remoteCallChecks) checkLeader()
   }
 
-  /** Called when brokers are fenced or restart. Aborts their one-shot transactions. */
+  /**
+   * Called when brokers are fenced or restart. Aborts the single-request transactions that those brokers were running.
+   */
   brokersChanged(): void {
     for (const coordinator of this.#coordinators.all()) coordinator.abortOrphaned()
   }
@@ -112,7 +114,8 @@ export class TransactionService implements CoordinatedService {
   }
 
   /**
-   * Whether a runner was fenced or has restarted. Returns false if the metadata image is older than the transaction.
+   * Returns true if the broker that runs a transaction was fenced or has restarted. Returns false if the metadata image
+   * is older than the transaction.
    */
   #isBrokerGone({ nodeId, epoch }: TransactionOwnerBroker): boolean {
     const { image } = this.#options.routes
@@ -136,8 +139,8 @@ export class TransactionService implements CoordinatedService {
   }
 
   /**
-   * Adds partitions and groups to a transaction. On success (null), they are guaranteed to receive its outcome and may
-   * be written to.
+   * Adds partitions and groups to a transaction. Resolves to null on success. The transaction may then write to them,
+   * and they are guaranteed to receive its outcome.
    */
   async join(
     { coordinator, producerId, producerEpoch, token }: TransactionHandle,
@@ -212,7 +215,10 @@ export class TransactionService implements CoordinatedService {
 
   // --- coordinators --------------------------------------------------------------------------------------------------
 
-  /** Chooses the coordinator partition by name or key. Without either, prefers a local coordinator that can commit. */
+  /**
+   * Chooses the coordinator partition from the transaction's name or idempotency key. If it has neither, prefers a
+   * local coordinator that can commit.
+   */
   #partitionFor({ name, request }: BeginTransactionRequest): number {
     const text = name ?? request?.keyHash ?? null
     if (text !== null) return this.#coordinators.partitionOf(text) ?? 0

@@ -41,7 +41,10 @@ export class DataFolder {
   readonly identity: DataFolderIdentity
   readonly #dependencies: DataFolderDependencies
   #isUsed: boolean
-  /** True if the folder was created to form a new cluster and had not finished its first startup when it was opened. */
+  /**
+   * True if the folder was created to form a new cluster and the broker's first startup was still incomplete when the
+   * folder was opened.
+   */
   readonly isFounder: boolean
 
   private constructor(

@@ -15,8 +15,8 @@ export interface DiskSpaceSettings {
   readonly hard: DiskWatermarkSetting
   readonly critical: DiskWatermarkSetting
   /**
-   * Lower bound in bytes for every free-space watermark, except on a small volume. Set it to the size of two segments,
-   * which segment rolling and compaction need.
+   * Minimum value in bytes of every free-space watermark. It does not apply to a small volume. Set it to the size of
+   * two segments, because segment rolling and compaction need that much space.
    */
   readonly floorBytes: number
 }
@@ -75,7 +75,7 @@ export class DiskSpaceMonitor {
     return this.#watermark('hard')
   }
 
-  /** The free space at which produce requests are accepted again after being rejected. */
+  /** Rejected produce requests are accepted again when the free space has risen to this many bytes. */
   get resumeAtFreeBytes(): number {
     return this.#exitWatermark('hard')
   }

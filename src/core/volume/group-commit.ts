@@ -84,12 +84,12 @@ export class GroupCommit {
     return this.#failure
   }
 
-  /** The monotonic time since which no write or sync has been pending, or infinity if one is pending. */
+  /** The monotonic time at which the last write or sync ended, or infinity if a write or sync is pending. */
   get quietSinceMs(): number {
     return this.#isQuiet() ? this.#syncEndedMs : Infinity
   }
 
-  /** Adds a member that has data to write or sync to the next round. */
+  /** Schedules a member for the next round. The member must have data to write or sync. */
   add(member: GroupCommitMember): void {
     if (this.#failure !== null) {
       member.abandon(this.#failure.error)

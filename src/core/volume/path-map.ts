@@ -1,8 +1,10 @@
-// A map keyed by file or folder path that finds all entries below a folder without scanning the others. A broker has
-// thousands of files and deletes them frequently.
+// A map keyed by file or folder path. It can find all entries below a folder without scanning the other entries. This
+// matters because a broker has thousands of files and deletes them frequently.
 
 export class PathMap<Value> extends Map<string, Value> {
-  /** Maps each ancestor folder of an entry to its children that are entries or contain entries. */
+  /**
+   * Maps each ancestor folder of an entry to its direct children. A child is listed if it is an entry or contains one.
+   */
   readonly #children = new Map<string, Set<string>>()
 
   override set(path: string, value: Value): this {

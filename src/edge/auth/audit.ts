@@ -20,8 +20,8 @@ export interface AuditEntry {
 }
 
 /**
- * Maximum rejections logged per second for each principal, address and error code. Further ones are only counted,
- * because unauthenticated clients can cause any number.
+ * Maximum number of rejections that are logged per second for each combination of principal, address and error code.
+ * Further rejections are only counted, because unauthenticated clients can cause an unlimited number of them.
  */
 const REFUSALS_PER_S = 10
 const TRACKED_SOURCES_MAX = 10_000

@@ -1,6 +1,6 @@
-// Tracks addresses that present many invalid credentials, so that their further failures are answered with 429 and
-// Retry-After. Valid credentials are always accepted, because clients behind a proxy or NAT share an address.
-// Repeating one invalid key counts only once.
+// Tracks addresses that send many invalid credentials. Further failed attempts from such an address receive status 429
+// and a Retry-After header. Valid credentials are always accepted, because clients behind a proxy or NAT share an
+// address. Repeated attempts with the same invalid key count only once.
 
 const WINDOW_MS = 60_000
 /** Maximum number of distinct invalid credentials per address and window. */

@@ -105,8 +105,9 @@ export class RequestAuthenticator {
   }
 
   /**
-   * Whether an Authorization header is meant for something else, such as a proxy in front of an open cluster. A header
-   * that looks like a key, or like a token of a configured issuer, is always checked.
+   * Returns true if an Authorization header is not meant for the broker and should be ignored. It may be meant for a
+   * proxy in front of a cluster with open access, for example. A header that looks like an API key, or like a token of
+   * a configured issuer, is always checked.
    */
   ignores(authorization: string): boolean {
     if (!this.isOpen || this.#callerCache.has(authorization)) return false
@@ -270,15 +271,17 @@ export class RequestAuthenticator {
     }
     const shared = this.#hashesOf(access, identity, nowMs)
     if (!principal.startsWith(TOKEN_PRINCIPAL_PREFIX)) return shared
-    // Below level 6, all JWT callers share their secrets, because older brokers verify only those. Proofs that were
-    // issued then remain valid. No client can compute further ones, because the shared secrets never leave the brokers.
+    // Below feature level 6, all JWT callers use the same shared secrets, because older brokers can verify only those.
+    // Proofs that were issued below level 6 remain valid. A client cannot compute new proofs itself, because the shared
+    // secrets never leave the brokers.
     const own = shared.map((secret) => derivePrincipalSecret(secret, principal))
     return this.#source.image.featureLevel >= RECOVERY_FEATURE_LEVEL ? [...own, ...shared] : [...shared, ...own]
   }
 
   /** Authenticates a request that another broker forwarded, by its forwarding signature. */
   authenticateForwarded(mark: string, request: SignedRequestTarget): AuthenticatedCaller | Problem {
-    // Older brokers do not sign forwarded requests. At feature levels that allow such brokers, access is always open.
+    // Older brokers do not sign forwarded requests. They can run only at lower feature levels, at which access is
+    // always open.
     if (this.#source.image.featureLevel < ACCESS_CONTROL_FEATURE_LEVEL) return this.#anonymous
     const identity = this.#marks?.verify(mark, request) ?? null
     if (identity === null)
@@ -416,8 +419,8 @@ export class RequestAuthenticator {
         permissions = evaluate(access, source.nowMs())
       }
       // A broker that has lost its cluster lease may miss key revocations, so it normally rejects callers. There are
-      // two exceptions. The admin key is not in the metadata log, so the cluster cannot revoke it. And if the cluster
-      // is open and has no keys, no client can have enabled authentication.
+      // two exceptions. First, the admin key is not in the metadata log, so the cluster cannot revoke it. Second, if
+      // access is open and the cluster has no keys, no client could have enabled authentication in the meantime.
       const isOpen = permissions.isFree && access.keys.size === 0 && this.#adminKey === null
       const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
       return isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease')) ? permissions : OUT_OF_CONTACT
@@ -470,8 +473,8 @@ function apiKeyPermissions({ mode, keys }: AccessImage, { id, hash }: ParsedApiK
 }
 
 /**
- * The permissions of a caller while this broker is out of contact with the controller. It has none, because its key may
- * have been revoked in the meantime.
+ * The permissions of a caller while this broker is out of contact with the controller. The caller has no permissions,
+ * because its key may have been revoked in the meantime.
  */
 const OUT_OF_CONTACT: CallerPermissions = {
   grants: [],
@@ -489,7 +492,9 @@ function invalidPermissions(code: 'token-invalid' | 'token-expired', detail: str
   return { grants: [], isFree: false, expiresAt: null, ended: credentialProblem(code, detail), allowed: new WeakSet() }
 }
 
-/** Returns the earlier of the key's expiry and that of a rotated secret, or null if neither expires. */
+/**
+ * Returns the expiry time of the key or of its previous secret, whichever is earlier. Returns null if neither expires.
+ */
 function earliestExpiry({ expiresAt }: ApiKeyImage, until: number | null): number | null {
   if (expiresAt === null || until === null) return expiresAt ?? until
   return Math.min(expiresAt, until)

@@ -23,8 +23,9 @@ import type { PrincipalQuota } from './quotas.ts'
 import { parseUnverifiedTicket, type TicketScope } from './ticket.ts'
 
 /**
- * Maximum amount by which a producer may raise the epoch that it was issued. The epoch is derived from the caller's
- * secret and proves ownership of the producer id, so a wide range would make a valid epoch easy to guess.
+ * Maximum amount by which a producer may raise its epoch above the one that the broker issued. The epoch is derived
+ * from the caller's secret and proves ownership of the producer id, so a wide range would make a valid epoch easy to
+ * guess.
  */
 const EPOCH_BUMPS_MAX = 1_000
 
@@ -40,8 +41,8 @@ export interface CallerPermissions {
   /** The quota set on the API key itself, if any. */
   readonly quota?: Quota | undefined
   /**
-   * Caches the authorization checks that have passed, keyed by an object that the checker chooses, because the same few
-   * checks recur.
+   * Caches the authorization checks that have passed, because the same few checks recur. The code that runs a check
+   * chooses the object that serves as its cache key.
    */
   readonly allowed: WeakSet<object>
 }
@@ -53,8 +54,8 @@ export interface AuthenticatedIdentity {
   /** The serialized identity that is sent to other brokers. See identity.ts. */
   readonly identity: string
   /**
-   * Returns the hashes of the caller's valid secrets, newest first. Empty if the cluster does not distinguish between
-   * clients.
+   * Returns the hashes of the caller's valid secrets, newest first. The list is empty if the cluster does not identify
+   * individual clients.
    */
   secrets(): readonly string[]
   /** The scope of the caller's ticket. Null or absent for any other credential. */
@@ -130,8 +131,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   /**
-   * Returns the owner field to store with a group member that this caller adds. The result is an empty object if the
-   * cluster does not distinguish between clients.
+   * Returns the owner field to store with a group member that this caller adds. Returns an empty object if the cluster
+   * does not identify individual clients.
    */
   memberOwnerAt(featureLevel: number): { readonly by?: string } {
     return featureLevel < MEMBER_OWNERSHIP_FEATURE_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
@@ -145,7 +146,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   verifyProof(subject: string, proof: string): boolean {
-    // A ticket has no secrets and owns nothing, so it must not pass as a caller from a cluster without proofs.
+    // A ticket has no secrets and owns nothing. Reject it here, because the check below accepts an empty proof from any
+    // caller without secrets.
     if (this.ticket !== null) return false
     if (this.#currentPermissions().isFree) return true
     const secrets = this.#authenticated.secrets()
@@ -164,8 +166,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   /**
-   * Returns null if the caller may write with this producer id and epoch. The owner of an id may raise the epoch that
-   * it was granted, which fences its earlier epochs. If access is open, every caller counts as the owner.
+   * Returns null if the caller may write with this producer id and epoch. The owner of a producer id may use a higher
+   * epoch than the broker issued, which fences the earlier epochs. If access is open, every caller counts as the owner.
    */
   producerRefusal(producerId: number, epoch: number): 'foreign-producer' | null {
     if (this.ticket !== null) return 'foreign-producer'
@@ -198,8 +200,9 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   /**
-   * Checks the describe permission for topics referenced by id, as in a cursor, because the response would reveal their
-   * names and end offsets. Ids of deleted topics are left for the later lookup to reject.
+   * Checks the `describe` permission for topics that a request references by id, for example in a cursor. The
+   * permission is needed because the response would reveal their names and end offsets. Ids of deleted topics pass this
+   * check, and a later lookup rejects them.
    */
   positionsRefusal(positions: Iterable<{ readonly topicId: TopicId | null }>, image: ClusterImage): Problem | null {
     if (this.#currentPermissions().isFree) return null
@@ -238,7 +241,7 @@ export class AuthenticatedCaller implements ResourceOwner {
 
   /**
    * Builds the error for a denied action. It states the missing permission but never reveals whether the resource
-   * exists. A missing or expired credential is reported instead if that is the cause.
+   * exists. If the cause is a missing or expired credential, the error reports that instead.
    */
   refusal(
     action: string,

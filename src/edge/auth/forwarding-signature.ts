@@ -30,8 +30,8 @@ export class ForwardingSigner {
   }
 
   /**
-   * The keys for tickets of callers that have no API key. They are the same on all brokers, and the first is used for
-   * signing.
+   * The keys that sign and verify tickets for callers that have no API key. They are the same on all brokers, and the
+   * first is used for signing.
    */
   get ticketKeys(): readonly string[] {
     return this.#currentSecrets().map((secret) => this.#deriveKeys(secret).ticket)

@@ -15,13 +15,15 @@ export type QuotaLimits = Readonly<Required<Quota>>
 
 const BURST_S = 2
 /**
- * Maximum number of tracked clients. An unauthenticated client cannot invent principals, but may use many addresses.
+ * Maximum number of clients whose usage is tracked. An unauthenticated client cannot create new principals, but it can
+ * connect from many addresses.
  */
 const ALLOWANCES_MAX = 10_000
 /** How often a throttled response checks whether its client has disconnected. */
 const THROTTLE_CHECK_INTERVAL_MS = 1_000
 /**
- * The Retry-After for the concurrency quota. It is fixed, because the end of a long-lived request cannot be predicted.
+ * The Retry-After delay for a request that exceeds the concurrency quota. It is a constant, because the broker cannot
+ * predict when a long-lived request will end.
  */
 const CONCURRENCY_RETRY_AFTER_MS = 1_000
 

@@ -87,8 +87,8 @@ export class ApiClient {
   }
 
   /**
-   * Creates a client for another broker of the same cluster. Throws if an API key used over TLS would be sent without
-   * TLS.
+   * Creates a client for another broker of the same cluster. Throws if this client sends an API key over TLS and the
+   * new client would send it unencrypted.
    */
   forBroker(server: string, timeoutMs: number): ApiClient {
     if (this.key !== undefined && usesTls(this.base) && !usesTls(server)) {
@@ -190,8 +190,8 @@ interface BrokerChoice {
 }
 
 /**
- * Probes all brokers concurrently and returns the first that is ready. If none is, returns the best one that responded,
- * or null if none responded.
+ * Probes all brokers concurrently and returns the first one that is ready. If none is ready, chooses among those that
+ * responded, according to `FALLBACK_ORDER`. Returns null if none responded.
  */
 function chooseBroker(bases: readonly string[], given: AbortSignal | null): Promise<BrokerChoice | null> {
   const signal = AbortSignal.any([AbortSignal.timeout(READINESS_PROBE_TIMEOUT_MS), ...(given === null ? [] : [given])])
@@ -219,7 +219,8 @@ function keyFileFor(server: string): string | undefined {
 function readKeyFile(path: string): string {
   const read = readSecretFile(path)
   if (read.kind === 'unusable') throw new CommandError(`cannot use the key file: ${read.why}`)
-  // Other characters are invalid in a header, and the resulting error would look like a connection failure.
+  // A header value cannot contain other characters. Reject them here, because the error from the HTTP client would look
+  // like a connection failure.
   if (!/^[!-~]+$/.test(read.text)) throw new CommandError(`cannot use the key file: ${path} must contain only the key`)
   return read.text
 }
@@ -245,7 +246,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
   try {
     const problem = JSON.parse(text) as ProblemFields
     const summary = problem.detail ?? problem.title ?? `status ${response.status}`
-    // The first field error often repeats the detail, so omit duplicates.
+    // The message of the first field error often repeats the problem's `detail`, so omit duplicates.
     const others = (problem.errors ?? []).filter(
       ({ pointer, message }) => !summary.includes(pointer) || !summary.includes(message),
     )

@@ -79,8 +79,9 @@ function wordsByCommand(program: Command): Map<string, string[]> {
 }
 
 /**
- * Generates the bash script, with one case per command path. The script appends each non-option word to the path until
- * it reaches a command without subcommands. The remaining words are arguments.
+ * Generates the bash script, with one case per command path. The script builds the command path from the words on the
+ * command line and skips options. It stops at a command that has no subcommands, and treats the remaining words as
+ * arguments.
  */
 function bashScript(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, ResourceKind>): string {
   const cases = [...words].map(([path, next]) => {

@@ -109,8 +109,8 @@ export function addKeyCommand(program: Command): void {
 }
 
 /**
- * Rotates a key and prints its new secret. A rotation cannot be undone, so the constant prefix of the key is written
- * first. That write detects a full disk or a closed pipe while the old secret is still valid.
+ * Rotates a key and prints its new secret. A rotation cannot be undone, so the constant key prefix is printed before
+ * the rotation. If the disk is full or the pipe is closed, that write fails while the old secret is still valid.
  */
 async function rotateKey(remote: ApiClient, id: string, overlapMs: number | undefined): Promise<void> {
   const path = `/v1/keys/${encodeURIComponent(id)}`

@@ -39,8 +39,8 @@ export async function tryPrint(output: string | Uint8Array): Promise<boolean> {
 }
 
 /**
- * Calls `act` once when the reader closes standard output. Polls the pipe, because a command that is waiting for
- * records would otherwise notice only at its next write. Returns a function that stops polling.
+ * Calls `act` once when the reader closes standard output. Returns a function that stops watching. The pipe is polled,
+ * because a command that is waiting for records would otherwise notice the closed pipe only at its next write.
  */
 export function onStdoutClosed(act: () => void): () => void {
   const pipe = inspectOutputPipe(STANDARD_OUTPUT)
@@ -82,8 +82,8 @@ export function warnIfBlockedByTransaction(headers: Headers): void {
 }
 
 /**
- * Prints record lines. A pipe receives the exact bytes. On a terminal, control characters are escaped, which keeps the
- * JSON equivalent.
+ * Prints record lines. A pipe receives the exact bytes. On a terminal, control characters are replaced by JSON escapes,
+ * which does not change the JSON values.
  */
 export function printRecords(lines: string | Uint8Array): Promise<void> {
   return print(escapeRecordsForTerminal(lines))
@@ -205,8 +205,8 @@ export class UsageError extends CommandError {
 }
 
 /**
- * A progress display on standard error that redraws over its previous output. Disabled by `-q` or if standard error is
- * not a terminal.
+ * A progress display on standard error. Each update overwrites the previous one. It is disabled by `-q` or if standard
+ * error is not a terminal.
  */
 export class ProgressDisplay {
   readonly #isVisible = process.stderr.isTTY && !isQuiet

@@ -109,7 +109,7 @@ async function readSecret(path: string): Promise<string> {
   return text.trim()
 }
 
-/** Prints the path of a new URL. The caller prepends the address at which the sender reaches the broker. */
+/** Prints the path of a new webhook URL. The user must prepend the address at which the sender can reach the broker. */
 function printResult(webhook: Webhook, { json }: WebhookOptions): Promise<void> {
   return json === true ? printJson(webhook) : print(`${webhook.url ?? `updated ${webhook.name}`}\n`)
 }

@@ -10,7 +10,7 @@ const INDEX = 'README.md'
 export interface CompiledManualPage {
   /** The file name without its folder and extension. It is empty for the index. */
   readonly name: string
-  /** The heading of the sidebar section that lists the page. */
+  /** The heading under which the sidebar lists the page. */
   readonly section: string
   readonly title: string
   readonly html: string

@@ -59,9 +59,9 @@ export function inspectAcceptedSockets(port: number): AcceptedSocketInspector | 
 }
 
 /**
- * Directs all new connections to the newest of this process's listeners on a shared port. By default Linux distributes
- * them, and resets the ones still queued on an old listener when it closes. Does nothing on other platforms.
- * `descriptors` is the process's descriptor limit.
+ * Directs all new connections on a shared port to this process's newest listener. By default, Linux distributes
+ * connections among all listeners. When an old listener closes, the connections still queued on it are then reset. Does
+ * nothing on other platforms. `descriptors` is the process's descriptor limit.
  */
 export function preferNewestListener(port: number, listeners: number, descriptors: number): void {
   const libc = process.platform === 'linux' ? loadLibc() : null

@@ -40,7 +40,8 @@ export class TlsCertificateStore {
   readonly #files: CertificateFiles
   #loaded: LoadedCertificate
   /**
-   * The previous certificate chain. It stays trusted because brokers renew independently and others may still serve it.
+   * The previous certificate chain. It stays trusted because brokers renew their certificates independently, so other
+   * brokers may still present the previous chain.
    */
   #previousChain = ''
   #clientTls: TlsSettings | null = null

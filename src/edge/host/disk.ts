@@ -12,8 +12,8 @@ import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCac
 import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume.ts'
 
 /**
- * Maximum concurrent file syncs. With a two-thread pool, syncing 256 files took 43 ms sequentially, 24 ms with 2 at
- * once and 22 ms with 8. More concurrency would only delay cold reads.
+ * Maximum number of concurrent file syncs. With a two-thread pool, syncing 256 files took 43 ms sequentially, 24 ms at
+ * a concurrency of 2, and 22 ms at a concurrency of 8. More concurrency would only delay cold reads.
  */
 const SYNC_CONCURRENCY = 4
 const LARGE_FILE_BYTES = 16 * 1024 * 1024
@@ -149,8 +149,8 @@ export class HostDisk implements Disk {
   }
 
   /**
-   * Syncs the files. On failure, rejects only after all started syncs have finished, so that none is running when the
-   * broker stops.
+   * Syncs the files. If a sync fails, the promise rejects only after all started syncs have finished. This ensures that
+   * no sync is still running when the broker stops.
    */
   async sync(files: readonly DiskFile[]): Promise<void> {
     // Fast path for a single file, which is the most common case.
@@ -300,8 +300,8 @@ class HostFile implements DiskFile, EvictableFile {
   }
 
   /**
-   * Keeps the descriptor until the file is closed. Called before a rename or removal, after which it could not be
-   * reopened.
+   * Keeps the descriptor open until the file is closed. Called before the file is renamed or removed, because the file
+   * cannot be reopened afterwards.
    */
   pin(): void {
     this.#open()

@@ -54,8 +54,9 @@ export function checkFolderAccess(folder: string): string | null {
 }
 
 /**
- * Describes the first of the broker's files that another user owns and this process cannot use, or returns null. A
- * broker that was started once as root leaves such files, and they must not be mistaken for corrupt data.
+ * Looks for a broker file that belongs to another user and that this process cannot use. Returns a description of the
+ * first such file, or null if there is none. Running the broker once as root leaves such files, and they must not be
+ * mistaken for corrupt data.
  */
 function checkEntryOwners(folder: string): string | null {
   const uid = process.getuid?.() ?? 0

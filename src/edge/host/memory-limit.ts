@@ -19,7 +19,7 @@ export function cgroupMemoryLimit(read: (path: string) => string): number {
     const isV2 = controllers === ''
     if (!isV2 && !controllers.split(',').includes('memory')) continue
     const mount = isV2 ? '/sys/fs/cgroup' : '/sys/fs/cgroup/memory'
-    // Above `memory.high`, the kernel throttles the process so heavily that it is a limit in practice.
+    // `memory.high` counts as a limit, because the kernel heavily throttles a process that exceeds it.
     const files = isV2 ? ['memory.max', 'memory.high'] : ['memory.limit_in_bytes']
     // A container may have its own group mounted as the root, in which case only the last iteration finds a file.
     for (let path = posix.normalize(group); ; path = posix.dirname(path)) {

@@ -135,14 +135,17 @@ export function descriptorLimit(): number {
   return Number(output) > 0 ? Number(output) : FALLBACK_DESCRIPTOR_LIMIT
 }
 
-/** Returns the number of descriptors that files may use: half of the limit. The rest is for sockets and other uses. */
+/**
+ * Returns the number of descriptors that are available for files, which is half of the limit. The rest is for sockets
+ * and other uses.
+ */
 export function maxOpenFilesFor(descriptors: number): number {
   return Math.min(Math.max(Math.floor(descriptors / 2), FILES_MIN), FILES_MAX)
 }
 
 /**
- * Returns the partition limit for a file descriptor budget. Each partition has two or three frequently used files, so
- * with many more partitions almost every access would reopen a file.
+ * Returns the maximum number of partitions for a given number of file descriptors. Each partition has two or three
+ * frequently used files. With many more partitions than this limit, almost every access would reopen a file.
  */
 export function maxPartitionsFor(files: number): number {
   return Math.min(files * PARTITIONS_PER_FILE, limits.PARTITIONS_MAX)

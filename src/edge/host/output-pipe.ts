@@ -20,7 +20,7 @@ const FUNCTIONS = {
 
 /** The ioctl that returns the number of unread bytes in a pipe. */
 const FIONREAD = 0x541b
-/** The ioctl that returns the number of sent bytes that a socket's peer has not read. */
+/** The ioctl that returns how many bytes were sent on a socket but not yet read by its peer. */
 const TIOCOUTQ = 0x5411
 const POLLERR = 0x08
 const POLLHUP = 0x10

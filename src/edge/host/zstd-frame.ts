@@ -8,7 +8,7 @@
 import { readU16, readU32, readU64 } from '../../core/base/index.ts'
 
 const MAGIC = 0xfd2fb528
-/** The window size that RFC 8878 recommends every decoder to support. Naru's own frames stay below it. */
+/** RFC 8878 recommends that every decoder support this window size. Naru's own frames stay below it. */
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024
 const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const
 const BLOCK_REPEAT = 1

@@ -49,9 +49,10 @@ export type RouteTarget =
   | 'schedule'
 
 /**
- * A required permission: an action and its resource. `topic`, `group` and `queue` come from the path, and a queue is
- * authorized as a group of the same name. `topics` come from the query. `listed-…` resources are omitted from the
- * response if forbidden. `group-topics` are checked individually by the handler.
+ * A required permission: an action and its resource. `topic`, `group` and `queue` refer to the resource in the path. A
+ * queue is authorized like a group of the same name. `topics` refers to the topics in the query. With `listed-…`, the
+ * response omits the resources that the caller may not access. With `group-topics`, the handler checks each topic
+ * individually.
  */
 export type RequiredPermission =
   | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics']
@@ -60,7 +61,7 @@ export type RequiredPermission =
 
 /**
  * The permissions that a route requires, all of which must be granted. `open` skips authentication. `admitted` accepts
- * any authenticated caller, and each operation is then authorized separately, as on a WebSocket.
+ * any authenticated caller, and each operation is then authorized separately, for example on a WebSocket.
  */
 export type RoutePermissions = 'open' | 'admitted' | readonly RequiredPermission[]
 

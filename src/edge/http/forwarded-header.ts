@@ -3,7 +3,7 @@
 
 export const FORWARDED_HEADER = 'naru-passed-on'
 /**
- * The header value that means the forwarding broker created the topic for this request, which the response must report.
- * Other values do not affect the response.
+ * The header value that indicates that the forwarding broker created the topic for this request. The response must then
+ * report the creation. Other values do not affect the response.
  */
 export const FORWARDED_HEADER_VALUE_TOPIC_CREATED = 'created'

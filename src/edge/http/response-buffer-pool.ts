@@ -4,7 +4,7 @@
 import { limits } from '../../core/base/index.ts'
 import { ByteWriter } from '../wire/index.ts'
 
-/** Maximum total size of pooled buffers, so that the memory of a burst of large responses is released. */
+/** Maximum total size of pooled buffers. The limit ensures that memory is released after a burst of large responses. */
 const POOL_BYTES_MAX = 4 * limits.FETCH_BYTES_MAX
 const INITIAL_BUFFER_BYTES = 64 * 1024
 /** Buffers that have grown beyond this size are rarely needed, so they are not returned to the pool. */

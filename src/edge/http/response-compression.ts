@@ -5,7 +5,10 @@ import Negotiator from 'negotiator'
 import { compressChunks } from '../wire/index.ts'
 import { FORWARDED_HEADER } from './forwarded-header.ts'
 
-/** A smaller body fits in the first round trip of a TCP connection even without compression. */
+/**
+ * Minimum size of a body that is worth compressing. A smaller body fits in the first round trip of a TCP connection
+ * even without compression.
+ */
 const COMPRESSIBLE_BYTES_MIN = 8 * 1024
 
 interface ClientRequest {
@@ -31,7 +34,9 @@ export function markIfLarge(response: Response, body: string | Uint8Array): Resp
   return body.length < COMPRESSIBLE_BYTES_MIN ? response : markCompressible(response)
 }
 
-/** Returns true if the broker that created the response, which may be another one, marked it as compressible. */
+/**
+ * Returns true if the response is marked as compressible. This broker or another broker may have created the response.
+ */
 export function variesByEncoding({ headers }: Response): boolean {
   return headers.get('vary')?.includes('Accept-Encoding') === true
 }
@@ -40,7 +45,10 @@ export function isCompressible(response: Response & { [COMPRESSIBLE]?: true }): 
   return response[COMPRESSIBLE] === true
 }
 
-/** Returns a compressed form of a marked response, or the response itself if the client should not get one. */
+/**
+ * Compresses a response that is marked as compressible. Returns the original response if it should not be compressed
+ * for this client.
+ */
 export function compressResponse(response: Response, { request, headers, connection }: ClientRequest): Response {
   const accepted = headers['accept-encoding']
   // The broker that forwarded a request compresses the response, because only it has the client's address.
@@ -59,7 +67,10 @@ export function compressResponse(response: Response, { request, headers, connect
   return compressed
 }
 
-/** Compresses on demand. Cancelling the result cancels `body`, which releases its memory reservation. */
+/**
+ * Compresses `body` as the returned stream is read. Cancelling that stream cancels `body`, which releases its memory
+ * reservation.
+ */
 function compressStream(body: ReadableStream<Uint8Array>, coding: 'zstd' | 'gzip'): ReadableStream<Uint8Array> {
   const reader = body.getReader()
   async function* readBody(): AsyncIterable<Uint8Array> {

@@ -21,7 +21,10 @@ const SMALL_BYTES_MAX = 16 * 1024
 const STREAM_CHUNK_BYTES = 256 * 1024
 /** Bun always sends a body of up to this size in the same write as the headers. */
 const JOINED_BYTES_MAX = 15 * 1024
-/** Maximum size for a direct stream. Above it, copying the body costs more than sending the headers in many packets. */
+/**
+ * Maximum size of a body that is sent as a direct stream. For a larger body, the copy costs more than sending the
+ * headers in many packets.
+ */
 const DIRECT_BYTES_MAX = 1024 * 1024
 const JSON_TYPE = 'application/json'
 const LINES_TYPE = 'application/x-ndjson'
@@ -57,7 +60,7 @@ export class ResponseMemoryBudget {
   #largestBuffered = 0
   #latest: Request | null = null
 
-  /** `pushedStreams` returns the number of open event streams, which Bun also counts as pending requests. */
+  /** An upper bound on the size of each buffered response that may not have been sent yet. */
   constructor(buffers: ResponseBufferPool, pushedStreams: () => number, bytesMax: number = limits.ANSWER_BYTES_MAX) {
     this.bytesMax = bytesMax
     this.#bufferedBytesMax = Math.floor(bytesMax * BUFFERED_SHARE)
@@ -85,8 +88,8 @@ export class ResponseMemoryBudget {
   }
 
   /**
-   * Returns whether another request has arrived since `request`. If so, the response to `request` is being returned in
-   * a later event-loop tick than the one in which it arrived.
+   * Returns whether another request has arrived since `request`. If so, the event-loop tick in which `request` arrived
+   * has ended, and its response is returned in a later tick.
    */
   isLate(request: Request): boolean {
     return this.#latest !== request
@@ -205,7 +208,10 @@ export class ResponseMemoryReservation {
     )
   }
 
-  /** Returns an empty buffer for the response. It returns to the pool after sending, or on `releaseBuffer` or `end`. */
+  /**
+   * Returns an empty buffer for the response. The buffer goes back to the pool after the response is sent, or when
+   * `releaseBuffer` or `end` is called.
+   */
   buffer(): ByteWriter {
     this.#buffer ??= this.#budget.buffers.take()
     this.#buffer.clear()
@@ -263,8 +269,9 @@ export class ResponseMemoryReservation {
   }
 
   /**
-   * Returns the body of a buffered response, which copies `bytes`. If a large response is returned in a later tick than
-   * its request, Bun sends its headers in about thirty packets, unless the body is a direct stream.
+   * Copies `bytes` into the body of a buffered response. A large body may be returned as a direct stream. Otherwise Bun
+   * would send the headers in about thirty packets if the response is returned in a later event-loop tick than its
+   * request arrived in.
    */
   #bufferedBody(bytes: Uint8Array): Uint8Array | ReadableStream<Uint8Array> {
     if (bytes.length <= JOINED_BYTES_MAX || bytes.length > DIRECT_BYTES_MAX) return bytes

@@ -5,8 +5,8 @@ import { COMMON_RESPONSE_HEADERS, type Problem } from '../wire/index.ts'
 import { markIfLarge } from './response-compression.ts'
 
 /**
- * Shared response options, which are never modified. Copying a prebuilt `Headers` costs a third as much as converting a
- * plain object.
+ * Shared response options, which are never modified. Copying a prebuilt `Headers` object is three times as fast as
+ * converting a plain object.
  */
 const defaultInit: ResponseInit = { status: 200, headers: new Headers(COMMON_RESPONSE_HEADERS) }
 const jsonInit: ResponseInit = {

@@ -354,7 +354,7 @@ export function getMetricFamily(name: string): MetricFamily {
   return METRIC_CATALOGUE[name as MetricName]
 }
 
-/** Maps each deprecated metric name to the current metric whose samples it repeats. */
+/** Maps each deprecated metric name to the current name. The samples of the metric are served under both names. */
 export const DEPRECATED_METRIC_ALIASES: ReadonlyMap<string, string> = new Map([
   ['naru_waiters', 'naru_fetch_waiting'],
   ['naru_log_synced_files', 'naru_log_synced_files_total'],

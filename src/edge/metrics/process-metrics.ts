@@ -33,7 +33,7 @@ function cpuSeconds(): number {
   return (user + system) / 1e6
 }
 
-/** Returns one memory statistic, or NaN if the runtime has no free file descriptor with which to read it. */
+/** Returns one memory statistic. Returns NaN if the runtime cannot read it because no file descriptor is free. */
 function memoryBytes(kind: keyof NodeJS.MemoryUsage): number {
   try {
     return kind === 'rss' ? process.memoryUsage.rss() : process.memoryUsage()[kind]

@@ -122,7 +122,7 @@ export class MetricsRegistry implements Meter {
     const texts: string[] = []
     let seriesCount = 0
     for (const name of this.names) {
-      // OpenMetrics names a counter without its suffix, which prom-client then adds to its samples.
+      // In OpenMetrics, a counter's name has no `_total` suffix. prom-client adds the suffix to the counter's samples.
       const type = isOpenMetrics ? openMetricsType(name) : getMetricFamily(name).type
       const exposedName = isOpenMetrics && type === 'counter' ? name.replace(/_total$/, '') : name
       this.#seriesCount = seriesCount

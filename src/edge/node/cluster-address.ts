@@ -34,8 +34,8 @@ export function seedAddresses({ seeds, join, tlsCert }: Pick<Config, 'seeds' | '
 }
 
 /**
- * Returns the address at which other brokers reach this one. A broker that listens on all interfaces uses the entry of
- * `--seeds` that has its host name and port, so that every broker can have the same command line.
+ * Returns the address at which other brokers reach this one. If this broker listens on all interfaces, the address is
+ * the `--seeds` entry that matches its host name and port. Every broker can therefore have the same command line.
  */
 export function advertisedAddress(
   config: Pick<Config, 'advertise' | 'host' | 'seeds' | 'join' | 'tlsCert'>,

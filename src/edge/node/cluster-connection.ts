@@ -54,14 +54,17 @@ export interface ClusterConnectionHooks extends Pick<PeerTransportOptions, 'dire
   acceptPeers(acceptor: PeerAcceptor): void
   /** Sets the explanation that clients receive while the broker cannot join a cluster. Null clears it. */
   setStartBlocker(explanation: string | null): void
-  /** Called with the cluster secrets before the search for a cluster, so that they can be reloaded during it. */
+  /**
+   * Called with the cluster secrets before cluster discovery starts, so that the secrets can be reloaded while
+   * discovery is running.
+   */
   onSecretsLoaded(secrets: ClusterSecrets): void
 }
 
 const RETRY_INTERVAL_MS = 500
 /**
- * Maximum number of distinct reasons to log while waiting to join a cluster. The limit is needed because the reasons
- * can come from any unauthenticated process at a seed address.
+ * Maximum number of distinct reasons for waiting that the broker logs before it has joined a cluster. The limit is
+ * needed because any unauthenticated process at a seed address can send such reasons.
  */
 const LOGGED_REASONS_MAX = 64
 
@@ -178,8 +181,8 @@ interface ClusterSearchOptions {
 }
 
 /**
- * Runs `discoverOrFormCluster` over the network and logs each reason for waiting once. Throws `StartupError` only for a
- * rejection from a broker that has proved that it has the cluster secret.
+ * Runs `discoverOrFormCluster` over the network. Each reason for waiting is logged only once. Throws `StartupError` if
+ * another broker rejects this one, but only if that broker has proved that it has the cluster secret.
  */
 async function searchCluster(search: ClusterSearchOptions): Promise<ClusterFormationDecision> {
   const { world, self, seeds, mayForm, book, events, hooks } = search

@@ -23,7 +23,7 @@ interface RemoteAddressSource {
 const RESERVED_DESCRIPTORS = 64
 const CONNECTIONS_MIN = 8
 /**
- * Extra connections allowed over the limit if their first request is for a monitoring path, so that operators can
+ * Number of connections allowed beyond the limit if their first request is for a monitoring path. They let operators
  * diagnose the overload.
  */
 const MONITORING_CONNECTIONS_MAX = 16
@@ -50,7 +50,7 @@ export class ConnectionLimiter {
   /** Ports that sent a request during the current pruning pass. Null if no pass is running. */
   #usedDuringPrune: Set<number> | null = null
   #port = 0
-  /** Silent connections are closed only while the number of open connections exceeds this value. */
+  /** Connections that have sent no request are closed only while the number of open connections exceeds this value. */
   #silentMax: number
   /** Access to the accepted sockets. Undefined until first use, and null if the platform does not support it. */
   #sockets: AcceptedSocketInspector | null | undefined
@@ -81,7 +81,9 @@ export class ConnectionLimiter {
     this.#stopTimer = () => clearInterval(timer)
   }
 
-  /** Starts closing silent connections regardless of the limit, so that they do not delay a shutdown. */
+  /**
+   * Starts closing connections that have sent no request, even below the limit, so that they do not delay a shutdown.
+   */
   drain(): void {
     this.#silentMax = -Infinity
   }
@@ -134,10 +136,10 @@ export class ConnectionLimiter {
   }
 
   /**
-   * Shuts down each connection that has sent no request in two consecutive checks. Returns the remote ports of the
-   * connections that were found silent for the first time. Connections are identified by remote port only. If two
-   * clients use the same port, a silent connection may therefore survive, but a connection that has been admitted is
-   * never closed.
+   * Shuts down each connection that had sent no request at both this check and the previous one. Returns the remote
+   * ports of the connections that were silent for the first time. Connections are identified by remote port only. If
+   * two clients use the same port, a silent connection may therefore survive, but an admitted connection is never
+   * closed.
    */
   async #closeSilent(silentBefore: ReadonlySet<number>): Promise<ReadonlySet<number>> {
     const silent = new Set<number>()

@@ -21,7 +21,8 @@ export function loadCertificates({ tlsCert, tlsKey, tlsCa, tlsClientCa }: Config
       caPath: tlsCa,
       clientCaPath: tlsClientCa,
     })
-    // With `--tls-ca`, other brokers verify this certificate, so the broker cannot work outside its validity period.
+    // With `--tls-ca`, other brokers verify this certificate. The broker therefore cannot work if the certificate has
+    // expired or is not valid yet.
     const why = tlsCa === '' ? null : store.checkValidity(Date.now())
     if (why !== null) throw new Error(why)
     return store
@@ -127,7 +128,7 @@ export class ReloadSchedule {
     if (!process.stderr.isTTY) process.on('SIGHUP', reloadAll)
   }
 
-  /** Adds reload functions. Calls them immediately if they missed a reload earlier in the broker's startup. */
+  /** Adds reload functions. If a reload has already run during the broker's startup, calls them immediately. */
   add(...reloads: (() => void)[]): void {
     this.#reloads.push(...reloads)
     if (this.#hasRun) for (const reload of reloads) reload()

@@ -5,13 +5,16 @@ import { limits } from '../../core/base/index.ts'
 const MIB = 1024 * 1024
 /** Memory for the runtime, the metadata and the caches, which the pools cannot use. */
 const RESERVED_BYTES = 128 * MIB
-/** The fraction of the remaining memory that the pools may use. The rest holds garbage until it is collected. */
+/**
+ * The fraction of the unreserved memory that the pools may use. The rest is headroom for objects that await garbage
+ * collection.
+ */
 const POOL_SHARE = 1 / 2
 const SCALE_MIN = 1 / 16
 /** The body pool reserves an eighth for small bodies, and the rest must hold the largest allowed body. */
 const BODY_POOL_PER_REQUEST = 8 / 7
 
-/** The pool sizes, named like the limits that they replace in `GET /v1/limits`. */
+/** The pool sizes. Each has the name of the limit that it replaces in `GET /v1/limits`. */
 export type MemoryBudgets = Readonly<Record<'answerBytesMax' | 'produceBytesMax' | 'pushBufferedBytesMax', number>>
 
 /** Returns the default pool sizes, reduced in proportion if they do not fit in `memoryBytes`. */

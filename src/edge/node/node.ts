@@ -82,8 +82,8 @@ const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
 
 /**
- * Throws if an environment variable enables Bun's debugger, which also works in compiled executables. `BUN_BE_BUN`
- * cannot be rejected here, because it prevents this code from running.
+ * Throws if an environment variable enables Bun's debugger, which is available even in compiled executables. This
+ * function cannot reject `BUN_BE_BUN`, because the broker's code does not run at all if that variable is set.
  */
 function assertDebuggerDisabled(): void {
   const { BUN_OPTIONS: options = '', ...others } = process.env
@@ -274,8 +274,9 @@ function registerAllMetrics(
 }
 
 /**
- * Creates the trace exporter. Returns null if no OTLP endpoint is configured. Unusable OpenTelemetry variables only turn
- * tracing off, because a platform may set them for every process.
+ * Creates the trace exporter. Returns null if no OTLP endpoint is configured. If the OpenTelemetry environment
+ * variables are unusable, tracing is disabled and the broker still starts, because a platform may set them for every
+ * process.
  */
 function createSpanExporter(
   { otlpEndpoint }: Config,
@@ -297,7 +298,10 @@ function createSpanExporter(
   }
 }
 
-/** Opens the archive. The region in the AWS environment variables takes precedence over the setting's default. */
+/**
+ * Opens the archive. A region from the AWS environment variables takes precedence over the default value of the region
+ * setting.
+ */
 function openConfiguredArchive(config: Config): ArchiveStorage {
   return openArchive(config.sources.archiveRegion === 'default' ? { ...config, archiveRegion: '' } : config)
 }

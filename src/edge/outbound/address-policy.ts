@@ -1,5 +1,5 @@
-// Decides to which IP addresses a push request may be sent. The host name is resolved once, and the request goes to an
-// address that was checked, so a DNS record that changes after the check has no effect.
+// Decides which IP addresses a push request may be sent to. The host name is resolved once, and the request goes to an
+// address that was checked. A change of the DNS record after the check therefore has no effect.
 
 import { isIP } from 'node:net'
 import { isLoopbackAddress, normalizeAddress, notListedReason, type PushAllowlist } from './allowlist.ts'
@@ -19,7 +19,7 @@ export type AddressDecision =
   | { readonly kind: 'allowed'; readonly addresses: readonly string[] }
   | { readonly kind: 'denied' | 'unreachable'; readonly reason: string }
 
-/** The host of a URL, without brackets or a trailing dot, and its port. */
+/** The host and port of a URL. The host has no brackets and no trailing dot. */
 export interface HostAndPort {
   readonly host: string
   readonly port: number
@@ -62,7 +62,10 @@ export class AddressPolicy {
     return { kind: 'allowed', addresses: addresses.sort((a, b) => isIP(a) - isIP(b)) }
   }
 
-  /** Returns a predicate for the normalized addresses at which `port` belongs to a broker of the cluster. */
+  /**
+   * Returns a predicate that tests whether a normalized address, combined with `port`, is the address of a broker in
+   * the cluster.
+   */
   async #clusterMatcher(port: number, brokerHosts: readonly string[]): Promise<(address: string) => boolean> {
     const { ownPort, ownAddresses } = this.#options
     const resolved = await Promise.all(brokerHosts.map((host) => this.#lookUp(host)))

@@ -37,7 +37,10 @@ class NetworkSet {
 const LOOPBACK_NETWORKS = ['127.0.0.0/8', '::1']
 const LOOPBACK = new NetworkSet(LOOPBACK_NETWORKS)
 
-/** Link-local networks, and the cloud metadata services that are outside them. They expose credentials of the host. */
+/**
+ * Link-local networks, plus the addresses of cloud metadata services that are not link-local. Metadata services expose
+ * the credentials of the host.
+ */
 const LINK_LOCAL = new NetworkSet(['169.254.0.0/16', 'fe80::/10', 'fd00:ec2::254', 'fd20:ce::254', '100.100.100.200'])
 
 /** Unspecified, multicast and reserved addresses. A connection to an unspecified address reaches the local host. */
@@ -95,7 +98,7 @@ export class PushAllowlist {
     return list
   }
 
-  /** Whether some address could be allowed for this host. If not, the host does not need to be resolved. */
+  /** Returns true if this host could resolve to an allowed address. If it returns false, no DNS lookup is needed. */
   mayAllow(host: string): boolean {
     return this.#allowsPublic || !this.#networks.isEmpty || this.#listsName(host)
   }
@@ -105,7 +108,7 @@ export class PushAllowlist {
     if (LINK_LOCAL.has(address)) return 'link-local and cloud metadata addresses are always denied'
     if (NOT_UNICAST.has(address)) return 'unspecified, multicast and reserved addresses are always denied'
     if (this.#networks.has(address) || (this.#allowsPublic && isPublic(address))) return null
-    // The owner of a listed name must not be able to reach the broker's own host by changing a DNS record.
+    // The owner of an allowlisted host name must not be able to reach the broker's own host by changing a DNS record.
     if (this.#listsName(host) && (host === 'localhost' || !isLoopbackAddress(address))) return null
     return notListedReason(host)
   }

@@ -34,7 +34,9 @@ export interface HttpTransport {
   ): Promise<HttpExchangeResult>
 }
 
-/** An idle connection is closed after this time. It is below the 5 s after which Node.js and Apache close theirs. */
+/**
+ * An idle connection is closed after this time. It is shorter than the 5 s idle timeout of Node.js and Apache servers.
+ */
 const IDLE_TIMEOUT_MS = 4_000
 const IDLE_CONNECTIONS_MAX = 1_024
 /** After the response head, the body must end within this time. Otherwise the connection is closed. */
@@ -195,7 +197,10 @@ class HttpConnection {
     this.#abort('the endpoint closed the connection without a response')
   }
 
-  /** Closes the connection. If the response head has arrived, its status is the result, and `reason` is not used. */
+  /**
+   * Closes the connection. If the status line and headers have already arrived, the request completes with that status,
+   * and `reason` is ignored.
+   */
   #abort(reason: string): void {
     this.close()
     const head = this.#pending?.parser.head ?? null

@@ -94,7 +94,10 @@ export class PushRequestEncoder {
   }
 }
 
-/** Formats the headers that have several sources. The queue's headers replace the record's, which replace the defaults. */
+/**
+ * Formats the headers that can come from several sources. The queue's headers override the record's headers, and both
+ * override the defaults.
+ */
 function formatReplaceableHeaders(request: PushRequest, record: RecordFieldSpans, contentType: string): string {
   if (record.headerCount === 0 && request.headers.length === 0)
     return `user-agent: ${USER_AGENT}\r\ncontent-type: ${contentType}\r\n`

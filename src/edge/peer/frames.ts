@@ -8,8 +8,8 @@ import { limits } from '../../core/base/index.ts'
 import { PEER_MESSAGE_BYTES_MAX, type PeerMessageSubject, PEER_MESSAGE_SUBJECTS } from '../../core/ports/index.ts'
 
 /**
- * Maximum size of a peer frame. It is below the server's WebSocket limit, so that a larger frame is rejected with a
- * reason.
+ * Maximum size of a peer frame. It is below the server's WebSocket frame limit, so that the broker can reject an
+ * oversized frame itself and report the reason.
  */
 export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
 /**
@@ -37,7 +37,8 @@ export function* encodePeerFrames(subject: PeerMessageSubject, parts: readonly U
         yield finishFrame(subject, frameLength, 0)
         frameLength = HEADER_BYTES
       }
-      // Avoid `subarray` if the part fits, because the runtime copies a small array when its first view is created.
+      // Avoid `subarray` if the entire part fits into the frame. The runtime copies a small array when the first view
+      // of it is created.
       const fitsEntirely = at === 0 && frameLength + part.length <= bytesMax
       const taken = fitsEntirely ? part : part.subarray(at, at + bytesMax - frameLength)
       buffer.set(taken, frameLength)

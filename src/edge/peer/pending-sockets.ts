@@ -11,8 +11,8 @@ export class PendingHandshakes<Socket> {
   readonly #addresses = new Map<Socket, string>()
 
   /**
-   * Adds a socket and returns the socket that was evicted for it, which the caller must close. Returns `socket` itself
-   * if it was rejected, or null if there was free capacity.
+   * Adds a socket. Returns null if there was free capacity. If another socket was evicted, returns that socket, and the
+   * caller must close it. Returns `socket` itself if it was rejected.
    */
   put(socket: Socket, address: string, isKnown: (address: string) => boolean): Socket | null {
     const fromSameAddress = [...this.#addresses].filter(([, other]) => other === address)

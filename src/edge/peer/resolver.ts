@@ -8,9 +8,9 @@ import { isLoopback } from './trust/hello.ts'
 
 /** How long a resolved address is used without a new lookup. */
 const ADDRESS_TTL_MS = 500
-/** How long to wait for a lookup before the previous address is used, so that slow DNS does not stall the cluster. */
+/** If a lookup takes longer than this, the previous address is used, so that slow DNS does not stall the cluster. */
 const LOOKUP_WAIT_MS = 200
-/** Timeout for the connections that select one of several addresses. */
+/** Timeout for the test connections that are opened to choose among several addresses. */
 const SELECTION_TIMEOUT_MS = 1_000
 const HOSTS_MAX = 4_096
 
@@ -94,7 +94,10 @@ async function lookUpAddresses(hostname: string): Promise<string[]> {
   return (await lookup(hostname, { all: true })).map(({ address }) => address)
 }
 
-/** Returns the first address that accepts a connection, for example on a dual-stack host, or else the first address. */
+/**
+ * Returns the first address that accepts a connection. If none does, returns the first address in the list. A
+ * dual-stack host, for example, has several addresses.
+ */
 async function selectReachable(addresses: readonly string[], port: number): Promise<string> {
   for (const address of addresses) {
     if ((await probeTcp(address, port, SELECTION_TIMEOUT_MS)) === 'connected') return address

@@ -6,8 +6,8 @@ import type { Clock, Random } from '../../core/ports/index.ts'
 const INITIAL_RETRY_DELAY_MS = 100
 /**
  * Maximum delay between connection attempts. A broker that restarts with an empty disk waits
- * `CLUSTER_DISCOVERY_WAIT_MS` before it forms a new cluster. This delay must be much shorter, so that its old cluster
- * contacts it first.
+ * `CLUSTER_DISCOVERY_WAIT_MS` before it forms a new cluster. This delay must be much shorter, so that the brokers of
+ * the old cluster reach the restarted broker within that time.
  */
 export const RETRY_INTERVAL_MS_MAX = 300
 

@@ -44,7 +44,7 @@ export interface PushServerOptions {
   readonly nodeId: number
   /** Maximum number of WebSockets and event streams combined. */
   readonly connectionsMax: number
-  /** Memory for data that slow subscribers have not read. Defaults to `limits.PUSH_BUFFERED_BYTES_MAX`. */
+  /** Maximum number of bytes that are buffered for slow subscribers. Defaults to `limits.PUSH_BUFFERED_BYTES_MAX`. */
   readonly bufferedBytesMax?: number
   readonly slowMs: number
   readonly heartbeatMs: number
@@ -69,8 +69,8 @@ export interface PushUpgradeServer {
 }
 
 /**
- * Error statuses that are returned as HTTP errors, which stop an EventSource permanently. All other errors are sent as
- * an event in a 200 stream, so that the client reconnects.
+ * Errors with these statuses are returned as HTTP error responses, which stop an EventSource permanently. All other
+ * errors are sent as an event in a stream with status 200, so that the client reconnects.
  */
 const PERMANENT_ERROR_STATUSES: ReadonlySet<number> = new Set([400, 401, 403, 404, 422])
 const EVENT_STREAM_HEADERS = {
@@ -136,8 +136,8 @@ export class PushServer {
   }
 
   /**
-   * Upgrades a request to a client WebSocket. Returns null on success, after which Bun ignores any response, or else
-   * the error.
+   * Upgrades a request to a client WebSocket. Returns the error if that fails, and null on success. After a successful
+   * upgrade, Bun ignores any response.
    */
   upgrade(
     request: Request,
@@ -201,8 +201,8 @@ export class PushServer {
   }
 
   /**
-   * Notifies every connection that the broker is stopping. Resolves when all have ended, or after `afterMs`, when the
-   * remaining sockets are closed.
+   * Notifies every connection that the broker is stopping. Resolves when all connections have ended. After `afterMs`,
+   * closes the remaining sockets and resolves.
    */
   async drain(afterMs: number): Promise<void> {
     this.#isDraining = true

@@ -49,7 +49,10 @@ export interface HttpAppOptions extends AdmissionDeps {
   readonly version: string
   readonly hostOriginGuard: HostOriginGuard
   readonly uploads: UploadLimits
-  /** How long a streaming upload buffers records, measured from the first one, before it appends them. */
+  /**
+   * How long a streaming upload buffers records before it appends them. The time starts when the first record is
+   * buffered.
+   */
   readonly lingerMs: number
   readonly push: PushUpgradeHandler
   /** Limits derived from the resources that the operating system grants this process. `GET /v1/limits` reports them. */
@@ -249,8 +252,8 @@ class HttpApp implements HttpApplication {
   }
 
   /**
-   * Rejects a request that failed the Host or Origin check. Adds CORS headers, except for a forbidden host, so that a
-   * web developer can read the reason.
+   * Rejects a request that failed the Host or Origin check. The response has CORS headers, so that a web developer can
+   * read the reason. They are omitted if the host is forbidden.
    */
   async #rejectByGuard(call: HttpRequestContext, refusal: Problem): Promise<Response> {
     const response = await this.#reject(call, refusal)

@@ -20,7 +20,9 @@ export interface ListenerDeps {
   /** Returns the TLS options and is called for each new listener. Null if TLS is disabled. */
   readonly tls: (() => Bun.TLSOptions) | null
   fetch(request: Request, connection: Bun.Server<unknown>): MaybeAsyncResponse
-  /** Directs all new connections to the newest of the `listeners` listeners on `port`. */
+  /**
+   * Directs all new connections on `port` to the newest listener. `listeners` is the number of listeners on that port.
+   */
   preferNewest(port: number, listeners: number): void
 }
 
@@ -78,7 +80,8 @@ export class PortListeners {
     const all = [this.#newest, ...this.#draining]
     const forceCloseTimer = setTimeout(() => all.forEach((one) => void one.stop(true)), drainMs)
     const stopped = Promise.all(all.map((one) => one.stop(false)))
-    // Peer connections stay open until the in-flight requests, which may still need them, have completed.
+    // Keep the peer connections open until all in-flight requests have completed, because those requests may still need
+    // them.
     const deadlineMs = performance.now() + drainMs
     while (all.some(({ pendingRequests }) => pendingRequests > 0) && performance.now() < deadlineMs) {
       await Bun.sleep(DRAIN_POLL_INTERVAL_MS)

@@ -21,7 +21,9 @@ import { HTTP_INTRODUCTION, openApiTags } from './document/reference/introductio
 
 type Responses = RouteConfig['responses']
 
-/** Example values for the path parameters that are names. Parameters without an entry default to numbers. */
+/**
+ * Example values for the path parameters that hold names. A parameter that is not listed here is treated as a number.
+ */
 const NAME_EXAMPLES: Readonly<Record<string, string>> = {
   queue: 'mail',
   topic: 'orders',
@@ -63,7 +65,7 @@ export function generateOpenApiDocument(routes: readonly Route[]): string {
       license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
     },
     servers: [{ url: 'http://localhost:7070' }],
-    // Credentials are optional if access is open or anonymous callers have grants.
+    // Credentials are optional if authentication is disabled or anonymous callers have been granted permissions.
     security: [{ [SECURITY_SCHEME_NAME]: [] }, {}],
     tags: openApiTags(),
   })

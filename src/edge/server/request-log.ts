@@ -11,7 +11,7 @@ import type { RouteMatch } from './route.ts'
 
 export const REQUEST_ID_HEADER = 'naru-request-id'
 const CLIENT_REQUEST_ID_PATTERN = /^[A-Za-z0-9._-]{1,64}$/
-/** Each rejected origin is logged once, up to this many origins. */
+/** Maximum number of rejected origins that are logged. Each origin is logged once. */
 const LOGGED_ORIGINS_MAX = 100
 
 export class RequestLog {

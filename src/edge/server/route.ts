@@ -1,5 +1,6 @@
-// The type of a route table entry. The router matches requests against it, the forwarder uses it to select a broker,
-// the API document and metrics take their names from it, and it lists the required permissions.
+// The type of a route table entry. The router matches requests against the entries, and the forwarder uses them to
+// select a broker. The API document and the metrics take their route names from the entries. Each entry also lists the
+// permissions that the route requires.
 
 import type {
   RouteParams,
@@ -32,11 +33,17 @@ export interface Route {
   readonly label: RouteLabel
   /** The route's OpenAPI definition. Null for pages, API documents and WebSockets. */
   readonly operation: ControlOperation | DataOperation | null
-  /** True if the client controls the duration of the response. Such requests are counted but not timed. */
+  /**
+   * True if the client controls the duration of the response. The metrics count such requests, but do not record their
+   * latency.
+   */
   readonly isStream?: true
   /** True if this GET route also serves HEAD. Routes that read records or open a stream do not. */
   readonly servesHead?: boolean
-  /** True if the handler enforces the keys and tags of a scoped ticket. All other routes reject such a ticket. */
+  /**
+   * True if the handler enforces the key and tag restrictions of a scoped ticket. All other routes reject such a
+   * ticket.
+   */
   readonly acceptsScopedTicket?: true
   /** True if the route creates a missing topic when automatic topic creation is enabled. */
   readonly createsTopic?: true

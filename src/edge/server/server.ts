@@ -127,7 +127,9 @@ export interface HttpListenOptions {
   /** Explains why the start is blocked and how to unblock it. Returns null if the start needs no intervention. */
   startBlocker?(): string | null
   readonly certificates: ActiveTlsCertificates | null
-  /** Directs all new connections to the newest of the `listeners` listeners on `port`. */
+  /**
+   * Directs all new connections on `port` to the newest listener. `listeners` is the number of listeners on that port.
+   */
   preferNewest(port: number, listeners: number): void
 }
 
@@ -140,8 +142,8 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
     allowedOrigins: config.allowOrigins,
     scheme: certificates === null ? 'http' : 'https',
     needsCredential(headers) {
-      // A starting broker has not loaded the cluster's access mode yet, so use its local settings. This is safe because
-      // it only responds with 503.
+      // A starting broker has not loaded the cluster's access mode yet, so use the local settings. This is safe because
+      // the broker only responds with 503 during startup.
       if (gate === null) return config.adminKeyFile !== '' && config.access !== 'open'
       return gate.requiresCredentials || (!gate.isOpen && headers['authorization'] !== undefined)
     },
@@ -210,7 +212,10 @@ function respondOverConnectionLimit(request: Request, guard: HostOriginGuard, re
   return response
 }
 
-/** Rejects a request that cannot reach the application, with the same Host, Origin and CORS handling. */
+/**
+ * Rejects a request that cannot reach the application. Handles the Host and Origin headers and CORS in the same way as
+ * the application.
+ */
 function respondUnavailable(request: Request, guard: HostOriginGuard, unavailable: Problem): Response {
   const { method } = request
   const headers = headersOf(request)

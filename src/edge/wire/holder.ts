@@ -9,7 +9,10 @@ export interface ResourceOwner {
   readonly principal: string
   /** Returns this caller's proof for a resource. Empty if callers are not distinguished. */
   proofOf(subject: string): string
-  /** Whether the proof was issued to this caller for the resource. Always true if access is open. */
+  /**
+   * Whether the proof was issued to this caller for the resource. Always true if the cluster does not require
+   * authentication.
+   */
   verifyProof(subject: string, proof: string): boolean
 }
 

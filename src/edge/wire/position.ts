@@ -63,8 +63,8 @@ export function parseUntilPosition(text: string, nowMs: number): FetchEndBound |
 }
 
 /**
- * Parses the text after `@` to Unix milliseconds. Pass null as `nowMs` for a future time, to reject relative times such
- * as `-24h`.
+ * Parses the text after `@` to Unix milliseconds. If the time is expected to be in the future, pass null as `nowMs`.
+ * Relative times such as `-24h` are then rejected.
  */
 export function parseTimeParam(text: string, nowMs: number | null, parameter: string): number | Problem {
   const badTime = (): Problem => {

@@ -9,7 +9,8 @@ const PLAIN_CURSOR_PARTITIONS_MAX = 400
 
 /**
  * Returns the session's cursor. If `startOffsets` is given, the cursor also records how far each partition advanced. If
- * that exceeds the size limit, it lists only the partitions that advanced, which are the only ones to commit.
+ * such a cursor would exceed the size limit, it lists only the partitions that advanced. The other partitions have
+ * nothing to commit.
  */
 export function fetchSessionCursor(session: FetchSession, startOffsets: readonly number[] | null = null): string {
   const cursor = writeCursor(

@@ -26,7 +26,7 @@ export interface ArchiveTopicLookup {
   isRemoved(topicId: TopicId, partition: number): boolean
 }
 
-/** Maximum number of parts per reply, which amounts to tens of KiB. */
+/** Maximum number of archived parts per reply. A full reply is tens of KiB in size. */
 const PARTS_PER_REPLY_MAX = 100
 /** Maximum number of parts that one decision removes. */
 const PARTS_PER_DECISION_MAX = 1_000
@@ -82,7 +82,8 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
       case 'refresh':
         return this.#decideRefresh(now)
       case 'read-dead': {
-        // Sort by `until`, so that the objects that no abandoned upload can recreate any more are listed first.
+        // Sort by `until`, the latest time at which an abandoned upload could recreate the object. Objects that can no
+        // longer be recreated then come first.
         const objects = Array.from(this.#dead, ([object, until]) => ({ object, until }))
         objects.sort((a, b) => a.until - b.until)
         return replyOnly({ kind: 'dead-read', objects: objects.slice(0, DEAD_OBJECTS_PER_REPLY_MAX) })

@@ -33,8 +33,8 @@ const TRAILER_BYTES = 64
 /** Minimum size of one read from object storage. The last block of an object may be smaller. */
 const BLOCK_BYTES = 1024 * 1024
 /**
- * Size limit for the batches of one object. An object is buffered during its upload, so larger objects need more memory
- * and smaller ones more requests.
+ * Size limit for the batches of one object. A higher limit needs more memory, because an object is buffered during its
+ * upload. A lower limit needs more storage requests.
  */
 const OBJECT_BYTES_MAX = 32 * 1024 * 1024
 
@@ -210,7 +210,7 @@ export class ArchivedObjectIndex {
   }
 }
 
-/** Number of bytes at the end of an object that always include its complete index and trailer. */
+/** Number of bytes to read from the end of an object. This range always contains the complete index and trailer. */
 export const ARCHIVED_OBJECT_FOOTER_BYTES = 16 * 1024
 
 /**

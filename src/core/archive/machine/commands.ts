@@ -20,8 +20,8 @@ export type ArchivedLogCommand =
   /** Publishes an object that has been written and verified. */
   | (LeaderCommandFields & { readonly kind: 'add-part'; readonly part: ArchivedObjectMetadata })
   /**
-   * Raises the start offset. Parts that end at or below it are removed, a limited number per command, and their objects
-   * are deleted later.
+   * Raises the start offset and removes the parts that end at or below it. Each command removes a limited number of
+   * parts. Their objects are deleted later.
    */
   | (LeaderCommandFields & { readonly kind: 'raise-archive'; readonly startOffset: number })
   /**

@@ -60,8 +60,8 @@ export interface ArchivedLogRecord extends ArchivedPartitionId, Infer<typeof LOG
 const DELETION_SCHEMA = { until: isCount }
 
 /**
- * Marks an archived object for deletion. The coordinator deletes the object immediately and once more after the time
- * `until`, because an abandoned upload may recreate it until then.
+ * Marks an archived object for deletion. An abandoned upload may recreate the object until the time `until`. The
+ * coordinator therefore deletes the object immediately, and again after that time.
  */
 export interface PendingObjectDeletionRecord extends Infer<typeof DELETION_SCHEMA> {
   readonly kind: 'dead'

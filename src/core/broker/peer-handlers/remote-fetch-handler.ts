@@ -187,7 +187,7 @@ export class RemoteFetchHandler {
   }
 
   #send(position: FetchPosition, bytes: Borrowed<Uint8Array>, seekGeneration: number, nextOffset: number): undefined {
-    // Discard the bytes if a seek or the end of the fetch arrived during the disk read.
+    // Discard the bytes if the requesting broker sent a seek or the fetch ended during the disk read.
     if (this.#isEnded || seekGeneration !== this.#seekGeneration || bytes.length === 0) return
     const fromOffset = position.offset
     const boundBefore = position.untilOffset

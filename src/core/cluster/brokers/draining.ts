@@ -38,7 +38,7 @@ const DRAIN_STEP_INTERVAL_MS = 1_000
 const CONCURRENT_MOVES_MAX = 16
 /** Maximum number of partitions listed in a refusal. */
 const LISTED_PARTITIONS_MAX = 100
-/** Maximum number of partitions changed by one decision, which must fit in one batch. */
+/** Maximum number of partitions that one decision changes. The records of a decision must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
 export function decideDrainBroker(image: ClusterImage, { nodeId, drains }: DrainBrokerCommand): OperatorDecision {
@@ -132,9 +132,9 @@ export function decideUnregisterBroker(image: ClusterImage, command: UnregisterB
 }
 
 /**
- * Frees the broker's node id, so that a broker with a new data folder can register under it. The node id stays assigned
- * to its partitions, but is removed from their ISR and ELR. The assignment is dropped too if the partition was being
- * moved off this broker, or if no other replica is eligible to lead.
+ * Frees the broker's node id, so that a broker with a new data folder can register under it. The node id is removed
+ * from the ISR and ELR of its partitions, but normally stays in their replica lists. It is also removed from a replica
+ * list if the partition was being moved off this broker, or if no other replica is eligible to lead.
  */
 function decideVacate(image: ClusterImage, { nodeId, rack, address }: BrokerImage): OperatorDecision {
   const records: ClusterRecord[] = []
@@ -169,7 +169,8 @@ function hasOtherEligibleReplica(known: PartitionImage, nodeId: number): boolean
 }
 
 /**
- * Returns the partition without the lost replica. If it was the only replica, assigns an empty one to a live broker.
+ * Returns the partition without the lost replica. If that was its only replica, assigns a new, empty replica to a live
+ * broker.
  */
 function withoutLostReplica(
   image: ClusterImage,

@@ -17,9 +17,11 @@ import { REPLICATION_FEATURE_LEVEL } from '../placement/in-sync.ts'
 import { startReassignment } from '../placement/reassignment.ts'
 import type { ClusterRecord } from '../records.ts'
 
-/** Delay before replicas are added, so that brokers that join together are considered together. */
+/**
+ * Delay before replicas are added, so that one placement decision covers all brokers that join at about the same time.
+ */
 const GROWTH_DELAY_MS = 1_000
-/** Maximum number of partitions changed by one decision, which must fit in one batch. */
+/** Maximum number of partitions that one decision changes. The records of a decision must fit in one batch. */
 const PARTITIONS_PER_STEP = 1_000
 
 export const addMissingReplicasTimer = {

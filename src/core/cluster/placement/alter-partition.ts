@@ -46,8 +46,8 @@ export function decideAlterPartition(image: ClusterImage, command: AlterPartitio
 }
 
 /**
- * Returns the minimum ISR size that applies once `isr` takes effect. The minimum is capped by the number of replicas
- * that are not in `adding`, so it can rise when a new replica joins the ISR.
+ * Returns the minimum ISR size that applies once `isr` takes effect. The minimum is capped by the number of replicas,
+ * excluding those that are still being added (`adding`). It can therefore rise when a new replica joins the ISR.
  */
 function minInSyncAfter(
   topic: Parameters<typeof minInSyncReplicas>[0],

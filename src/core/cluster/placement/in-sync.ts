@@ -14,7 +14,10 @@ export const REPLICATION_FEATURE_LEVEL = 2
 
 /** The inputs of a leader election, other than the partition. */
 export interface ElectionContext {
-  /** The new leader epoch if the leader changes, and the new partition epoch if anything changes. */
+  /**
+   * The epoch for the change. It becomes the partition epoch if anything changes, and also the leader epoch if the
+   * leader changes.
+   */
   readonly epoch: number
   /** The result of `minInSyncReplicas`. The high watermark does not advance while the ISR is smaller. */
   readonly minInSync: number
@@ -126,7 +129,7 @@ export function electLeader(partition: PartitionImage, election: ElectionContext
   }
 }
 
-/** Transfers leadership from the broker to another live, undrained ISR member, if there is one. */
+/** Transfers leadership from the broker to another ISR member that is live and is not draining, if there is one. */
 export function transferLeadershipFrom(
   partition: PartitionImage,
   nodeId: number,

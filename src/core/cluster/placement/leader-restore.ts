@@ -24,8 +24,8 @@ export function restorePreferredLeadersTimer(nodeId: number, afterMs = RESTORE_D
 }
 
 /**
- * Makes the broker the leader of each partition for which it is the preferred leader (the first replica) and is in
- * sync.
+ * Transfers the leadership of partitions to the broker. This applies to each partition in which the broker is in sync
+ * and is the preferred leader (the first replica).
  */
 export function decideRestorePreferredLeaders(
   image: ClusterImage,

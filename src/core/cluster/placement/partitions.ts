@@ -75,8 +75,8 @@ export function clearFencedLeader(partition: PartitionImage, nodeId: number, epo
 }
 
 /**
- * Elects the broker if it is the only ISR member of an offline partition, or starts a new leader epoch if it is the
- * leader and has restarted.
+ * Restores the leadership of a returning broker. If the partition is offline and the broker is its only ISR member, the
+ * broker is elected. If the broker is still the leader and has restarted, a new leader epoch starts.
  */
 export function reinstateLeader(partition: PartitionImage, nodeId: number, epoch: number): PartitionImage {
   const waitsForIt = partition.leader === null && partition.isr.length === 1 && partition.isr[0] === nodeId

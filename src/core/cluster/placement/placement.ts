@@ -17,8 +17,8 @@ export function hostOfBroker({ nodeId, address }: BrokerLocation): string {
 }
 
 /**
- * Whether new replicas may be placed on the broker. A broker that is drained only of its leaderships still accepts
- * replicas, because partitions could otherwise end up with too few.
+ * Returns true if new replicas may be placed on the broker. If a drain moves only leadership away from a broker, the
+ * broker still accepts replicas, because partitions could otherwise end up with too few replicas.
  */
 export function acceptsReplicas({ drains }: BrokerImage): boolean {
   return drains !== 'replicas'
@@ -68,8 +68,9 @@ export function placeReplicas(
 }
 
 /**
- * Returns the first unused broker on a least-used host of a least-used rack, searching the ring from index `first`.
- * Returns null if all brokers are used.
+ * Returns a broker that has no replica of the partition yet, or null if there is none. It prefers the racks with the
+ * fewest replicas, and within them the hosts with the fewest. Among equal brokers, it takes the first one in the ring
+ * from index `first`.
  */
 function leastUsedLocation(
   ring: readonly BrokerLocation[],

@@ -36,7 +36,10 @@ export function clearReplicaCountOverride(partition: PartitionImage): PartitionI
   return replicasWanted === undefined ? partition : rest
 }
 
-/** Returns the replicas to keep at `factor`, preferring in-sync ones. Returns null if none has to be removed. */
+/**
+ * Returns the replicas to keep if the replication factor is lowered to `factor`. Prefers in-sync replicas. Returns null
+ * if no replica has to be removed.
+ */
 function replicasToKeep({ replicas, removing, isr }: PartitionImage, factor: number): readonly number[] | null {
   const wanted = replicas.filter((nodeId) => !removing.includes(nodeId))
   if (wanted.length <= factor) return null

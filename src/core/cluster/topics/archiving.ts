@@ -1,4 +1,4 @@
-// Determines which topics are archived. Compacted topics never are, because archived data is immutable.
+// Determines which topics are archived. Compacted topics are never archived, because archived data is immutable.
 
 import type { InvalidField } from '../topic-config-check.ts'
 import type { TopicConfig, TopicConfigPatch } from '../topic-config.ts'

@@ -24,7 +24,7 @@ export function* topicBackupRecords(image: ClusterImage): Iterable<ClusterRecord
 export interface ClusterMetadataBackup {
   readonly topics: readonly BackedUpTopic[]
   readonly deleted: ReadonlySet<TopicId>
-  /** All epochs that the cluster had used at the time of the backup are below this value. */
+  /** This value is higher than every epoch that the cluster had used when the backup was taken. */
   readonly nextEpoch: number
 }
 

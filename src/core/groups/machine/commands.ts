@@ -32,7 +32,7 @@ export interface CommittedOffset {
   readonly committedAt: number
 }
 
-/** Identifies a transaction. Its pair of producer id and epoch is never reused. */
+/** Identifies a transaction. No two transactions have the same combination of producer id and epoch. */
 export interface GroupTransaction {
   readonly producerId: number
   readonly producerEpoch: number
@@ -73,9 +73,9 @@ export interface PartitionWithPendingOffset {
 
 /**
  * The position from which an assigned partition is read. `nextOffset` is null if the group has no committed offset in
- * the partition. In that case, a group with `from: none` gets an error, and other groups start at the first record.
- * This includes `from: latest`: such a group commits the end offsets when it first subscribes, so a partition without
- * an offset was created later.
+ * the partition. A group with `from: none` then gets an error, and all other groups start at the first record. This
+ * also applies to a group with `from: latest`. Such a group commits the end offsets when it first subscribes, so any
+ * partition without an offset must have been created later.
  */
 export interface AssignedPosition {
   readonly topicId: TopicId
@@ -86,8 +86,8 @@ export interface AssignedPosition {
 }
 
 /**
- * Identifies the principal that sends a member's request. Only the principal that joined a member may act for it. If
- * `by` is absent, ownership is not checked.
+ * Identifies the principal that sends a member's request. A member belongs to the principal that sent its join request,
+ * and only that principal may act for it. If `by` is absent, ownership is not checked.
  */
 export interface CallerIdentity {
   readonly by?: string
@@ -113,8 +113,9 @@ export interface JoinCommand extends Partial<GroupSettings>, CallerIdentity {
   /** Rebalance timeout. The member is removed if it does not release its revoked partitions within this time. */
   rebalanceMs?: number
   /**
-   * The static membership id. A later member that joins with the same static id inherits the assignment and replaces
-   * this member, whatever its member id. After a leave, the assignment is reserved until the session expires.
+   * The static membership id. If another member later joins with the same static id, it replaces this member and
+   * inherits its assignment, even if its member id differs. After the member leaves, its assignment is reserved until
+   * its session expires.
    */
   static?: string
   /**
@@ -122,7 +123,10 @@ export interface JoinCommand extends Partial<GroupSettings>, CallerIdentity {
    * generation.
    */
   takeOver?: boolean
-  /** For `from: latest`, the end offsets of remotely led partitions, keyed by `<topic id>/<partition>`. */
+  /**
+   * The end offsets of the partitions that other brokers lead, keyed by `<topic id>/<partition>`. Used for `from:
+   * latest`.
+   */
   ends?: ReadonlyMap<string, PartitionEndOffset>
 }
 
@@ -174,8 +178,8 @@ export interface PollCommand extends CallerIdentity {
 }
 
 /**
- * Restarts a member's session timer after a long poll or waiting heartbeat ends, because the response was sent or the
- * client disconnected.
+ * Restarts a member's session timer when a long poll or a waiting heartbeat ends. Such a request ends when the response
+ * is sent or the client disconnects.
  */
 export interface RenewSessionCommand {
   kind: 'touch'
@@ -211,7 +215,8 @@ export interface CommitOffsetsCommand extends CallerIdentity {
 }
 
 /**
- * Commits or discards the offsets that an ended transaction has pending in the group. Also succeeds if there are none.
+ * Commits or discards a transaction's pending offsets in the group after the transaction has ended. Also succeeds if
+ * there are none.
  */
 export interface ResolvePendingOffsetsCommand {
   kind: 'settle'
@@ -228,8 +233,8 @@ export interface PolledOffsetRange extends OffsetCommit {
 }
 
 /**
- * Commits records before they are sent, for at-most-once delivery. If two polls read the same records, one gets them
- * and the other is fenced.
+ * Commits the offsets of records before the records are sent, for at-most-once delivery. If two polls read the same
+ * records, one gets them and the other is fenced.
  */
 export interface ClaimOffsetsCommand {
   kind: 'claim-offsets'
@@ -262,8 +267,8 @@ export interface DeleteGroupCommand {
 }
 
 /**
- * Deletes the offsets of a topic that no member subscribes to. The topic is then read as if the group had never
- * committed in it.
+ * Deletes the group's offsets in a topic. No member may be subscribed to the topic. The group then reads the topic as
+ * if it had never committed an offset in it.
  */
 export interface DeleteOffsetsCommand {
   kind: 'delete-offsets'
@@ -274,8 +279,8 @@ export interface DeleteOffsetsCommand {
 }
 
 /**
- * Reconciles a group with the topic metadata. Submitted for every group after a load, and for the subscribers of a
- * changed topic.
+ * Reconciles a group with the topic metadata. It is submitted for every group after the state is loaded. When a topic
+ * changes, it is submitted for the groups that subscribe to that topic.
  */
 export interface RefreshGroupCommand {
   kind: 'refresh'
@@ -329,7 +334,10 @@ export interface Membership {
   readonly member: MemberView
   /** The member that computes the assignment. Null unless the assignor is `leader`. */
   readonly leader: string | null
-  /** The members and partitions to assign. Set only for the group leader, and only while its plan is awaited. */
+  /**
+   * The members and partitions to assign. Set only for the group leader, and only while the coordinator is waiting for
+   * its plan.
+   */
   readonly plan: LeaderAssignmentPlanRequest | null
 }
 
@@ -396,7 +404,10 @@ export interface FencedMemberRefusal {
 
 export type GroupRefusal =
   | { kind: 'unknown-group'; group: string }
-  /** The member never joined, has left, timed out, or was replaced under its static id. It must join again. */
+  /**
+   * The member never joined, has left or has timed out, or another member with the same static id has replaced it. It
+   * must join again.
+   */
   | { kind: 'unknown-member'; group: string; member: string }
   /** The member belongs to a different principal. */
   | { kind: 'foreign-member'; group: string; member: string }
@@ -424,8 +435,8 @@ export type GroupRefusal =
    */
   | { kind: 'offsets-settled'; group: string; producerId: number; producerEpoch: number }
   /**
-   * The transactional commit was rejected, because another consumer has already committed past the offset at which the
-   * transaction started reading. `nextOffset` is the group's current offset.
+   * The transactional commit was rejected. Another consumer has already committed an offset higher than the first
+   * offset that this transaction read. `nextOffset` is the group's current offset.
    */
   | { kind: 'offsets-moved'; group: string; topicId: TopicId; partition: number; nextOffset: number }
   /**

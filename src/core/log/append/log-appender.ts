@@ -47,8 +47,8 @@ export class LogAppender implements GroupCommitMember {
   readonly #synced: LogEndPosition
   #durableEnd: number
   /**
-   * Progress of rejecting the unwritten batches after the disk filled up. They may be rejected only after the truncated
-   * segment file is synced. `due` means that this sync has not started, and `syncing` that it is running.
+   * After the disk fills up, the unwritten batches may be rejected only once the truncated segment file is synced. This
+   * field tracks that sync: `due` means that it has not started, and `syncing` means that it is running.
    */
   #refusal: 'none' | 'due' | 'syncing' = 'none'
   #isCheckpointDue = false

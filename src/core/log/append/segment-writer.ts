@@ -35,7 +35,7 @@ export class SegmentWriter {
   #segments: SegmentSet
   /** The active segment. If null, the next write creates one. */
   #active: Segment | null
-  /** Segments with writes that no sync round has picked up yet. */
+  /** Segments that have writes not yet included in a sync round. */
   readonly #unsynced = new Set<Segment>()
   #isFolderUnsynced = false
   #isEpochsUnsynced = false
@@ -70,7 +70,7 @@ export class SegmentWriter {
     return this.#active
   }
 
-  /** True if no write is waiting to be picked up by a sync round. */
+  /** True if every write has been included in a sync round. */
   get isClean(): boolean {
     return this.#unsynced.size === 0 && !this.#isFolderUnsynced && !this.#isEpochsUnsynced
   }
@@ -112,9 +112,9 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes `batches[first]`, which is already indexed, without copying it. The same write includes the following
-   * batches as long as each is large or directly follows its predecessor in memory, as in a fetch response from the
-   * leader. Returns the index of the last batch written.
+   * Writes `batches[first]` without copying it. That batch must already be indexed. The write also includes each
+   * following batch that is large or is adjacent to its predecessor in memory. Batches are adjacent, for example, in a
+   * fetch response from the leader. Returns the index of the last batch written.
    */
   #writeDirect(batches: readonly Uint8Array[], first: number, config: LogConfig): number {
     const parts = [batches[first]]
@@ -247,9 +247,9 @@ export class SegmentWriter {
   }
 
   /**
-   * Adds written batches to the recent-writes cache. If this log has written more than the cache holds since it was
-   * last read, caching stops until its next read. Caching unread data would only evict the entries of other logs and
-   * make garbage collection more expensive.
+   * Adds written batches to the recent-writes cache. Caching stops if the log has written more than the cache's
+   * capacity since the last read, and resumes at the next read. Caching unread data would only evict the entries of
+   * other logs and make garbage collection more expensive.
    */
   #cacheRecent(segment: Segment, parts: readonly Uint8Array[], isOwned: boolean): void {
     const recent = this.#recent

@@ -1,5 +1,6 @@
-// Writes the compacted replacement for a group of segments, in the same folder. Removed batches become empty batches
-// (one for adjacent batches of the same epoch), so that offsets stay contiguous as in any segment.
+// Writes the compacted replacement for a group of segments, in the same folder. Empty batches replace the removed
+// batches, so that offsets stay contiguous as in any segment. Adjacent removed batches of the same epoch share one
+// empty batch.
 
 import type { Codec, Disk, DiskFile } from '../../ports/index.ts'
 import {

@@ -27,8 +27,9 @@ export function compactionTempFilePath(folder: string, base: number): string {
 }
 
 /**
- * Replaces `group`, which ends at `end`, with `fresh`. `fresh` must be written and synced, and no recovery checkpoint
- * that could survive a crash may point into `group`. `switchReaders` is called when readers should start using `fresh`.
+ * Replaces the segments in `group`, which end at the offset `end`, with the segment `fresh`. `fresh` must be written
+ * and synced. The recovery checkpoint must not point into `group`, and neither must any older checkpoint that could
+ * survive a crash. `switchReaders` is called when readers should start using `fresh`.
  */
 export async function swapSegments(
   folder: string,

@@ -75,8 +75,8 @@ export class LogReader {
   }
 
   /**
-   * Reads batches and calls `use` at most once, either synchronously or later. The bytes are valid only during that
-   * call.
+   * Reads batches and passes them to `use`. It is called at most once, either synchronously or later. The bytes are
+   * valid only during that call.
    */
   readBorrowed(
     from: number,
@@ -263,8 +263,9 @@ export class LogReader {
   }
 
   /**
-   * Locates the batch that contains `offset`, or the first one after it, and returns its position with the append time
-   * of the previous batch. If an unreadable range prevents this, records the corruption and returns null.
+   * Locates the batch that contains `offset`, or else the first batch after `offset`. Returns that batch's position and
+   * the append time of the previous batch. If an unreadable range prevents this, records the corruption and returns
+   * null.
    */
   async locateBatch(segment: Segment, offset: number): Promise<BatchLocation | null> {
     try {

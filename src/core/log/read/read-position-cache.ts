@@ -9,7 +9,9 @@ export interface SegmentBatchPosition {
   readonly offset: number
 }
 
-/** Number of cached positions. This many readers can interleave before one needs an index lookup. */
+/**
+ * Number of cached positions. Up to this many sequential readers can read one log concurrently without index lookups.
+ */
 const CACHED_POSITIONS_MAX = 8
 
 export class ReadPositionCache {

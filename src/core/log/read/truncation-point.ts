@@ -6,8 +6,8 @@ import type { ReadableLogState } from './log-read.ts'
 import type { LogReader } from './log-reader.ts'
 
 /**
- * Returns the log's state at the time it ended at `offset`, or at the base offset of the batch that contains it.
- * Returns null if corruption prevents locating that batch.
+ * Returns the state that the log had when its end offset was `offset`. If `offset` lies inside a batch, the base offset
+ * of that batch is used instead. Returns null if corruption prevents locating the batch.
  */
 export async function findTruncationPoint(
   offset: number,

@@ -1,6 +1,6 @@
-// Builds the placeholder state for a log whose files cannot be opened: it is corrupt from offset 0. Such a log accepts
-// no appends and does not modify the disk, so an operator finds the files unchanged. Its end offset is 1, because a log
-// that ends at 0 would appear empty.
+// Builds the placeholder state for a log whose files cannot be opened. The log is treated as corrupt from offset 0. It
+// accepts no appends and does not modify the disk, so an operator finds the files unchanged. Its end offset is 1,
+// because a log that ends at 0 would appear empty.
 
 import type { Codec, Disk } from '../../ports/index.ts'
 import { RecoveryCheckpoint } from '../recovery-checkpoint.ts'

@@ -168,7 +168,7 @@ class Recovery {
     }
     await commits.syncNow([], folders)
     this.#checkpoint.write(fields)
-    // Discard epochs from a log whose creation a crash partly undid.
+    // A crash may have interrupted an earlier attempt to create this log. Discard any epochs that it left behind.
     if (!this.#epochs.load() || this.#epochs.count > 0) this.#epochs.clear()
     return this.#recovered(0, emptyLogEndPosition(0), false)
   }
@@ -176,8 +176,8 @@ class Recovery {
   async #recoverFromCheckpoint(fields: RecoveryCheckpointFields, areEpochsGood: boolean): Promise<RecoveredLogState> {
     this.#dropBelow(fields.startOffset)
     this.#epochs.truncateFrom(fields.durableEnd)
-    // Rebuild the leader epoch cache only if it disagrees with the checkpoint. A torn entry for an epoch that starts
-    // after the checkpoint needs no rebuild, because recovering the tail restores it.
+    // Rebuild the leader epoch cache only if it disagrees with the checkpoint. If an epoch starts after the checkpoint
+    // and its entry is torn, no rebuild is needed, because recovering the tail restores that entry.
     if (this.#epochs.latest !== fields.latestEpoch) {
       this.#context.events.warn('log-epochs-rebuilt', { folder: this.#folder, wasWhole: areEpochsGood })
       await rebuildEpochs(this.#epochs, this.#segments, fields, this.#context.codec)
@@ -230,8 +230,8 @@ class Recovery {
   }
 
   /**
-   * Deletes segments that are entirely below the start offset. Their earlier deletion was not durable or never
-   * happened.
+   * Deletes segments that are entirely below the start offset. They still exist because an earlier deletion was not
+   * durable or never ran.
    */
   #dropBelow(startOffset: number): void {
     const removed = new Set(this.#segments.below(startOffset, OFFSET_MAX))
@@ -438,8 +438,8 @@ class Recovery {
   }
 
   /**
-   * Verifies all segments. Invalid bytes that are followed by an intact batch are corruption. At the end of the log,
-   * they are truncated if `mayTruncate` is set.
+   * Verifies all segments. Invalid bytes count as corruption if an intact batch follows them. Invalid bytes at the end
+   * of the log are truncated if `mayTruncate` is set.
    */
   async #checkAll(point: LogEndPosition, mayTruncate: boolean): Promise<void> {
     this.#epochs.clear()
@@ -476,7 +476,10 @@ class Recovery {
     }
   }
 
-  /** Returns the base offset of the first segment from `index` on that contains an intact batch, or null. */
+  /**
+   * Finds the first segment at or after `index` that contains an intact batch. Returns its base offset, or null if
+   * there is none.
+   */
   async #firstReadable(list: readonly Segment[], index: number): Promise<number | null> {
     for (const segment of list.slice(index)) {
       const track = { position: 0, offset: segment.base, epoch: 0 }

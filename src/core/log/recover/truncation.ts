@@ -1,5 +1,5 @@
-// Performs a truncation or reset. The same code completes one after a crash, because it depends only on the recovery
-// checkpoint.
+// Truncates or resets a log. The operation depends only on the recovery checkpoint, so the same code completes it after
+// a crash.
 
 import type { DiskFile } from '../../ports/index.ts'
 import type { GroupCommit } from '../../volume/index.ts'
@@ -41,8 +41,8 @@ export async function finishTruncation(
   else epochs.truncateFrom(fields.durableEnd)
   files.push(epochs.writeUnlessDiskFull())
   await commits.syncNow(files, [folder])
-  // Leave the `truncating` state. This must be durable before the next append, because a recovery that finds that state
-  // deletes all batches after the checkpoint.
+  // Clear the `truncating` state. This change must be durable before the next append. If recovery found that state, it
+  // would delete all batches after the checkpoint.
   fields.state = 'unsettled'
   moveLogEndToNewSegment(fields, fields.durableEnd)
   await commits.syncNow([mark.writeBothSlots(fields)], [])

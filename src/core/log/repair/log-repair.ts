@@ -33,7 +33,10 @@ export interface RepairableLog {
   readonly generation: number
   epochAt(offset: number): number
   noteDamage(damage: LogCorruption): void
-  /** Runs `job` while no truncation, retention or compaction swap runs. Resolves to false if `generation` is stale. */
+  /**
+   * Runs `job` exclusively, so that no truncation, retention or segment swap by compaction runs at the same time.
+   * Resolves to false if `generation` is stale.
+   */
   exclusively(generation: number, job: () => Promise<boolean>): Promise<boolean>
 }
 

@@ -1,5 +1,5 @@
-// Finds the start of the last N records in a log whose offsets have gaps, because of compaction or transactions. It
-// counts records in increasingly large windows back from the end.
+// Finds the first of the last N records in a log. Compaction and transactions leave gaps in the offsets, so the records
+// must be counted. The count works backwards from the log end in windows of increasing size.
 
 import type { Log } from '../../log/index.ts'
 import type { Codec } from '../../ports/index.ts'
@@ -30,7 +30,7 @@ export async function findOffsetOfLastRecords(
   }
 }
 
-/** Returns the offset of the first visible record after skipping `skipped` of them. */
+/** Skips `skipped` visible records and returns the offset of the next one. */
 async function offsetAfterSkipping(
   log: Log,
   from: number,

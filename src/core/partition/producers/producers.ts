@@ -135,8 +135,8 @@ export class ProducerTable {
 }
 
 /**
- * Drops batches older than `sinceMs`. They may be gone from the log, so a replica that replays it would not know them
- * either.
+ * Drops the batches that are older than `sinceMs`. They may have been deleted from the log, so a replica that replays
+ * the log would not have them in its state either.
  */
 function withoutExpiredBatches(producer: ProducerEntry, sinceMs: number): ProducerEntry {
   if (producer.batches[0].appendedAt >= sinceMs) return producer

@@ -1,11 +1,11 @@
-// Streams a leader's producer state to a follower that resets its log to the leader's start offset. Parts are at most
-// 64 KiB, and each is encoded after the previous one has arrived, so a large state needs neither much memory nor a long
-// step.
+// Streams the leader's producer state to a follower that resets its log to the leader's start offset. The state is sent
+// in parts of at most 64 KiB. Each part is encoded after the previous one has arrived, so a large state uses little
+// memory and does not block the event loop.
 
 import type { Codec } from '../../ports/index.ts'
 import { encodeSnapshot, snapshotBytes, type ProducerStateSnapshot } from './producer-snapshot.ts'
 
-/** A part of the state at `startOffset`, which is `stateBytes` long. */
+/** One part of the encoded producer state at `startOffset`. `stateBytes` is the size of the entire state. */
 export interface ProducerSnapshotChunk {
   readonly startOffset: number
   readonly stateBytes: number

@@ -80,8 +80,8 @@ export function* restoreTransactions(
 }
 
 /**
- * Returns the transaction state as of `offset`, for a log that starts there. It omits state that replaying from
- * `offset` will rebuild.
+ * Returns the transaction state as of `offset`, for a log that starts at that offset. The result omits any state that a
+ * replay of the log from `offset` will rebuild.
  */
 export function transactionsBelowOffset(
   capture: PartitionTransactionsSnapshot | null,

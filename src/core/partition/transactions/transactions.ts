@@ -32,7 +32,7 @@ export interface OpenTransaction {
   endOffset: number
 }
 
-/** The most recent transaction of a producer that has ended in this partition. */
+/** A producer's most recently ended transaction in this partition. */
 export interface EndedTransaction {
   readonly producerId: number
   readonly producerEpoch: number
@@ -46,8 +46,8 @@ export class PartitionTransactions {
   /** The offset after the latest transactional batch or marker, or 0 if there has never been one. */
   end = 0
   /**
-   * The offset after the last record that readers would see if all open transactions aborted. Tracked from the first
-   * transaction on.
+   * The offset after the last record that readers would see if all open transactions aborted. It is tracked only after
+   * the partition has had its first transaction.
    */
   #visibleEnd = 0
   readonly #open = new Map<string, OpenTransaction>()
@@ -55,8 +55,8 @@ export class PartitionTransactions {
   readonly #ended = new Map<number, EndedTransaction>()
   readonly #aborted = new AbortedTransactions()
   /**
-   * The transactions that block readers, ordered by first offset: open ones, and ended ones whose marker is
-   * uncommitted.
+   * The transactions that block readers, ordered by first offset. A transaction blocks readers while it is open, and
+   * after it has ended until its marker is committed.
    */
   readonly #blockingReaders = new Set<OpenTransaction>()
   readonly #ending = new Deque<{ readonly transaction: OpenTransaction; readonly markerOffset: number }>()
@@ -106,7 +106,9 @@ export class PartitionTransactions {
 
   // --- appends -------------------------------------------------------------------------------------------------------
 
-  /** Validates a transactional batch. Returns null if its transaction is open or can start with it. */
+  /**
+   * Validates a transactional batch. Returns null if the batch belongs to an open transaction or may start a new one.
+   */
   validateBatch(producerId: number, producerEpoch: number, appendedAt: number): AppendRefusal | null {
     if (this.#open.has(keyOf(producerId, producerEpoch))) return null
     const ended = this.#ended.get(producerId)
@@ -135,8 +137,8 @@ export class PartitionTransactions {
   }
 
   /**
-   * Whether the partition can track one more transaction. At the limit, the oldest ended transaction may be evicted,
-   * but only if it ended longer ago than the maximum transaction duration.
+   * Returns true if the partition can track one more transaction. At the limit, the oldest ended transaction may be
+   * evicted, but only if more than the maximum transaction duration has passed since it ended.
    */
   #hasCapacity(appendedAt: number): boolean {
     if (this.#open.size + this.#ended.size < this.#max) return true

@@ -9,7 +9,7 @@ export const CONNECTION_LOST_REASON = 'the connection of the receiver ended'
 
 /**
  * Whether the last delivery of a record failed without a response from its receiver. The record may have crashed that
- * receiver, so it is redelivered alone and cannot use up the attempts of other records.
+ * receiver. It is therefore redelivered without any other record, so that another crash does not use up their attempts.
  */
 export function hasUnexplainedFailure({ reason }: UnacknowledgedRecord): boolean {
   return reason === LEASE_EXPIRED_REASON || reason === CONNECTION_LOST_REASON

@@ -1,6 +1,6 @@
 // Enforces key order in a queue. For each key, it tracks the records that were read but are neither acknowledged nor
-// dead, and how many of them are leased. Records are ordered by offset within a partition. If added partitions spread a
-// key over two partitions, still only one of its records is leased at a time.
+// dead, and how many of them are leased. Records are ordered by offset within a partition. After partitions are added,
+// a key can have records in two partitions. Even then, only one of its records is leased at a time.
 
 import type { UnacknowledgedOffsetRange } from './records.ts'
 
@@ -40,7 +40,10 @@ export class KeyOrderIndex {
     }
   }
 
-  /** Whether a tracked record is the next of its key and may be delivered. */
+  /**
+   * Returns true if a tracked record may be delivered. It must be the earliest tracked record with its key in the
+   * partition, and no record with that key may be leased.
+   */
   isNext(keyHash: number, partition: number, offset: number): boolean {
     const line = this.#lines.get(keyHash)
     return line === undefined || (line.leasedCount === 0 && line.offsets.get(partition)?.[0] === offset)

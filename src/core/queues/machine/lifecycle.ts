@@ -9,7 +9,7 @@ import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 
-/** Maximum number of blocks of unacknowledged-record state that one decision deletes. */
+/** Maximum number of state blocks that one decision deletes. These blocks hold the state of unacknowledged records. */
 const REMOVED_PER_DECISION = 4_000
 
 export function decidePutQueue(
@@ -74,13 +74,14 @@ export function decideSetPaused(queue: QueueState, paused: boolean): QueueDecisi
   }
 }
 
-/** Returns the record with the settings of the command applied. */
+/** Applies the settings of the command to the record, and returns the result. */
 function applyPut(record: QueueSettingsRecord, { settings, push: update }: PutQueueCommand): QueueSettingsRecord {
   if (update === undefined) return { ...record, settings: { ...record.settings, ...settings } }
   const { pushCredentials = null, ...rest } = record
   if (update === null) return { ...rest, settings: { ...record.settings, ...settings, push: null } }
   const { attemptsMax, backoffMs, push: current } = record.settings
-  // The default retries of a queue last minutes, which is too short for the outage of an endpoint.
+  // With the default settings, a queue retries for only a few minutes. That is too short to outlast an outage of the
+  // push endpoint.
   const usesPushRetries =
     current === null &&
     attemptsMax === DEFAULT_QUEUE_SETTINGS.attemptsMax &&
@@ -117,8 +118,8 @@ export function decideDeleteQueue(queue: QueueState): QueueDecision {
 }
 
 /**
- * Returns tombstones for the queue's state in the matching partitions. If it returns more than `recordsMax` records,
- * more may remain.
+ * Returns tombstones for the state that the queue has in the matching partitions. If the result has more than
+ * `recordsMax` records, it may be incomplete.
  */
 export function queuePartitionTombstones(
   queue: QueueState,

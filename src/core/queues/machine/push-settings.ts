@@ -24,7 +24,10 @@ export interface PushHeader {
 export interface PushCredentials {
   /** The signing secret, in the `whsec_` format of Standard Webhooks. */
   readonly secret: string
-  /** The secret before the last rotation. Requests carry a second signature with it until `expiresAt`. */
+  /**
+   * The secret that was in use before the last rotation. Until `expiresAt`, requests also carry a signature made with
+   * this secret.
+   */
   readonly previous: { readonly secret: string; readonly expiresAt: number } | null
   readonly headers: readonly PushHeader[]
 }
@@ -32,13 +35,13 @@ export interface PushCredentials {
 /** A change to the push settings. Omitted fields keep their value, or take the default if push is being enabled. */
 export interface PushUpdate extends Pick<PushSettings, 'url'>, Partial<Omit<PushSettings, 'url' | 'headerNames'>> {
   readonly headers?: readonly PushHeader[]
-  /** The signing secret to use if the queue does not push yet. */
+  /** The signing secret to use if push is not yet enabled for the queue. */
   readonly secretIfNew: string
 }
 
 const DEFAULT_PUSH_SETTINGS = { concurrency: 8, timeoutMs: 15_000, format: 'value' } as const
 
-/** The default retry schedule of a queue that pushes. The nine attempts span almost 24 hours. */
+/** The default retry schedule of a push queue. The nine attempts span almost 24 hours. */
 export const DEFAULT_PUSH_RETRIES = {
   attemptsMax: 9,
   backoffMs: [5_000, 30_000, 300_000, 1_800_000, 7_200_000, 18_000_000, 28_800_000, 28_800_000],
@@ -50,8 +53,9 @@ export function pushOrigin(url: string): string {
 }
 
 /**
- * Applies an update to the current push settings, which are null if the queue does not push yet. The stored headers
- * are dropped if the origin changes, because a caller could otherwise obtain their values by changing the URL.
+ * Applies an update to the current push settings, which are null if push is not yet enabled. The stored headers are
+ * dropped if the URL's origin changes. A caller could otherwise obtain their values by pointing the URL at another
+ * server.
  */
 export function mergePushUpdate(
   current: PushSettings | null,

@@ -148,7 +148,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     }
   }
 
-  /** Adds a record with the queue's new totals to a decision that changes them. */
+  /** If a decision changes the queue's totals, adds a record with the new totals to that decision. */
   #withTotals(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
     if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
@@ -214,8 +214,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   /**
-   * Replaces a block. Wakes receivers if the change may have unblocked the next record of a key or freed capacity in a
-   * full partition or under the in-flight limit.
+   * Replaces a block. Wakes receivers if the change may allow another delivery: it may unblock the next record of a
+   * key, free capacity in a full partition, or bring the queue under its in-flight limit.
    */
   #putBlock(queue: QueueState, block: Parameters<QueueState['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
     const partition = queue.partition(block.partition)

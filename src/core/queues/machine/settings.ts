@@ -13,12 +13,13 @@ export interface QueueSettings {
   /** Number of failed deliveries after which a record becomes dead. A value of 0 means unlimited. */
   readonly attemptsMax: number
   /**
-   * The delay after the first failed delivery, the second, and so on. The last entry applies to all further failures.
+   * The retry delays after the first failed delivery, the second failed delivery, and so on. The last entry applies to
+   * all further failures.
    */
   readonly backoffMs: readonly number[]
   /**
-   * With `key`, only one record per key is leased at a time, and the next is delivered once it is acknowledged or dead.
-   * Cannot be changed.
+   * The delivery order, which cannot be changed. With `key`, only one record per key is leased at a time. The key's
+   * next record is delivered once the previous one is acknowledged or dead.
    */
   readonly order: QueueOrder
   /**
@@ -56,8 +57,8 @@ export const DEFAULT_QUEUE_SETTINGS: QueueSettings = {
 }
 
 /**
- * Maximum number of dead records per partition retained for redrive. Any further ones exist only in the dead-letter
- * topic.
+ * Maximum number of dead records that each partition retains for a redrive. Dead records beyond this limit exist only
+ * in the dead-letter topic.
  */
 export const DEAD_RECORDS_RETAINED_MAX = limits.QUEUE_HELD_MAX / 2
 

@@ -1,6 +1,7 @@
-// A circuit breaker for the endpoint of one queue. The endpoint is down after several records have failed in a row in a
-// way that indicates an outage. The queue then sends one probe at a time, at growing intervals, so that the other
-// records keep their attempts. The state is not replicated: a new coordinator assumes that the endpoint is up.
+// A circuit breaker for the endpoint of one queue. The endpoint counts as down after several records in a row have
+// failed with errors that indicate an outage. The queue then sends one probe at a time, at growing intervals, so that
+// the other records do not use up their delivery attempts. The state is not replicated: a new coordinator assumes that
+// the endpoint is up.
 
 import { limits } from '../../base/index.ts'
 import type { Clock, PushResult } from '../../ports/index.ts'
@@ -100,7 +101,8 @@ export class PushEndpointMonitor {
       if (!isProbe) return
       this.#probeIntervalMs = Math.min(this.#probeIntervalMs * 2, PROBE_INTERVAL_MS_MAX)
     } else {
-      // A record that fails repeatedly counts once, unless the endpoint never received it.
+      // Repeated failures of one record count as one failure. If the endpoint was unreachable, however, each attempt
+      // counts separately.
       this.#failedRecords.add(result.kind === 'unreachable' ? `${messageId}/${attempt}` : messageId)
       if (outcome !== 'denied' && this.#failedRecords.size < FAILURES_UNTIL_DOWN) return
       this.#downSince = this.#clock.now()

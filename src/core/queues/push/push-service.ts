@@ -60,7 +60,10 @@ export class QueuePushService {
     }
   }
 
-  /** Resolves to the reason if the address policy of this broker denies `url`, and to null otherwise. */
+  /**
+   * Checks `url` against the address policy of this broker. Resolves to the reason if the URL is denied, and to null
+   * otherwise.
+   */
   checkUrl(url: string): Promise<string | null> {
     return this.#context.sender.check(url, this.#context.brokerUrls())
   }

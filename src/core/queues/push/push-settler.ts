@@ -1,5 +1,5 @@
-// Submits the acknowledgements, failures and releases of pushed records. Acknowledgements that arrive during a commit
-// share the next command.
+// Submits the acknowledgements, failures and releases of pushed records. Acknowledgements that arrive while a commit is
+// in progress are submitted together in the next command.
 
 import type { Random } from '../../ports/index.ts'
 import type { Timers } from '../../timers/index.ts'
@@ -7,7 +7,10 @@ import { generateLeaseId } from '../lease-name.ts'
 import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
 import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
 
-/** How long acknowledgements are collected if no other record waits for them. Each commit costs a sync. */
+/**
+ * How long acknowledgements are collected before they are committed together, because each commit costs a disk sync.
+ * They are not delayed if other deliveries may be waiting for them.
+ */
 const ACK_LINGER_MS = 10
 const RETRY_INTERVAL_MS = 250
 /** A settlement is abandoned after this many attempts. Its leases then expire, and the records are sent again. */

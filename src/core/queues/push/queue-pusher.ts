@@ -1,6 +1,7 @@
-// Pushes the records of one queue to its endpoint. The pusher is an ordinary receiver of the queue: it leases as many
-// records as it has free request slots, sends one request for each, and settles the record according to the response.
-// If the endpoint responds quickly, the pusher also leases a few records ahead, so that no slot waits for a commit.
+// Pushes the records of one queue to its endpoint. The pusher is an ordinary receiver of the queue. It leases one
+// record per free request slot, sends one request for each record, and settles the record according to the response. If
+// the endpoint responds quickly, the pusher also leases a few records in advance, so that a free slot does not have to
+// wait for a lease to be committed.
 
 import { isBugInjected, limits, yieldToEventLoop } from '../../base/index.ts'
 import type { Clock, Codec, Counter, EventLogger, Histogram, PushResult, PushSender } from '../../ports/index.ts'
@@ -50,21 +51,27 @@ export interface QueuePushStatus extends PushEndpointStatus {
   readonly inFlight: number
 }
 
-/** The time by which a lease outlasts the request timeout. It covers the commits of the lease and of the result. */
+/**
+ * How much longer a lease lasts than the request timeout. The margin leaves time to commit the lease and the result of
+ * the request.
+ */
 const LEASE_MARGIN_MS = 10_000
 /** Duration of one receive call. After it, the pusher calls again. */
 const RECEIVE_WAIT_MS = 60_000
 const RECEIVE_RETRY_MS = 500
-/** Maximum bytes per receive call. It bounds the time for which encoding and signing hold the event loop. */
+/**
+ * Maximum number of bytes per receive call. It limits how long encoding and signing the records can block the event
+ * loop.
+ */
 const RECEIVE_BYTES_MAX = 2 << 20
 /**
- * The number of records from which a probe is chosen. Choosing one with few attempts prevents records that always fail
- * from making a running endpoint appear to be down.
+ * The number of candidate records from which the record for a probe request is chosen. The pusher prefers a record with
+ * few attempts. Otherwise a record that always fails could make a running endpoint appear to be down.
  */
 const PROBE_CANDIDATES = 16
 /** The number of records that are leased ahead, in addition to those for the free slots. */
 const PREFETCH_RECORDS = 64
-/** Records are leased ahead only while the endpoint accepts records within this time, and they are small. */
+/** Records are leased in advance only while they are small and the endpoint accepts them within this time. */
 const PREFETCH_LATENCY_MS_MAX = 25
 const PREFETCH_RECORD_BYTES_MAX = 16 << 10
 /** A retry delay is extended by a random fraction up to this value. */
@@ -93,7 +100,7 @@ export class QueuePusher {
   #messageIdPrefix: string
   /** Leased records that wait for a free slot. If there are any, at least one request is in flight. */
   readonly #waiting: LeasedPushRecord[] = []
-  /** Whether the last request was quick and small enough for leasing ahead. */
+  /** True if the last request was fast enough and small enough to justify leasing records in advance. */
   #isEndpointFast = false
   #isStopped = false
   /** Ends the pause of the main loop, or is null if the loop is not paused. */
@@ -152,7 +159,8 @@ export class QueuePusher {
       if (resumeAtMs > timers.nowMs()) await this.#pause(resumeAtMs)
       else if (this.#wantedRecords() === 0) {
         await this.#pause(null)
-        // Process the other responses that have already arrived, so that one receive call fills all of their slots.
+        // Yield, so that other responses that have already arrived are processed first. One receive call can then fill
+        // all the slots that they free.
         await yieldToEventLoop(clock)
       } else if (!(await this.#receiveAndSend())) await this.#pause(timers.nowMs() + RECEIVE_RETRY_MS)
     }
@@ -232,8 +240,8 @@ export class QueuePusher {
     const { timers, clock } = this.#context
     const { paused, push } = this.#record.settings
     if (this.#isStopped || paused || this.#endpoint.resumeAtMs > timers.nowMs()) return this.#releaseWaiting()
-    // A request must end before its lease does. Otherwise the next record with the same key could overtake it. The
-    // reserve leaves time to release the remaining records if that request times out.
+    // A request must end before its lease expires. Otherwise the next record with the same key could overtake it. The
+    // extra half of `LEASE_MARGIN_MS` leaves time to release the remaining records if the request times out.
     const endsAt = clock.now() + push!.timeoutMs + LEASE_MARGIN_MS / 2
     while (this.#waiting.length > 0 && this.#freeSlots() > 0) {
       if (this.#waiting[0].leasedUntil < endsAt) return this.#releaseWaiting()
@@ -265,7 +273,7 @@ export class QueuePusher {
     return records
   }
 
-  /** Moves a random one of the records with the fewest attempts to the front. */
+  /** Finds the records with the fewest attempts, picks one of them at random and moves it to the front of the list. */
   #moveProbeToFront(records: LeasedPushRecord[]): void {
     if (records.length === 0) return
     records.sort((a, b) => a.attempt - b.attempt)
@@ -330,7 +338,8 @@ export class QueuePusher {
     const { isDown, status } = this.#endpoint
     if (isDown) events.warn('push-endpoint-down', { ...fields, why: status.lastFailure ?? '' })
     else events.info('push-endpoint-up', fields)
-    // The pending receive call requests a number of records that suits the previous state.
+    // Cancel the pending receive call, because the number of records that it requests was based on the endpoint's
+    // previous state.
     this.#cancelReceive?.()
   }
 
@@ -352,8 +361,8 @@ export class QueuePusher {
 }
 
 /**
- * Returns the part of the message ids that identifies the queue. Two queues that push the same record use different
- * ids, so that an endpoint does not discard one of the requests as a duplicate.
+ * Returns the message id prefix that identifies the queue. If two queues push the same record, their message ids
+ * differ, so that an endpoint does not discard one of the requests as a duplicate.
  */
 function buildMessageIdPrefix({ topicId, queue, createdAt }: QueueSettingsRecord, codec: Codec): string {
   const digest = codec.sha256(encoder.encode(`${topicId}/${queue}/${createdAt}`))

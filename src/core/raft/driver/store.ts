@@ -13,7 +13,7 @@ export interface RaftStore extends RaftStorage {
   listen(listener: RaftStoreListener): void
   /** Saves the term and vote. Resolves when both copies are synced. */
   saveVote(vote: VoteState): Promise<void>
-  /** Appends entries, after truncating the log at the index of the first one. */
+  /** Truncates the log at the index of the first given entry, and then appends the entries. */
   append(seq: number, entries: readonly RaftEntry[]): void
   /** Installs the received snapshot and resets the log to start after it. */
   install(seq: number, head: RaftSnapshotMetadata): void
@@ -36,7 +36,7 @@ export interface RollbackEvidenceStore {
   /** True if this replica's folder may have been rolled back and the replica has not caught up since. */
   readonly isRolledBack: boolean
   setRolledBack(isRolledBack: boolean): void
-  /** Returns the last committed entry that `voter` reported to store, or null if it never reported one. */
+  /** Returns the last committed entry that `voter` has reported as stored, or null if it never reported one. */
   witnessed(voter: ReplicaId): RaftLogPosition | null
   witness(voter: ReplicaId, stored: RaftLogPosition): void
 }

@@ -167,7 +167,7 @@ function bodyOf(
   }
 }
 
-/** Whether the entries are contiguous and their terms neither decrease nor exceed `term`. */
+/** Whether the entries are contiguous, their terms never decrease, and no term exceeds `term`. */
 function isValidEntrySequence(
   prevIndex: number,
   prevTerm: number,

@@ -16,7 +16,10 @@ export interface RaftEnvelope {
 export type RaftMessageBody =
   | { readonly kind: 'pre-vote'; readonly lastIndex: number; readonly lastTerm: number }
   | { readonly kind: 'pre-vote-reply'; readonly granted: boolean }
-  /** `transfer` means that the leader requested this election, so a live leader is no reason to reject it. */
+  /**
+   * `transfer` means that the leader requested this election. A voter then does not reject the request merely because
+   * the leader is alive.
+   */
   | { readonly kind: 'vote'; readonly lastIndex: number; readonly lastTerm: number; readonly transfer: boolean }
   | { readonly kind: 'vote-reply'; readonly granted: boolean }
   | {
@@ -48,8 +51,8 @@ export type RaftMessageBody =
   /** Notifies the receiver that its term is stale. The envelope carries the newer term. */
   | { readonly kind: 'newer-term' }
   /**
-   * Asks the leader to replicate its log to the sender, which may not campaign or cannot win an election. `mending`
-   * means that the sender lost entries that it had acknowledged.
+   * Asks the leader to replicate its log to the sender. A replica sends it if it is not allowed to campaign or cannot
+   * win an election. `mending` means that the sender lost entries that it had acknowledged.
    */
   | { readonly kind: 'follow'; readonly lastIndex: number; readonly mending: boolean }
   | { readonly kind: 'leader-hint'; readonly leader: ReplicaId | null }

@@ -65,7 +65,7 @@ export class RaftLeaderState {
   readonly #reads = new ReadIndexQueue()
   /** The index of this leader's no-op. Once it is committed, so are all earlier entries. */
   readonly #noopIndex: number
-  /** Own-term proposals not yet committed, oldest first. */
+  /** The proposals of the current term that are not committed yet, oldest first. */
   #uncommitted: { readonly last: number; readonly bytes: number }[] = []
   #uncommittedBytes = 0
   #transfer: Transfer | null = null
@@ -166,7 +166,10 @@ export class RaftLeaderState {
     return { kind: 'started' }
   }
 
-  /** Starts or resumes replication to a replica that requested the log. A non-voter receives only committed entries. */
+  /**
+   * Starts or resumes replication to a replica that asked to receive the log. A non-voter receives only committed
+   * entries.
+   */
   observe(replica: ReplicaId, lastIndex: number, mending: boolean): void {
     if (replica === this.#context.id) return
     const next = this.#log.startOf(Math.min(lastIndex, this.#log.lastIndex) + 1)
@@ -307,7 +310,9 @@ export class RaftLeaderState {
     this.#uncommitted.splice(0, done)
   }
 
-  /** Returns one value per voter: `own` for the leader, and 0 for a voter without progress. */
+  /**
+   * Returns one value per voter. The value is `own` for the leader, and 0 for a voter whose progress is not tracked.
+   */
   #mapVoters(value: (progress: FollowerProgress) => number, own: number): number[] {
     return this.#log.members.current.voters.map((voter) => {
       if (voter === this.#context.id) return own

@@ -16,8 +16,8 @@ export interface RaftOptions {
   /** A snapshot is offered again if it gets no acknowledgement or progress report for this long. */
   readonly snapshotTicks: number
   /**
-   * How long a sole voter on a copied folder waits for other voters before it leads. It exceeds the longest
-   * reconnection delay.
+   * If a sole voter starts on a copied data folder, it waits this long for other voters before it becomes the leader.
+   * The wait exceeds the longest reconnection delay.
    */
   readonly copiedSoleVoterTicks: number
   /** Maximum size of the entries in one append. A single larger entry is still sent. */
@@ -25,7 +25,10 @@ export interface RaftOptions {
   /** Maximum number of in-flight appends per follower. */
   readonly inflightMax: number
   readonly inflightBytesMax: number
-  /** Maximum size of uncommitted proposals. Further proposals are refused, unless none is pending. */
+  /**
+   * Maximum total size of the uncommitted proposals. Further proposals are rejected. A proposal is always accepted if
+   * no other is pending.
+   */
   readonly uncommittedBytesMax: number
   /** Maximum size of the committed entries in one `RaftReady`. */
   readonly applyBytesMax: number

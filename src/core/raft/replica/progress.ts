@@ -28,7 +28,8 @@ export class FollowerProgress {
   /** The tick of the follower's last message. */
   lastActiveAt: number
   /**
-   * The tick of the follower's last message while it was not abstaining. Only those messages count for check-quorum.
+   * The tick of the last message that the follower sent while it was not abstaining from votes. Only such messages
+   * count for check-quorum.
    */
   supportedAt: number
   /** The latest read round that the follower has acknowledged. */
@@ -89,8 +90,8 @@ export class FollowerProgress {
   }
 
   /**
-   * Handles the rejection of the append after `prevIndex`. `agreeAt` is the next index to try. Returns false if the
-   * rejection is stale.
+   * Handles the follower's rejection of the append that follows `prevIndex`. `agreeAt` is the next index to try.
+   * Returns false if the rejection is stale.
    */
   refused(prevIndex: number, agreeAt: number): boolean {
     if (this.state === 'snapshot') return false

@@ -1,5 +1,5 @@
-// Majority calculations. The commit index, the last time that a quorum responded and the confirmed read round are all
-// computed as the highest value that a majority of voters has reached.
+// Majority calculations. Three values are each computed as the highest value that a majority of voters has reached: the
+// commit index, the time of the last quorum response and the confirmed read round.
 
 import { assert } from '../../base/index.ts'
 

@@ -95,12 +95,12 @@ export class Raft {
   #electionTimerStart = 0
   #randomizedElectionTimeout = 0
   /**
-   * The last index known to match the current leader's log. `#ackDue` is true until this replica has sent the leader an
-   * acknowledgement up to that index.
+   * The last index known to match the current leader's log. `#ackDue` is true until this replica has acknowledged that
+   * index to the leader.
    */
   #matchedIndex = 0
   #ackDue = false
-  /** Replicas other than the voters from which this replica can request the log. */
+  /** Non-voters from which this replica can also request the log. */
   #contacts = new Set<ReplicaId>()
   #hintTaken = false
 
@@ -297,12 +297,13 @@ export class Raft {
   }
 
   /**
-   * Returns the reason that no correct replica could have sent this message, or null if it is plausible. The driver
-   * must call this before `step`, which assumes valid input. A peer's corrupt term or log must not crash this replica.
+   * Checks whether a correct replica could have sent this message. Returns null if so, and otherwise the reason why the
+   * message is invalid. The driver must call this before `step`, which assumes valid input. A peer's corrupt term or
+   * log must not crash this replica.
    */
   validateMessage(message: RaftMessage): string | null {
     const { kind, term, from } = message
-    // Reject a term that is further ahead than missed elections could explain. A new replica (term 0) accepts any term.
+    // Reject a term that is too far ahead to be explained by missed elections. A new replica (term 0) accepts any term.
     if (this.term > 0 && term > this.term + TERM_JUMP_MAX) return 'the term is out of range'
     const isOfLeader = kind === 'append' || kind === 'heartbeat' || kind === 'install'
     if (isOfLeader && term === this.term && this.#leader !== null && this.#leader !== from)
@@ -363,8 +364,8 @@ export class Raft {
     if (this.#rollback !== null) this.#endRollbackIfCaughtUp(this.#rollback)
     if (this.#state.role === 'leader') this.#state.leadership.flush()
     const vote = this.#voteToSave()
-    // Hold back messages and writes until the term and vote are durable, so that none survives a crash that the vote
-    // does not.
+    // Delay messages and log writes until the term and vote are durable. Otherwise a crash could lose the vote after a
+    // message was sent or a write was stored.
     const settled = this.#vote === this.#savedVote
     const ready: RaftReady = {
       softState: this.#takeSoftStateChange(),
@@ -396,8 +397,8 @@ export class Raft {
     if (this.#mayCampaign()) this.#becomePreCandidate()
     else {
       this.#resetElectionTimeout()
-      // Send pre-votes only to report this replica's log end, which other rolled-back voters need before they can vote.
-      // The replies are not counted.
+      // These pre-votes only report the end of this replica's log. Other voters whose data was rolled back need that
+      // information before they can vote. The replies are not counted.
       if (this.#rollback !== null && this.voters.includes(this.id)) this.#sendPreVotes()
     }
     // A voter whose campaigns keep failing may have been removed without learning of it.
@@ -417,7 +418,7 @@ export class Raft {
       case 'pre-vote-reply':
         return this.#onPreVoteReply(message)
       case 'vote':
-        // Ignore a candidate that merely lost contact with a leader that is still alive.
+        // Ignore the candidate while the leader is alive. The candidate has merely lost contact with that leader.
         if (message.term > this.term && this.#leaderIsAlive() && !message.transfer) return
         break
       default:
@@ -525,8 +526,8 @@ export class Raft {
   }
 
   /**
-   * A voter whose removal is uncommitted may still campaign, because it may be the only one whose log can win (thesis
-   * §4.2.2).
+   * A voter may still campaign while its removal is uncommitted. It may be the only voter whose log is recent enough to
+   * win the election (thesis §4.2.2).
    */
   #mayCampaign(): boolean {
     if (!this.#maySupport(this.#log) || this.#log.installing) return false
@@ -534,7 +535,10 @@ export class Raft {
     return current.voters.includes(this.id) || (current.index > this.#log.commit && before.voters.includes(this.id))
   }
 
-  /** Whether this replica may help to elect a candidate, including itself, whose log ends at the given entry. */
+  /**
+   * Whether this replica may vote for a candidate whose log ends at the given entry. The candidate may be this replica
+   * itself.
+   */
   #maySupport({ lastIndex, lastTerm }: { readonly lastIndex: number; readonly lastTerm: number }): boolean {
     if (this.abstaining) return false
     return (
@@ -651,7 +655,8 @@ export class Raft {
 
   #acknowledge(): void {
     if (this.#leader === null) return
-    // An abstaining replica acknowledges only committed entries, so that it never completes a majority.
+    // An abstaining replica acknowledges only committed entries, so that no entry becomes committed because of its
+    // acknowledgement.
     const matchIndex = Math.min(this.#matchedIndex, this.#log.durable, this.abstaining ? this.#log.commit : Infinity)
     this.#ackDue = matchIndex < this.#matchedIndex
     this.#send(this.#leader, { kind: 'append-reply', matchIndex })
@@ -663,8 +668,8 @@ export class Raft {
   }
 
   /**
-   * Whether the committed and durable log reaches `position`. Committed entries form one sequence, so it then contains
-   * all earlier ones.
+   * Whether the committed and durable part of the log reaches `position`. If it does, the log also contains all earlier
+   * committed entries, because committed entries form a single sequence.
    */
   #hasCommittedThrough(position: RaftLogPosition): boolean {
     return !isPositionBefore(this.committedPosition, position)
@@ -737,8 +742,8 @@ export class Raft {
   }
 
   /**
-   * Runs a leader action. If the leader's own removal is then committed, it sends the commit index, nominates a
-   * successor and steps down.
+   * Runs an action on the leader. Afterwards, checks whether the leader's removal from the voters has been committed.
+   * If so, the leader sends the commit index, nominates a successor and steps down.
    */
   #runLeaderAction(leadership: RaftLeaderState, act: (leadership: RaftLeaderState) => void): void {
     act(leadership)

@@ -13,13 +13,13 @@
 import type { ReplicaId } from '../replica-id.ts'
 import { isPositionBefore, type RaftLogPosition } from '../driver/storage.ts'
 
-/** Why the data folder may be older than the state that this replica once had. */
+/** The evidence that the data folder may have been rolled back to an earlier state of this replica. */
 export type RollbackEvidence =
   /** The files are copies, or an earlier process detected a rollback and did not catch up. */
   | 'copied-folder'
-  /** The leader has an acknowledgement of entries that the log lacks. */
+  /** This replica has acknowledged entries to the leader, but they are now missing from its log. */
   | 'leader'
-  /** Another voter saw this replica store committed entries that the log lacks. */
+  /** Another voter reports that this replica had stored committed entries that are now missing from its log. */
   | 'witness'
 
 export class DataRollbackDetector {
@@ -32,7 +32,10 @@ export class DataRollbackDetector {
   isPolled = false
   readonly #id: ReplicaId
   readonly #reported = new Set<ReplicaId>()
-  /** A sole voter waits until this tick for voters that were added after its folder was copied. */
+  /**
+   * If this replica is the only voter in its own log, it waits until this tick to hear from other voters. They may have
+   * been added after its data folder was copied.
+   */
   readonly #soleVoterWaitsUntil: number
   #hasUnknownVoters: boolean
   /** The term and commit index in the first append message that this replica received from the newest leader. */
@@ -66,16 +69,16 @@ export class DataRollbackDetector {
   }
 
   /**
-   * Whether this replica stores an entry that the leader committed after it first sent an append message to this
-   * replica. `committed` is the last local entry that is both committed and durable.
+   * Returns true if this replica has stored an entry that was committed after the leader sent its first append message
+   * to this replica. `committed` is the last local entry that is both committed and durable.
    */
   isCaughtUp(committed: RaftLogPosition): boolean {
     return committed.term === this.#firstCommit?.term && committed.index > this.#firstCommit.index
   }
 
   /**
-   * Whether all other voters have reported their log ends. Always false if this replica is not a voter in its own log,
-   * because it then cannot know the current voter set and must wait for a leader.
+   * Returns true if all other voters have reported their log ends. Always returns false if this replica's own log does
+   * not list it as a voter. It then cannot know the current voter set and must wait for a leader.
    */
   hasPolled(voters: readonly ReplicaId[], now: number): boolean {
     if (!voters.includes(this.#id)) return false

@@ -1,6 +1,6 @@
-// Modifies finished batches, for producers that assign the producer id or compress the records after building a batch.
-// It also creates the empty batches that compaction leaves in place of removed records. Checksums are recomputed unless
-// stated otherwise.
+// Modifies finished batches. Producers use it to assign the producer id or to compress the records after building a
+// batch. It also creates the empty batches that compaction leaves in place of removed records. Checksums are recomputed
+// unless stated otherwise.
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'

@@ -7,14 +7,14 @@ import { type BatchValidationError, batchStructureError } from './batch-error.ts
 import { BATCH_HEADER_BYTES, batchBytesOf, BatchCodec, codecOf, metaBytesOf, recordsBytesOf } from './batch.ts'
 
 /**
- * Largest size that is decompressed on the event loop. It takes about a millisecond, similar to the cost of using
- * another thread.
+ * Maximum size of the data that is decompressed on the event loop. Decompressing this much takes about a millisecond,
+ * which is similar to the overhead of using another thread.
  */
 const SYNC_INFLATE_BYTES_MAX = 1024 * 1024
 
 /**
- * Returns true if the uncompressed size and the compression ratio are within the limits. Small batches are allowed ten
- * times the ratio, because their records are often repetitive.
+ * Returns true if the uncompressed size and the compression ratio are within the limits. The ratio limit is ten times
+ * higher for small batches, because their records are often repetitive.
  */
 export function isWithinInflationLimits(recordsBytes: number, compressedBytes: number): boolean {
   if (recordsBytes > limits.BATCH_INFLATED_BYTES_MAX) return false

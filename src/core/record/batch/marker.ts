@@ -60,7 +60,10 @@ export const isCommitMarker = (bytes: Uint8Array, at: number): boolean => bytes[
 
 const recordAt = (bytes: Uint8Array, at: number): number => at + BATCH_HEADER_BYTES + metaBytesOf(bytes, at)
 
-/** Validates a batch that has both marker attributes and an otherwise valid header. Returns the error or null. */
+/**
+ * Validates a transaction marker. The batch must have both attribute flags of a marker, and the rest of its header must
+ * already be validated. Returns the error or null.
+ */
 export function validateTransactionMarker(bytes: Uint8Array, at: number): BatchValidationError | null {
   if (recordCountOf(bytes, at) !== 1 || lastOffsetDeltaOf(bytes, at) !== 0) {
     return batchStructureError('a transaction marker must have exactly one record')

@@ -1,6 +1,6 @@
-// A table-driven CRC-32 (IEEE 802.3) for very short inputs. The native implementation is much faster for a kilobyte,
-// but it needs a subarray and is three times slower for the 28 bytes of a leader header, which are checksummed on every
-// append and read.
+// A table-driven CRC-32 (IEEE 802.3) for very short inputs. The 28 bytes of a leader header are checksummed on every
+// append and read. The native implementation needs a subarray and is three times slower for such a header, although it
+// is much faster for a kilobyte.
 
 const POLYNOMIAL = 0xedb8_8320
 const TABLE = Int32Array.from({ length: 256 }, (_, byte) => {

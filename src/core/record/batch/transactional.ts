@@ -1,5 +1,5 @@
-// Marks a finished batch as transactional, in place. The broker builds a request's batches before their transaction is
-// determined. Such batches have no sequence number.
+// Marks a finished batch as transactional, in place. The broker builds a request's batches before it has determined
+// which transaction they belong to. Such batches have no sequence number.
 
 import { writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'

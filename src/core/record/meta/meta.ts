@@ -245,8 +245,8 @@ export function validateMetaSection(
 }
 
 /**
- * Checks that an otherwise valid meta section has only entries that clients may write. Unknown entries are rejected
- * even if they are not critical, because a later version would assume that a broker wrote them.
+ * Checks that a valid meta section contains only entries that clients may write. Unknown entries are rejected even if
+ * they are not marked as critical, because a later version would assume that a broker wrote them.
  */
 export function validateClientMetaSection(
   bytes: Uint8Array,

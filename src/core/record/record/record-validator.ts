@@ -25,7 +25,10 @@ export class ClientRecordValidator {
     this.#recordBytesMax = recordBytesMax
   }
 
-  /** Returns an error message that continues "record N …", or null if the record is valid. */
+  /**
+   * Returns null if the record is valid. Otherwise returns the end of an error message, which the caller prefixes with
+   * "record N".
+   */
   validate(record: RecordFieldSpans): string | null {
     if (!(record.timestamp >= limits.TIMESTAMP_MS_MIN && record.timestamp <= limits.TIMESTAMP_MS_MAX)) {
       return 'has a timestamp outside the years 0000 to 9999'
@@ -57,7 +60,10 @@ export class ClientRecordValidator {
       : 'is flagged as JSON but its value is not valid JSON'
   }
 
-  /** Checks that the headers are UTF-8 name and value pairs that fill their span exactly. */
+  /**
+   * Checks that the headers are pairs of UTF-8 names and values, and that they occupy exactly the byte range of the
+   * headers.
+   */
   #validateHeaders(record: RecordFieldSpans): string | null {
     const { headers, headersStart, headersEnd } = record
     if (record.headerCount > limits.RECORD_HEADERS_MAX) return 'has too many headers'
@@ -82,8 +88,8 @@ function validateTombstone(record: RecordFieldSpans): string | null {
 }
 
 /**
- * Detects line breaks and non-ASCII bytes. It scans four bytes at a time if `words` covers the range, using the borrow
- * trick to find zero bytes.
+ * Detects line breaks and non-ASCII bytes. If `words` covers the range, this scans four bytes at a time, and uses the
+ * borrow of a subtraction to find zero bytes in a word.
  */
 function classifyBytes(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   let traits = 0

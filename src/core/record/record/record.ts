@@ -120,8 +120,8 @@ export function writeRecord(
 }
 
 /**
- * Copies a byte range. The fixed cost of a native copy pays off from about 32 bytes; `set` with a `subarray` costs
- * twice as much.
+ * Copies a byte range. A native copy has a fixed cost, so it is faster only from about 32 bytes. Using `set` with a
+ * `subarray` costs twice as much.
  */
 function copySpan(
   into: Uint8Array,

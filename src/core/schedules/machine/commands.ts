@@ -1,5 +1,5 @@
-// Commands and replies of the schedule state machine. A scheduled record is identified by its position (`place`), which
-// is its unique sequence number in the state machine's log.
+// Commands and replies of the schedule state machine. A scheduled record is identified by its position, which is its
+// unique sequence number in the state machine's log. The fields that hold a position are named `place`.
 
 import type { TopicId } from '../../base/index.ts'
 import type { ScheduledRecordChunk } from './scheduled-record-buffer.ts'
@@ -16,8 +16,8 @@ export interface ScheduleRecordsCommand {
   readonly topicId: TopicId
   readonly parts: readonly ScheduledRecordChunk[]
   /**
-   * All ids of a request that is split over several commands. Nothing is stored if any of them was already delivered or
-   * cancelled.
+   * If a request is split over several commands, this lists the record ids of the entire request. Nothing is stored if
+   * any of those records was already delivered or cancelled.
    */
   readonly requestIds?: readonly string[]
 }
@@ -48,7 +48,10 @@ export interface AssignDeliveryPartitionCommand extends DeliveryPartitionId {
 export interface ConfirmDeliveryCommand
   extends DeliveryPartitionId, Pick<DeliveryPartitionRecord, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
-  /** The ids of the delivered records, which are the first bound records. Any further records stay bound. */
+  /**
+   * The ids of the delivered records. These are the first of the records assigned to the target partition, and any
+   * remaining records stay assigned to it.
+   */
   readonly ids: readonly (string | null)[]
   /** The offset of each delivered record, or null if it is no longer known. */
   readonly offsets: readonly (number | null)[]
@@ -59,8 +62,8 @@ export interface FireCronCommand {
   readonly kind: 'fire-cron'
   readonly name: string
   /**
-   * The expected next occurrence, or null for none. If the schedule has a different one, this occurrence was already
-   * handled.
+   * The time of the next occurrence that the caller expects, or null if it expects none. If the stored schedule has a
+   * different time, the expected occurrence has already been handled.
    */
   readonly dueAt: number | null
   readonly topicId: TopicId
@@ -75,8 +78,8 @@ export type CronCommand =
       readonly name: string
       readonly cron: CronScheduleRecord
       /**
-       * The stored schedule as the caller read it before building `cron`. It is used to detect a concurrent change,
-       * after which `nextAt` could be an occurrence that has already fired.
+       * The stored schedule that the caller read before it built `cron`. It is used to detect a concurrent change.
+       * After such a change, `nextAt` could refer to an occurrence that has already fired.
        */
       readonly before: CronScheduleRecord | null
     }

@@ -23,19 +23,19 @@ export interface DueTimeWheelChunk extends PackedDueTimesChunk {
 }
 
 /**
- * Slot length of each level, finest first. An entry goes to the first level whose 64 slots reach it, or otherwise to
- * the last.
+ * The slot length of each level, finest level first. An entry goes to the first level whose 64 slots cover its due
+ * time. If no level covers it, the entry goes to the last level.
  */
 const SLOT_MS = [2 ** 12, 2 ** 18, 2 ** 24] as const
 const SLOTS = 64
 /**
- * For each level of the wheel, how early a slot's entries move to the next finer level, measured from its earliest due
- * time.
+ * The lead time of each level. The entries of a slot move to the next finer level this long before the earliest of them
+ * is due.
  */
 const CASCADE_LEAD_MS = [1_000, 30_000, 60_000] as const
 /** Entries due within this time go directly to the heap. */
 const HEAP_HORIZON_MS = 2_000
-/** Number of entries processed per step, which takes about a millisecond. */
+/** Number of entries that one step processes. A step takes about a millisecond. */
 const ENTRIES_PER_STEP = 10_000
 
 export class DueTimeWheel {

@@ -113,8 +113,8 @@ export class PackedDueTimes {
   }
 
   /**
-   * Completes the open chunk without shrinking its buffer. Copying each chunk would fragment memory and waste a fifth
-   * of the wheel's size.
+   * Completes the open chunk without shrinking its buffer. Shrinking would require a copy of each chunk, which would
+   * fragment memory and waste about a fifth of the memory that the timing wheel uses.
    */
   #endPiece(nextBytes: number): void {
     this.#full.push({ count: this.#openCount, bytes: this.#open })

@@ -7,7 +7,7 @@ interface Page {
   count: number
 }
 
-/** One page of the bitset, covering the positions from `number` times the page length. */
+/** One page of the bitset. Its first position is `number` multiplied by the number of positions per page. */
 export interface PositionBitsetPage {
   readonly number: number
   readonly bits: Uint8Array

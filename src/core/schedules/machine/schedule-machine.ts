@@ -55,7 +55,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
   readonly crons = new CronScheduleState()
   #producerId: number | null = null
 
-  /** `nowMs` is the wall-clock time and is used only as an optimization for the timing wheels. */
+  /** `nowMs` is the wall-clock time. It is used only to optimize the timing wheels. */
   constructor(nowMs: number) {
     this.#nowMs = nowMs
   }
@@ -378,10 +378,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   // --- outcomes ------------------------------------------------------------------------------------------------------
 
-  /**
-   * Returns tombstones that evict the oldest retained outcomes, if storing `added` more outcomes would exceed the
-   * limit.
-   */
+  /** If storing `added` more outcomes would exceed the limit, returns tombstones that evict the oldest outcomes. */
   #evictOldestOutcomes(added: number): ScheduleRecord[] {
     const count = this.#ended.size + added - limits.SCHEDULED_ENDED_MAX
     if (count <= 0) return []

@@ -53,8 +53,8 @@ export class ScheduledRecordBuffer {
   }
 
   /**
-   * Registers the record that was just written at the end of the last chunk. `delayMs` is the delay from the record's
-   * arrival at the coordinator, or `NO_DELAY` if the absolute time `dueMs` applies.
+   * Registers the record that was just written at the end of the last chunk. `delayMs` is measured from the time at
+   * which the record arrives at the coordinator. If it is `NO_DELAY`, the absolute time `dueMs` applies.
    */
   add(bytes: number, id: string | null, dueMs: number, delayMs: number): void {
     this.parts.at(-1)!.add(bytes, id, dueMs, delayMs)
@@ -81,8 +81,8 @@ export class ScheduledRecordChunk {
   readonly ids: (string | null)[] = []
   readonly dueTimes: number[] = []
   /**
-   * Each record's delay from its arrival at the coordinator, by the coordinator's clock. `NO_DELAY` means that the
-   * absolute due time applies.
+   * The delay of each record. It starts when the record arrives at the coordinator, and is measured with the
+   * coordinator's clock. `NO_DELAY` means that the absolute due time applies.
    */
   readonly delays: number[] = []
   readonly #ends: number[] = []
@@ -121,7 +121,10 @@ export class ScheduledRecordChunk {
     this.bytes = wider
   }
 
-  /** Detaches and returns the buffer, so that this part cannot expose data written after its reuse. */
+  /**
+   * Detaches the buffer and returns it. The buffer will be reused, and this part must not expose the data that is
+   * written to it later.
+   */
   release(): Uint8Array {
     const { bytes } = this
     this.bytes = NO_BYTES

@@ -201,7 +201,10 @@ export function decodeScheduledRecord(value: Uint8Array, record: RecordFieldSpan
   record.ttlMs = readScheduledRecordTtlMs(value)
 }
 
-/** Builds an unstamped batch with only this record, for code that renders records from batches. */
+/**
+ * Builds a batch that contains only this record and leaves the leader's header fields unset. It is used by code that
+ * renders records from batches.
+ */
 export function buildScheduledRecordBatch(value: Uint8Array, codec: Codec): Uint8Array {
   const record = new RecordFieldSpans()
   decodeScheduledRecord(value, record)

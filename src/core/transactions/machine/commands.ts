@@ -12,14 +12,17 @@ export interface BeginTransactionCommand {
   readonly kind: 'begin'
   readonly name: string | null
   /**
-   * The calling principal, if principals are distinguished. Names are scoped to their principal, so different
-   * principals do not conflict.
+   * The calling principal, if the cluster identifies individual clients. Transaction names are scoped to their
+   * principal, so different principals can use the same name.
    */
   readonly owner?: string | undefined
   /** The broker that runs the transaction, if it is a one-shot transaction. */
   readonly runner?: TransactionOwnerBroker | undefined
   readonly timeoutMs: number
-  /** Used if no existing producer id can be reused. If it is needed but null, the reply is `needs-producer-id`. */
+  /**
+   * The producer id to use if no existing one can be reused. If it is needed but null, the reply is
+   * `needs-producer-id`.
+   */
   readonly fresh: UnusedProducerId | null
   /** Partitions to add to the transaction immediately. */
   readonly partitions: readonly TransactionPartition[]
@@ -27,7 +30,9 @@ export interface BeginTransactionCommand {
   readonly request: IdempotentRequestDigest | null
 }
 
-/** An unused producer id and the secret from which its tokens are derived, as 128 random bits in hex. */
+/**
+ * An unused producer id and the secret from which its tokens are derived. The secret is 128 random bits in hexadecimal.
+ */
 export interface UnusedProducerId {
   readonly producerId: number
   readonly secret: string
@@ -38,7 +43,10 @@ export interface TransactionPartition {
   readonly partition: number
 }
 
-/** The hash of an Idempotency-Key and its principal, and a digest of the request body, both in hex. */
+/**
+ * Identifies an idempotent request by two hexadecimal values. One is the hash of the Idempotency-Key and the principal,
+ * and the other is a digest of the request body.
+ */
 export interface IdempotentRequestDigest {
   readonly keyHash: string
   readonly digest: string
@@ -58,7 +66,10 @@ export interface JoinTransactionCommand {
 /** Commits or aborts a transaction. */
 export interface EndTransactionCommand {
   readonly kind: 'end'
-  /** Identifies the transaction. Only the producer that owns it must supply the token. */
+  /**
+   * Identifies the transaction. The token is required only if the command comes from the producer that owns the
+   * transaction.
+   */
   readonly id: Omit<TransactionId, 'token'> & { readonly token: string | null }
   readonly by: Exclude<TransactionEndCause, 'time-out' | 'broker-gone'>
   readonly isCommitted: boolean

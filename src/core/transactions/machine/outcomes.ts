@@ -18,8 +18,8 @@ export function prependTransactionOutcome(outcomes: string, isCommitted: boolean
 }
 
 /**
- * Whether the transaction that ended `before` epochs before the newest one committed. Returns null if it is no longer
- * in the history.
+ * Looks up the outcome of the transaction that is `before` epochs older than the newest one. Returns true for a commit,
+ * false for an abort, and null if the history no longer contains the transaction.
  */
 export function lookUpPastTransactionOutcome(outcomes: string, before: number): boolean | null {
   let seen = 0

@@ -44,13 +44,13 @@ export interface TransactionMachineOptions {
 }
 
 /**
- * Maximum number of transactions that the producer id of unnamed transactions may begin per `OUTCOME_RETENTION_MS`. The
- * history stores at least twice this many outcomes, so every outcome stays available for at least
- * `OUTCOME_RETENTION_MS`.
+ * Rate limit for a producer id that is used for unnamed transactions: it may begin at most this many transactions per
+ * `OUTCOME_RETENTION_MS`. The history stores at least twice this many outcomes, so every outcome stays available for at
+ * least `OUTCOME_RETENTION_MS`.
  */
 const EPOCHS_PER_STRETCH = 32
 const OUTCOME_RETENTION_MS = 120_000
-/** Idle time after which an unnamed producer id expires. */
+/** A producer id that is used for unnamed transactions expires after it has been idle for this long. */
 const UNNAMED_ID_RETENTION_MS = 10 * 60_000
 const NAMED_ID_RETENTION_MS = 7 * 24 * 60 * 60_000
 const REQUEST_RETENTION_MS = 24 * 60 * 60_000
@@ -69,7 +69,10 @@ export class TransactionMachine implements StateMachine<
   #transactions: TransactionsView = PersistentMap.empty()
   /** Producer ids by name and owner. See `nameKey`. */
   readonly #byName = new Map<string, number>()
-  /** Unnamed producer ids that can be reused now, longest idle first. `#resting` holds those that are rate limited. */
+  /**
+   * The producer ids that a new unnamed transaction can reuse now, starting with the one that has been idle longest.
+   * `#resting` holds the ids that are currently rate limited.
+   */
   readonly #ready = new Set<number>()
   readonly #resting = new Set<number>()
   /** Idempotent requests by key hash, oldest first. */
@@ -256,7 +259,10 @@ export class TransactionMachine implements StateMachine<
     return producerId === undefined ? null : this.#transactions.get(String(producerId))!
   }
 
-  /** Returns the last transaction of an unnamed producer id that can be reused, or null if there is none. */
+  /**
+   * Finds a producer id that a new unnamed transaction can reuse, and returns the last transaction of that id. Returns
+   * null if no id can be reused.
+   */
   #findReusableId(now: number): TransactionStateRecord | null {
     const [producerId] = this.#ready.size > 0 ? this.#ready : this.#resting
     const transaction = this.#transactions.get(String(producerId)) ?? null
@@ -381,8 +387,8 @@ function ended(
 }
 
 /**
- * Builds the first transaction of a new producer id, or returns null if none was supplied. Epochs start at 1, because 0
- * is for non-transactional producers.
+ * Builds the first transaction of a new producer id. Returns null if the command supplied no new producer id. Epochs
+ * start at 1, because 0 is reserved for non-transactional producers.
  */
 function firstTransaction(
   { name, owner, runner, timeoutMs, fresh, request }: BeginTransactionCommand,

@@ -1,12 +1,12 @@
-// Reads the entries that the previous process left in the journal. Unreadable blocks are skipped, because most of them
-// hold obsolete data.
+// Reads the entries that the previous process left in the journal. Unreadable blocks are skipped, because most blocks
+// of the journal hold obsolete data.
 
 import { UNUSABLE_FOLDER_ADVICE } from '../storage-refusal.ts'
 import { type Codec, DiskError, type DiskFile } from '../../ports/index.ts'
 import { JOURNAL_BLOCK_BYTES, declaredEntryBytesAt, decodeJournalEntry, type JournalEntry } from './entry.ts'
 import { findUnoccupiedBlocks, type LostWrite, findLostWrites } from './lost-entries.ts'
 
-/** File position of the first half, after the two header slots. */
+/** File position of the first half of the journal. It follows the two header slots. */
 export const JOURNAL_DATA_START_POSITION = 2 * JOURNAL_BLOCK_BYTES
 
 interface FoundEntry extends JournalEntry {
@@ -72,8 +72,8 @@ function readableFrom(file: DiskFile, into: Uint8Array, at: number): number {
 }
 
 /**
- * Returns true if unreadable blocks could hide a newer entry, either after the newest one found or at the start of the
- * other half.
+ * Returns true if an unreadable block could contain an entry that is newer than all entries found. Such an entry would
+ * either follow the newest entry found or be at the start of the journal's other half.
  */
 function mayHideNewer(
   bytes: Uint8Array,

@@ -12,7 +12,10 @@
 import { assert, equalBytes, readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 
-/** The unit that a device writes atomically. Entries never share a block, so writing one cannot tear an older one. */
+/**
+ * The unit that a device writes atomically. Entries never share a block, so a torn write of one entry cannot corrupt an
+ * older entry.
+ */
 export const JOURNAL_BLOCK_BYTES = 4096
 export const JOURNAL_SALT_BYTES = 8
 

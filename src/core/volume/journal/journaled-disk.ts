@@ -26,11 +26,11 @@ import { folderOf, PathMap } from '../path-map.ts'
 import { PendingJournaledDeletions } from './removed-paths.ts'
 
 export interface JournalSettings {
-  /** Sets with fewer files than this are synced directly. */
+  /** If one sync covers fewer files than this, they are synced directly, without the journal. */
   filesMin: number
-  /** Sets with more unsynced bytes per file than this, on average, are synced directly. */
+  /** If the files in one sync average more unsynced bytes than this, they are synced directly, without the journal. */
   bytesPerFileMax: number
-  /** Maximum size of a journal half. A small volume uses less. */
+  /** Maximum size of each of the journal's two halves. On a small volume, the halves are smaller. */
   halfBytes: number
 }
 
@@ -50,8 +50,8 @@ export class JournaledDisk implements Disk {
   readonly #journaledRanges = new JournaledRanges()
   readonly #removed = new PendingJournaledDeletions()
   /**
-   * The settled folders: those that were synced after the last deletion or rename of a journaled file in them. A crash
-   * cannot bring back a deleted or renamed file in such a folder.
+   * The folders in which a crash cannot bring back a deleted or renamed file. Each was synced after the last deletion
+   * or rename of a journaled file in it. Such a folder is called settled.
    */
   readonly #settled = new PathMap<true>()
   #unlinkCount = 0
@@ -60,7 +60,7 @@ export class JournaledDisk implements Disk {
    * they are synced like other files.
    */
   readonly #pendingDeletions = new Set<JournaledFileState>()
-  /** The background sync of the inactive half's files, or null if that half is free. */
+  /** The background sync of the files that have entries in the journal's inactive half. Null if that half is free. */
   #checkpoint: Promise<void> | null = null
   #isCheckpointDone = false
   readonly #executor = new SerialExecutor()
@@ -220,7 +220,10 @@ export class JournaledDisk implements Disk {
     else await Promise.all([this.#syncDirectly(direct, files.size >= this.#settings.filesMin), writing])
   }
 
-  /** Journals the deletion of earlier files whose paths are now used by the files to be synced. */
+  /**
+   * A file to be synced may reuse the path of a deleted file. Writes the deletions of such earlier files to the
+   * journal.
+   */
   async #journalReplacedFiles(files: ReadonlySet<JournaledFileState>): Promise<void> {
     const former = [...files].filter(
       (state) => !state.isJournalable && !state.isRemoved && this.#journaledRanges.has(state.path),
@@ -266,7 +269,10 @@ export class JournaledDisk implements Disk {
     return journal.isFresh ? null : this.#switchHalf().then(() => this.#reserveSpace(itemsNow))
   }
 
-  /** Switches to the other half as soon as it is free, and starts the background sync that frees this one. */
+  /**
+   * Switches to the journal's other half as soon as it is free. Then starts the background sync that frees the previous
+   * half.
+   */
   async #switchHalf(): Promise<void> {
     const journal = this.#journal!
     if (this.#checkpoint !== null) {
@@ -287,7 +293,10 @@ export class JournaledDisk implements Disk {
     this.#throwFailure()
   }
 
-  /** Writes one entry. If the other half's files are synced, the entry also marks that half as obsolete. */
+  /**
+   * Writes one entry. If all files with entries in the journal's other half are synced, the entry also marks that half
+   * as obsolete.
+   */
   async #append(items: readonly JournalItem[]): Promise<void> {
     const journal = this.#journal!
     const isOtherFree = this.#checkpoint === null || this.#isCheckpointDone
@@ -321,8 +330,8 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * Syncs a half's files one at a time, to leave the device free for syncs that clients wait for. During shutdown it
-   * syncs them together.
+   * Syncs the files that have entries in one half of the journal. They are synced one at a time, so that the device
+   * stays available for syncs that clients are waiting for. During shutdown they are synced together.
    */
   async #syncFilesOfHalf(half: JournalRegionIndex): Promise<void> {
     const paths = this.#journaledRanges.pathsOf(half)
@@ -392,7 +401,7 @@ export class JournaledDisk implements Disk {
       } catch (error) {
         this.#fail(error)
       }
-      // A background checkpoint may have failed meanwhile, and it has no caller of its own to report to.
+      // A background checkpoint may have failed meanwhile. It has no caller, so its error is thrown here.
       this.#throwFailure()
     })
   }
@@ -416,7 +425,7 @@ export class JournaledDisk implements Disk {
     return state
   }
 
-  /** Marks the affected folders as unsettled before the file or folder at `path` is deleted or renamed. */
+  /** Removes the affected folders from `#settled` before the file or folder at `path` is deleted or renamed. */
   #unsettle(path: string): void {
     if (this.#isJournaled(path)) this.#settled.delete(folderOf(path))
     else for (const folder of this.#settled.below(path)) this.#settled.delete(folder)
@@ -427,7 +436,7 @@ export class JournaledDisk implements Disk {
     return this.#states.below(path).map((below) => [below, this.#states.get(below)!])
   }
 
-  /** Detaches a file's state from `path`, which now refers to another file or to none. */
+  /** Detaches a file's state from `path`, because the path now refers to another file or no longer exists. */
   #detach(path: string, state: JournaledFileState): void {
     state.isRemoved = true
     this.#states.delete(path)

@@ -28,7 +28,8 @@ export class JournaledRanges {
   }
 
   /**
-   * Returns true if a replay would overwrite the pending changes, were they synced without going through the journal.
+   * Returns true if the pending changes must go through the journal. If such changes were synced directly, a replay of
+   * the journal would overwrite them.
    */
   wouldUndo(path: string, { ranges, truncatedTo }: PendingFileChanges): boolean {
     return this.#halves.some((half) => {
@@ -63,7 +64,10 @@ export class JournaledRanges {
     for (const half of this.#halves) half.delete(path)
   }
 
-  /** Clears the tracked file ranges of a journal half whose entries will no longer be replayed. */
+  /**
+   * Clears the file ranges that are tracked for one half of the journal. Call this when the entries of that half will
+   * no longer be replayed.
+   */
   release(half: JournalRegionIndex): void {
     this.#halves[half].clear()
   }

@@ -17,19 +17,22 @@ import {
   JOURNAL_SALT_BYTES,
 } from './entry.ts'
 
-/** A file that was durable up to position `end` before it lost some of those bytes. */
+/** A file that has lost durable bytes. Before the loss, it was durable up to position `end`. */
 export interface LostWrite {
   path: string
   end: number
 }
 
 const ITEMS_MAX = 0xffff
-/** Limits the search for a flipped bit, which checksums the entry once per header bit. */
+/**
+ * Maximum number of bytes that the search for a flipped bit may checksum. The search computes the checksum of the
+ * entire entry once for each header bit.
+ */
 const SEARCH_BYTES_MAX = 256 * 1024 * 1024
 
 /**
- * Returns the files that the `missing` entries changed, by examining the `blocks` that contain no valid entry. Returns
- * null if any missing entry is too corrupt to identify its files.
+ * Determines which files the `missing` entries changed. It examines `blocks`, which are the blocks that contain no
+ * valid entry. Returns null if a missing entry is too corrupt to identify its files.
  */
 export function findLostWrites(
   bytes: Uint8Array,
@@ -51,8 +54,8 @@ export function findLostWrites(
 }
 
 /**
- * Returns the missing sequence number of the entry at `at`, or null. Either its salt or its sequence number may be
- * corrupt, but not both.
+ * Determines which of the `missing` entries is stored at `at`, and returns its sequence number or null. The entry is
+ * still recognized if either its salt or its sequence number is corrupt, but not if both are.
  */
 function sequenceAt(bytes: Uint8Array, at: number, salt: Uint8Array, missing: ReadonlySet<number>): number | null {
   if (at + JOURNAL_ENTRY_HEADER_BYTES > bytes.length) return null

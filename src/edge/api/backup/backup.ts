@@ -1,4 +1,5 @@
-// The operations behind `naru backup`: take a cut, read its batches, and restore them into an empty cluster.
+// The operations that `naru backup` uses. They take a consistent cut of the cluster, read the batches in that cut, and
+// restore the batches into an empty cluster.
 
 import { z } from '@hono/zod-openapi'
 import type { BackupRefusal } from '../../../core/backup/index.ts'
@@ -35,8 +36,8 @@ import {
 const BATCHES_MEDIA_TYPE = 'application/vnd.naru.batch'
 
 /**
- * A backup contains every record, the API key hashes and other secrets, and a restore creates keys. Both therefore need
- * `access`, which can grant any permission anyway.
+ * A backup contains every record, the API key hashes and other secrets, and a restore creates keys. Both operations
+ * therefore require the `access` permission, whose holder can already grant any other permission.
  */
 const COMMON = {
   leader: 'any',
@@ -171,7 +172,7 @@ async function appendBatches(
   const response = await forwardToLeader(path, call)
   if (response !== null) return response
   const { backup, topicId, partition, startOffset } = call.query
-  // The log keeps the bytes, and the request body is valid only during the request.
+  // Copy the body, because the log keeps a reference to the bytes and the original is valid only during the request.
   const bytes = new Uint8Array(call.body)
   const result = await path.broker.backups.append({
     backup,

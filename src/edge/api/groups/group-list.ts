@@ -114,8 +114,8 @@ async function listLocalGroups(
 }
 
 /**
- * Returns a predicate that selects the groups after the pagination token `after`. The token is a group name, or
- * `<lag>/<name>` when sorting by lag.
+ * Returns a predicate that selects the groups that sort after the pagination token `after`. The token is a group name,
+ * or `<lag>/<name>` when sorting by lag.
  */
 function afterTokenFilter(after: string, isByLag: boolean): (listed: ListedGroup) => boolean {
   if (after === '') return () => true

@@ -237,7 +237,8 @@ async function tryBuildPollResponse(
   const cursor = fetchSessionCursor(session, includesStartOffsets ? poll.initialOffsets : null)
   const headers = fetchRequest.form === 'json' ? null : fetchPositionHeaders(session, isComplete, cursor)
   const positionJson = headers === null ? formatFetchPositionJson(session, true, isComplete, cursor) : ''
-  // From this point the records count as delivered to the member, even if another of its requests arrives in between.
+  // From here on, the records count as delivered to the member, even if the member sends another request before it gets
+  // this response.
   const memberStatus = await poll.prepareToSend()
   if (!isMembership(memberStatus)) return memberErrorResponse(path, memberStatus, poll.membership.member.member)
   gathering.recordMetrics(path.broker, 'group')

@@ -265,8 +265,8 @@ export function groupRefusalToProblem(refusal: GroupServiceRefusal, image: Clust
 }
 
 /**
- * Like `groupRefusalToProblem`, but reports an unknown group as `fenced`. A group is removed once it has no state
- * left, and the member recreates it by rejoining.
+ * Like `groupRefusalToProblem`, but reports an unknown group as `fenced`. The broker removes a group that has no state
+ * left. The `fenced` error makes the member rejoin, which recreates the group.
  */
 export function memberRefusalToProblem(refusal: GroupServiceRefusal, member: string, image: ClusterImage): Problem {
   return refusal.kind === 'unknown-group'

@@ -316,8 +316,8 @@ async function putPlan(path: ControlPathDeps, { address, caller, body }: Control
   const group = address.group
   const reply = await path.broker.groups.plan({ group, ...given, ...principalField(path, caller) })
   if (reply.kind === 'planned') return jsonResponse({ group, epoch: reply.epoch })
-  // The group leader is shown only the topics that it has permission to describe, so its assignment plan cannot include
-  // the group's other topics. The error message must not reveal the names of those hidden topics.
+  // The group leader receives only the topics that it has permission to describe, so its assignment plan cannot include
+  // the group's other topics. The error message must not reveal the names of those topics.
   const missing = reply.kind === 'invalid-plan' && reply.fault.kind === 'missing' ? reply.fault.topic : null
   if (missing === null || caller.mayOnTopic('describe', missing)) return groupErrorResponse(path, reply)
   const detail =

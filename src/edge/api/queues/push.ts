@@ -51,7 +51,8 @@ function parseHeaders(given: Readonly<Record<string, string>>): NonNullable<Push
     return Problem.at('/push/headers', `must have at most ${limits.QUEUE_PUSH_HEADERS_MAX} entries`)
   const headers = new Map<string, string>()
   for (const [givenName, value] of entries) {
-    // The message omits an invalid name, because it may be an entire header line that includes a credential.
+    // Do not include the invalid name in the message. The user may have passed an entire header line, including a
+    // credential.
     if (!isValidPushHeaderName(givenName))
       return Problem.at('/push/headers', 'a header name must have 1 to 64 characters from A-Z a-z 0-9 _ -')
     const name = givenName.toLowerCase()

@@ -69,7 +69,7 @@ export async function receiveFromQueue(
   disableIdleTimeout(call)
   const share = path.responseMemory.reserve(call)
   try {
-    // Reserve response memory first, so that records are not leased if they cannot be sent.
+    // Reserve memory for the response first. Otherwise records could be leased that cannot be sent.
     if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return refuse(share.refusal())
     const delivery = await broker.queues.receive(
       { topic, queue },
@@ -153,7 +153,7 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
     waitMs,
     ...(hasLease ? { leaseMs } : null),
     isDone: ack === 'now',
-    // NDJSON has no field for the lost receipts.
+    // An NDJSON response has no field in which to report the receipts whose leases were lost.
     isLines: form === 'lines' && !hasBody,
   }
 }

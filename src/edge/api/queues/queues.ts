@@ -368,7 +368,10 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   })
 }
 
-/** Explains that a new queue has no dead-letter topic because the caller lacks a permission on the default one. */
+/**
+ * Builds the warning that a new queue has no dead-letter topic, because the caller lacks a permission on the default
+ * dead-letter topic.
+ */
 function missingDeadLetterWarning(caller: AuthenticatedCaller, topic: string): string {
   const action = caller.mayOnTopic('write', topic) ? 'create' : 'write'
   return (

@@ -10,8 +10,8 @@ export const RECEIPT_PATTERN = new RegExp(
 )
 
 /**
- * Returns the suffix that all receipts of one lease share. It contains the lease id and, if there is one, the ownership
- * proof that binds the lease to its receiver.
+ * Returns the suffix that all receipts of one lease share. It contains the lease id. If the lease has an ownership
+ * proof, which binds it to its receiver, the suffix also contains that proof.
  */
 export function formatLeaseToken(lease: string, holder: ResourceOwner): string {
   const proof = holder.proofOf(leaseProofSubject(lease))

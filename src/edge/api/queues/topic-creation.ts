@@ -14,7 +14,8 @@ import { queueRefusalToProblem } from './queue-problems.ts'
 
 /**
  * Creates the topic of a validated PUT request if it is missing. Resolves to null if the caller should go on to create
- * the queue, and otherwise to an error or to the response of the broker that coordinates the queue.
+ * the queue. Otherwise resolves to an error, or to the response from the queue's coordinator if the request was
+ * forwarded.
  */
 export async function createTopicOfQueue(path: ControlPathDeps, call: ControlRequestContext): Promise<Response | null> {
   const { broker } = path

@@ -43,8 +43,8 @@ import { voterChangeProblem } from '../admin/index.ts'
 import { operatorReplyToProblem, unknownBroker } from './replica-problems.ts'
 
 /**
- * Maximum number of topics whose reassignment progress is queried in one request, because their leaders are queried
- * sequentially.
+ * Maximum number of topics for which one request queries the reassignment progress. The number is limited because the
+ * leaders are queried sequentially.
  */
 const PROGRESS_TOPICS_MAX = 100
 const LEADER_POLL_INTERVAL_MS = 50
@@ -237,8 +237,8 @@ async function recover({ broker }: ControlPathDeps, { address, body }: ControlRe
 }
 
 /**
- * Returns the offset at which a newly elected leader's epoch starts. Polls, because that broker may not have applied
- * its election yet. Returns null if it does not report the offset in time.
+ * Returns the start offset of the epoch of a newly elected leader. This polls the leader, because it may not have
+ * applied the election result yet. Returns null if the leader does not report the offset in time.
  */
 async function awaitEpochStartOffset(
   broker: ControlPathDeps['broker'],

@@ -48,7 +48,8 @@ export async function scheduleDelayedRecords<Taken extends string>(
   read: (sink: RecordSink) => Taken | BodyValidationError,
 ): Promise<DelayedProduceResult<Taken> | Problem> {
   const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
-  // The ids of delayed records are shared by the whole topic, so one user could replace the records of another.
+  // Reject tickets, because all writers of a topic share the ids of its delayed records. One user could otherwise
+  // replace another user's records.
   if (request.author?.ticket) return new Problem('not-allowed', 'A ticket cannot produce delayed records')
   if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null)
     return unsupportedOptionsProblem()
@@ -141,7 +142,8 @@ class DelayedRecordSink implements RecordSink {
   readonly #ids = new Set<string>()
 
   /**
-   * `key` is used to derive ids for records that have none, so that a retry replaces them instead of adding duplicates.
+   * `key` is used to derive ids for records that have none. A retry then replaces those records instead of adding
+   * duplicates.
    */
   constructor(
     session: DelayedProduceSession | DryRunScheduleSession,

@@ -19,9 +19,10 @@ interface PartRecord {
 }
 
 /**
- * Completes a retried request whose records were partly delivered or cancelled. `first` is the result of trying to
- * schedule all its records. If `first` rejects an id derived from `key` as already delivered or cancelled, schedules
- * the records after the last such record. Otherwise returns `first` unchanged.
+ * Completes the retry of a request after some of its records were delivered or cancelled. `first` is the result of the
+ * attempt to schedule all records of the retry. That attempt may have been rejected because an id derived from `key`
+ * belongs to a delivered or cancelled record. In that case, this function schedules the records that follow the last
+ * such record. Otherwise it returns `first` unchanged.
  */
 export async function scheduleRemainingRecords(
   schedules: Broker['schedules'],

@@ -76,8 +76,8 @@ export function writeScheduledResponse(
       restEnd = out.length
     }
   }
-  // The loop writes the opening of the next JSON entry after each entry. Remove the surplus opening after the last
-  // entry.
+  // The loop ends each JSON entry by writing the opening of the next one. No entry follows the last one, so remove that
+  // opening.
   if (count > 0) out.length -= 1 + FIRST_ENTRY_PREFIX.length
   out.text(']}')
 }

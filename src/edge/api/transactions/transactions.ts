@@ -48,8 +48,8 @@ import {
 } from '../../http/index.ts'
 
 /**
- * How long a commit waits by default for its markers to reach every partition, and how long a begin waits for the
- * previous transaction to end.
+ * Default time that a commit waits for its markers to reach every partition. A request to begin a transaction also
+ * waits this long for the previous transaction to end.
  */
 const TRANSACTION_WAIT_MS = 5_000
 /** Maximum value of the `olderThan` parameter: one year. */

@@ -22,9 +22,9 @@ export interface WebhookDelivery {
   readonly body: Uint8Array
 }
 
-/** Request headers that are stored without being listed in `keepHeaders`. */
+/** Request headers that are stored even if `keepHeaders` does not list them. */
 const DEFAULT_KEPT_HEADERS = ['x-github-event', 'x-github-delivery', 'webhook-id']
-/** Matches the names of headers that authenticate a request, repeat its URL or belong to the broker. */
+/** Matches the names of headers that carry credentials, contain the request URL or are reserved for the broker. */
 const CREDENTIAL_HEADER =
   /auth(?!or$|or[-_])|cookie|token|secret|passw|credential|signature|hmac|jwt|(?:api|access)[-_]?key|^referer$|^naru-/
 const JSON_MEDIA_TYPE = /^application\/(?:.+\+)?json$/
@@ -68,7 +68,8 @@ function createParameters(
   { settings: { tagHeader, idHeader, keepHeaders }, urlSecret, headers }: WebhookDelivery,
   more: readonly (readonly [string, string])[],
 ): RecordParameters | BodyValidationError {
-  // A proxy may copy the request's URL to a header with any name.
+  // Skip any header whose value contains the URL secret, because a proxy may copy the request URL into a header of any
+  // name.
   const storableValue = (name: string | null): string | null =>
     name !== null && Object.hasOwn(headers, name) && !headers[name]!.includes(urlSecret) ? headers[name]! : null
   const kept = new Map(more)

@@ -20,7 +20,10 @@ export interface VerifiedDelivery {
 type Verifier = (secret: string, headers: RequestHeaderMap, body: Uint8Array) => VerifiedDelivery | Problem
 
 const SECONDS = /^[0-9]{1,12}$/
-/** Matches an id that contains a timestamp, with which the signed text could be split in more than one way. */
+/**
+ * Matches a webhook id that contains a timestamp. With such an id, the signed text could be split into id, timestamp
+ * and body in more than one way.
+ */
 const AMBIGUOUS_ID = /\.[0-9]{10}(?:\.|$)/
 const decoder = new TextDecoder()
 

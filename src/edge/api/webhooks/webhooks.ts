@@ -1,5 +1,6 @@
-// The operations that manage the inbound webhooks of a topic. A webhook's URL is a credential that outlives the caller's
-// own, so creating or changing one requires `alter` as well as `write`.
+// The operations that manage the inbound webhooks of a topic. The URL of a webhook is a credential, and it stays valid
+// after the caller's credential has ended. Creating or changing a webhook therefore requires `alter` as well as
+// `write`.
 
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import {
@@ -156,8 +157,8 @@ async function rotateWebhook(
   const secret = generateUrlSecret()
   const webhook = await submit(path, { kind: 'rotate-webhook', topic, name, hash: hashUrlSecret(secret), overlapMs })
   if (webhook instanceof Response) return webhook
-  // Return the new URL even if a broker does not confirm the change, because it cannot be retrieved later. That broker
-  // rejects all deliveries once its lease has expired.
+  // Return the new URL even if some broker does not confirm the change, because the URL cannot be retrieved later. Such
+  // a broker rejects all webhook deliveries once its lease has expired.
   await awaitAccessPropagation(path, caller)
   return jsonResponse({ ...toView(topic, webhook, path.broker.nowMs()), url: WEBHOOK_PATH_PREFIX + secret })
 }

@@ -1,5 +1,6 @@
-// One run of `naru backup create`. It takes a cut, copies the new records of every partition and writes the manifest.
-// If the cut expires, for example after a leader change, the run takes a new one and keeps the files that it has.
+// One run of `naru backup create`. It obtains a consistent cut of the cluster, copies the new records of every
+// partition and writes the manifest. The cut can expire, for example after a leader change. The run then obtains a new
+// cut and keeps the files that it has already written.
 
 import type { ClusterCut } from '../../../core/backup/index.ts'
 import { isInternalName, limits } from '../../../core/base/index.ts'
@@ -37,7 +38,7 @@ export class BackupRun {
   /** The latest copy of each partition, from this run or an earlier one, by `partitionKey`. */
   readonly #copies = new Map<string, PartitionCopy>()
   #storedFiles = new Map<string, number>()
-  /** The files that this run has written and that the progress file does not list yet. */
+  /** The files that this run has written but has not yet listed in the progress file. */
   readonly #unlistedFiles = new Set<string>()
   #progressSavedAtMs = 0
 
@@ -69,7 +70,10 @@ export class BackupRun {
     return this.#api.call('POST', '/v1/backup/cut', { backup: this.#id })
   }
 
-  /** Renews or releases the lease. Errors are ignored: a lost lease expires the cut, which the next read reports. */
+  /**
+   * Renews or releases the backup lease. Errors are ignored. If the lease is lost, the cut expires, and the next read
+   * reports that.
+   */
   async #updateLease(release: boolean): Promise<void> {
     await this.#api.call('POST', '/v1/backup/lease', { backup: this.#id, release }).catch(() => {})
   }

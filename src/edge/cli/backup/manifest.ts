@@ -39,7 +39,10 @@ const DATA_FILE_SCHEMA = {
   bytes: isCount,
   crc32: isCount,
   records: isCount,
-  /** False if the file omits records of a transaction that was open at the cut. The next run then replaces it. */
+  /**
+   * False if the file omits records of a transaction that was still open when the cut was taken. The next run then
+   * replaces the file.
+   */
   isStable: isBoolean,
   /** The leader epoch and append time of the last batch. The next run uses them to detect a truncated log. */
   lastEpoch: isCount,

@@ -22,7 +22,7 @@ const FILE_BYTES = 8 * 1024 * 1024
 
 export interface PartitionCopierContext {
   readonly api: ApiClient
-  /** The id under which the brokers know this run. */
+  /** The id that identifies this backup run to the brokers. */
   readonly runId: string
   /** The size of each data file in the storage, by name. */
   readonly storedFiles: ReadonlyMap<string, number>
@@ -54,7 +54,7 @@ export class PartitionCopier {
     this.#startOffset = cut.startOffset
   }
 
-  /** Copies the records of the cut that are not in the `previous` copy of this partition. */
+  /** Copies the records in the cut, except those that the `previous` copy of this partition already contains. */
   async copy(previous: PartitionCopy | undefined, signal: AbortSignal): Promise<void> {
     const { buffers, progress } = this.#context
     const { stableOffset, endOffset } = this.#cut
@@ -82,7 +82,7 @@ export class PartitionCopier {
     return this.#context.onCopied({ topicId, partition, leaderEpoch, compactedOffset, ...range })
   }
 
-  /** Returns the files of an earlier copy that are still a prefix of the partition. */
+  /** Returns the files of an earlier copy whose batches still match the beginning of the partition's log. */
   async #findReusableFiles(previous: PartitionCopy): Promise<DataFile[]> {
     const cut = this.#cut
     const files: DataFile[] = []
@@ -94,10 +94,10 @@ export class PartitionCopier {
     }
     const last = files.at(-1)
     if (last === undefined || files[0].offset > cut.startOffset) return []
-    // If compaction has passed the end of the files, it may have removed a tombstone for one of their records.
+    // If compaction has advanced beyond the last copied offset, it may have removed the tombstone of a copied record.
     const isUnchanged = previous.leaderEpoch === cut.leaderEpoch && previous.compactedOffset === cut.compactedOffset
     if (cut.compactedOffset > last.endOffset && !isUnchanged) return []
-    // If the log was truncated and has grown again, it has a different batch at the end of the files.
+    // If the log was truncated and has grown again, it now has a different batch at the last copied offset.
     const batch = await this.#read(last.endOffset - 1, last.endOffset, true)
     if (!(batch instanceof Uint8Array) || lastOffsetOf(batch, 0) !== last.endOffset - 1) return []
     const mayBeEmpty = last.lastAppendedAt === null || cut.compactedOffset >= last.endOffset
@@ -147,7 +147,7 @@ export class PartitionCopier {
     this.#files.push(file)
   }
 
-  /** Discards the files so far, because the log now starts at a later offset. */
+  /** Discards the files copied so far, because the log now starts at a later offset. */
   #restartAt(startOffset: number): void {
     this.#files = []
     this.#startOffset = Math.min(startOffset, this.#cut.endOffset)

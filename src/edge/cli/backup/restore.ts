@@ -16,7 +16,10 @@ import { damagedBackupError, findDamagedFiles, readDataFile } from './verify.ts'
 
 const TOPICS_PER_STEP = 20
 const ITEMS_PER_STEP = 500
-/** Keeps a step well below the size limits of a request and of a batch of metadata records. */
+/**
+ * The JSON size in characters at which a restore step is full. It keeps each step well below the size limit of a
+ * request and the size limit of a metadata batch.
+ */
 const STEP_CHARS = 128 * 1024
 
 export class RestoreRun {
@@ -39,7 +42,7 @@ export class RestoreRun {
     if (featureLevel > NEWEST_FEATURE_LEVEL) {
       throw new CommandError(`the backup has feature level ${featureLevel}. Upgrade Naru to restore it`)
     }
-    // An empty step checks that the cluster can receive the backup.
+    // Send a restore step without content, to check that the cluster can receive the backup.
     await withRetriesIfReachable(() => this.#api.call('POST', '/v1/backup/restore', { backup: id }))
     const damaged = await findDamagedFiles(this.#storage, this.#manifest)
     if (damaged.length > 0) throw damagedBackupError(this.#storage, damaged)
@@ -69,7 +72,7 @@ export class RestoreRun {
     const { topics, metadata, partitions } = this.#manifest
     const internal = topics.filter(({ name }) => isInternalName(name))
     const others = topics.filter(({ name }) => !isInternalName(name))
-    // The internal topics are created first, so that no client's request creates them, and are opened last.
+    // Create the internal topics first, so that a client request cannot auto-create them. Finish their restore last.
     const definitions = [...internal, ...others].map((topic) => this.#define(topic))
     for (const page of paginate(definitions, TOPICS_PER_STEP)) await this.#step({ topics: page })
     for (const page of paginate(metadata, ITEMS_PER_STEP)) await this.#step({ metadata: page })

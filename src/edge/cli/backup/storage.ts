@@ -122,6 +122,6 @@ function withTimeout<Result>(result: Promise<Result>): Promise<Result> {
 
 function describeError({ message }: ArchiveError): string {
   const code = /: (E[A-Z]+):/.exec(message)?.[1] ?? ''
-  // The S3 storage names the options of `naru serve` in its messages.
+  // The messages of the S3 storage refer to the flags of `naru serve`, so replace them with the flags of this command.
   return FILE_ERROR_TEXTS[code] ?? message.replaceAll('--archive-', '--s3-').replaceAll(/\s+/g, ' ')
 }

@@ -12,7 +12,10 @@ const RETRY_MS = 60_000
 const RETRY_DELAY_MS_MIN = 50
 const RETRY_DELAY_MS_MAX = 2_000
 const BAR_CHARS = 24
-/** Transferred bytes between garbage collections. The runtime would let hundreds of megabytes of buffers accumulate. */
+/**
+ * Number of bytes to transfer between two forced garbage collections. Without them, the runtime would let hundreds of
+ * megabytes of buffers accumulate.
+ */
 const COLLECTION_INTERVAL_BYTES = 64 * 1024 * 1024
 
 /** The timeout of one request if `--timeout` is not given. */
@@ -92,7 +95,7 @@ export class TransferProgress {
       Bun.gc(true)
     }
     this.#display.show(() => {
-      // The total of a backup is an estimate.
+      // The total size is only an estimate when taking a backup, so the bytes already done can exceed it.
       const totalBytes = Math.max(this.#totalBytes, this.#doneBytes, 1)
       const bar = '#'.repeat(Math.floor((BAR_CHARS * this.#doneBytes) / totalBytes)).padEnd(BAR_CHARS, '.')
       const bytesPerS = (1_000 * this.#transferredBytes) / (performance.now() - this.#startedAtMs)

@@ -306,7 +306,7 @@ function createProduceSender(remote: ApiClient, path: string, options: BenchOpti
   }
 }
 
-/** Returns a function that sends one fetch request of the maximum size. All clients share one cursor. */
+/** Returns a function that sends one fetch request for the maximum response size. All clients share one cursor. */
 function createFetchSender(remote: ApiClient, path: string): SendRequest {
   let cursor = ''
   return async () => {

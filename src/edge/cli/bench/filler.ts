@@ -1,5 +1,5 @@
-// Generates record values for `naru bench` from random hexadecimal digits, which compress to about half their size. A
-// single repeated letter would make compression appear free.
+// Generates record values for `naru bench` from random hexadecimal digits, which compress to about half their size.
+// Values made of one repeated letter would compress unrealistically well.
 
 const POOL_CHARS = 1 << 20
 let pool: string | undefined

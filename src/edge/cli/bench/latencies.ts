@@ -1,7 +1,10 @@
 // A latency histogram with logarithmic buckets that are 1% wide. It uses constant memory, and every quantile is
 // accurate to 1%.
 
-/** Number of buckets per factor of e in latency. */
+/**
+ * The resolution of the histogram. The natural logarithm of a latency is multiplied by this number to find its bucket,
+ * which makes each bucket about 1% wide.
+ */
 const BUCKETS_PER_LOG_UNIT = 100
 /** Shifts bucket indexes so that the first bucket ends at one microsecond. The last ends at about half an hour. */
 const BUCKET_INDEX_OFFSET = Math.ceil(-Math.log(0.001) * BUCKETS_PER_LOG_UNIT)

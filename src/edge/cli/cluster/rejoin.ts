@@ -1,5 +1,6 @@
-// `naru rejoin --as-new`: moves aside a data directory that has lost acknowledged data, because the broker must never
-// vote or serve from it again. The broker rejoins with an empty directory after `naru cluster replace`.
+// `naru rejoin --as-new`: renames a data directory that has lost acknowledged data. The broker must never again use
+// that directory to vote or to serve requests. After `naru cluster replace`, the broker rejoins with an empty
+// directory.
 
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'

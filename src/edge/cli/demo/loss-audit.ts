@@ -31,7 +31,8 @@ export class LossAudit {
 
   async check(read: AuditReader): Promise<void> {
     for (const [partition, recent] of this.#recent) {
-      // Records that are acknowledged during the read may be missing from its result.
+      // Copy the list first, because a record that is acknowledged during the read may be missing from the read's
+      // result.
       const expected = [...recent]
       const found = await read(partition, Math.min(...expected.map(({ offset }) => offset)))
       if (found === null) continue

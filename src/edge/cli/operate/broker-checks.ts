@@ -13,7 +13,7 @@ const ROUND_TRIPS = 3
 
 /** Checks every broker in the cluster. `connectedId` is the ID of the broker that `remote` connects to. */
 export async function runBrokerChecks(remote: ApiClient, connectedId: number): Promise<DoctorCheck[]> {
-  // If the key may not list brokers, check only the connected broker.
+  // If the API key lacks the permission to list brokers, check only the connected broker.
   const { brokers } = await remote.call<BrokerListView>('GET', '/v1/brokers').catch(() => ({ brokers: [] }))
   const others = brokers.filter(({ id }) => id !== connectedId)
   const all = [{ id: connectedId, address: remote.base }, ...others]
@@ -48,8 +48,8 @@ async function measureRoundTripMs(remote: ApiClient): Promise<number> {
 }
 
 /**
- * Checks the broker's clock. The broker reads it between the request and the response, so only a deviation outside that
- * interval counts as skew.
+ * Checks the broker's clock. The broker reads its clock at some point between the request and the response, so only a
+ * time outside that interval counts as skew.
  */
 async function clockCheck(id: number, remote: ApiClient): Promise<DoctorCheck> {
   const sentMs = Date.now()

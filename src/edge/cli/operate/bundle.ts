@@ -113,7 +113,10 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
     await print(`${names}: maps hashed names in the bundle to the original names; do not share this file\n`)
 }
 
-/** Reads the tail of a log file and returns the complete lines after the last one with a timestamp before `from`. */
+/**
+ * Reads the tail of a log file and returns its complete lines since the time `from`. The result starts after the last
+ * line that has an earlier timestamp.
+ */
 async function readLogSince(path: string, from: string): Promise<string> {
   const file = Bun.file(path)
   const startAt = Math.max(0, file.size - LOG_BYTES_MAX)

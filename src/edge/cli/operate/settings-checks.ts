@@ -93,14 +93,15 @@ async function portCheck(config: Config): Promise<DoctorCheck> {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'unknown error'
     if (code !== 'EADDRINUSE') return { state: 'fail', ...about, found: `cannot bind (${code})` }
     if (await isBrokerAt(config)) return { state: 'ok', ...about, found: 'used by Naru' }
-    // A broker that requires client certificates cannot be identified without one, so this is only a warning.
+    // If the broker requires client certificates, this check cannot tell whether it is the process on the port. The
+    // result is then only a warning.
     return { state: config.tlsClientCa === '' ? 'fail' : 'warn', ...about, found: 'in use' }
   }
 }
 
 /**
- * Returns true if the configured port returns a Naru problem document for an unknown path. No API key is sent, so the
- * certificate is not verified.
+ * Checks whether a Naru broker is listening on the configured port. It requests an unknown path and expects a Naru
+ * problem document. The request carries no API key, so the certificate does not need to be verified.
  */
 async function isBrokerAt({ host, port, tlsCert }: Config): Promise<boolean> {
   const at = host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '[::1]' : host.includes(':') ? `[${host}]` : host

@@ -25,7 +25,10 @@ export interface TopScreen {
 }
 
 const ALL_LISTS: readonly TopListKind[] = ['brokers', 'topics', 'groups']
-/** Number of screen lines used by the header, titles and spacing, when showing all lists and when showing one. */
+/**
+ * Number of screen lines that the header, titles and spacing occupy. The first value applies if all lists are shown,
+ * and the second if only one is.
+ */
 const [OTHER_LINES, OTHER_LINES_OF_ONE] = [11, 3]
 const SELECTION_MARKER = '> '
 

@@ -96,8 +96,8 @@ function formatFooter({ filter, isTyping }: TopViewState): string {
 }
 
 /**
- * Shows an expected error instead of exiting, because a restarting broker will return and the open row may be deleted
- * or forbidden. Rethrows other errors.
+ * Builds a screen that shows an expected error, so that the command does not exit. The broker may only be restarting,
+ * or the selected item may have been deleted or may be forbidden. Rethrows unexpected errors.
  */
 function failureScreen(error: unknown): TopScreen {
   const isRecoverable =

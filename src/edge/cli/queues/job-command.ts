@@ -1,5 +1,6 @@
-// Runs the command of `naru work` for one job, and converts the way it ends into the result of a job handler. A fault
-// that would affect every job, such as a missing program, stops the worker and is not counted against the job.
+// Runs the command of `naru work` for one job, and converts its exit status into the result of a job handler. Some
+// errors, such as a missing program, would affect every job. They stop the worker and do not count as a failed attempt
+// of the job.
 
 import { type Job, NonRetryableError, RetryAfterError, StopWorkerError } from '../../../client/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
@@ -17,7 +18,9 @@ export interface JobCommand {
   readonly shutdownStarted: Promise<void>
 }
 
-/** Releases a job whose command was ended by the same signal that stops the worker. */
+/**
+ * Thrown if a job's command was terminated by the same signal that is stopping the worker. The job is then released.
+ */
 export class ShutdownError extends StopWorkerError {}
 
 const STANDARD_OUTPUT = 1
@@ -28,9 +31,12 @@ const STDERR_TAIL_CHARS = 4_096
  * keep it open indefinitely.
  */
 const STDERR_DRAIN_TIMEOUT_MS = 1_000
-/** Time between SIGTERM and SIGKILL for an aborted command. It is shorter than the worker waits for a handler. */
+/**
+ * Time between SIGTERM and SIGKILL for an aborted command. It is shorter than the time that the worker waits for an
+ * aborted handler.
+ */
 const KILL_AFTER_MS = 1_500
-/** How long after a command was ended by SIGINT or SIGTERM the worker may receive the same signal. */
+/** If SIGINT or SIGTERM terminates a command, the worker waits this long to see whether it receives the same signal. */
 const SHUTDOWN_SIGNAL_WAIT_MS = 500
 const SHUTDOWN_EXIT_CODES: readonly number[] = [exitCodeForSignal('SIGINT'), exitCodeForSignal('SIGTERM')]
 
@@ -58,7 +64,8 @@ function spawnJobProcess(argv: readonly string[], job: Job): JobProcess {
       stdin: value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : ''),
       stdout: 'inherit',
       stderr: 'pipe',
-      // A terminal sends Ctrl-C to its foreground process group. In a group of its own, the command can finish its job.
+      // A terminal sends Ctrl-C to its foreground process group. Start the command in a separate process group, so that
+      // it can finish its job.
       detached: true,
       env: {
         ...process.env,

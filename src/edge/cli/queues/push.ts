@@ -71,7 +71,7 @@ export function addPushCommands(
     'stop sending the records of a queue to its URL, and delete its signing secret',
   ).action(async (topic: string, queue: string, options: CommandOptions) => {
     const client = new ApiClient(options)
-    // The PUT request would create the queue if its name is misspelled.
+    // Check that the queue exists. If its name is misspelled, the PUT request would create a new queue.
     await client.call('GET', queuePath(topic, queue))
     const view = await client.call<QueueView>('PUT', queuePath(topic, queue), { push: null })
     return options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes\n`)
@@ -101,7 +101,10 @@ export function addPushCommands(
 const SECRET_SHOWN_ONCE = 'store the signing secret now, because it is not shown again'
 const SECRET_UNCHANGED = 'its signing secret is unchanged'
 
-/** Returns the lines of `naru queue describe` about the endpoint. They are empty if the queue does not push. */
+/**
+ * Returns the lines that `naru queue describe` prints about the push endpoint. Returns an empty string if this is not a
+ * push queue.
+ */
 export function formatPushSummary({ push }: QueueView): string {
   if (push === undefined) return ''
   const { url, format, concurrency, timeoutMs, headerNames, status } = push

@@ -29,7 +29,10 @@ interface WorkOptions extends ApiClientOptions {
 
 /** The exit codes with which a shell reports a program that is not executable or does not exist. */
 const SHELL_CANNOT_RUN_CODES = [126, 127]
-/** Signals this close together count as one, because a launcher may forward a signal that the worker also received. */
+/**
+ * Signals that arrive within this interval count as one signal, because a launcher process may forward a signal that
+ * the worker has also received directly.
+ */
 const DUPLICATE_SIGNAL_MS = 250
 /** The longest timeout, 24 days, which fits in a JavaScript timer. */
 const TIMEOUT_MS_MAX = 24 * 24 * 3_600_000

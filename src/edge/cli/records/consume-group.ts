@@ -62,7 +62,10 @@ class ConsumingMember {
   readonly #path: string
   /** The output pipe, or null if standard output is a file or terminal, in which case written records count as read. */
   readonly #pipe: OutputPipeStatus | null = inspectOutputPipe(STANDARD_OUTPUT)
-  /** Cursor after the records that were read but may not be committed yet. Empty if there are none. */
+  /**
+   * The cursor after the records that the reader of standard output has consumed but that may not be committed yet.
+   * Empty if there are no such records.
+   */
   #cursor = ''
   /**
    * Generation of the poll that returned the cursor. The broker rejects a commit from an older generation if partitions
@@ -129,7 +132,7 @@ class ConsumingMember {
     return true
   }
 
-  /** Commits the records that the reader has consumed, then leaves the group. */
+  /** Commits the records that the reader of standard output has consumed, and then leaves the group. */
   async leave(): Promise<void> {
     if (!this.#isMember) return
     this.#isMember = false

@@ -162,8 +162,8 @@ function consumeWithSearch(topic: string, terms: readonly string[], options: Con
 }
 
 /**
- * Consumes as a group member. Sends `from` only if the user gave it, because the broker rejects a value that differs
- * from the group's.
+ * Consumes as a group member. Sends `from` only if the user specified it, because the broker rejects a value that
+ * differs from the group's existing setting.
  */
 async function consumeInGroup(
   topic: string,
@@ -208,8 +208,8 @@ function parseLimit({ limit }: ConsumeOptions): number {
 }
 
 /**
- * Maximum number of fetches without progress, each waiting one second. This gives a starting or briefly disconnected
- * broker time to recover.
+ * Maximum number of fetches that make no progress. Each of them waits one second, which gives a broker time to recover
+ * if it is starting or briefly disconnected.
  */
 const STALLED_FETCHES_MAX = 10
 const LINE_FEED = 10

@@ -50,7 +50,7 @@ interface DumpedBatch {
 }
 
 const CODEC_NAMES = Object.fromEntries(Object.entries(BatchCodec).map(([name, id]) => [id, name]))
-/** Size of the read buffer. It always fits a batch, which is at most 2 MiB. */
+/** Size of the read buffer. Any batch fits in it, because a batch is at most 2 MiB. */
 const WINDOW_BYTES = 4 << 20
 
 export function addDumpCommand(program: Command): void {
@@ -105,8 +105,8 @@ function* readBatches(file: number, size: number, withRecords: boolean): Iterabl
     let at = 0
     while (at < filled) {
       const error = validateStoredBatch(window, at, filled, hostCodec)
-      // A batch truncated by the buffer is read again from its start. A batch truncated by the end of the file is
-      // corrupt.
+      // If a batch extends past the end of the buffer, read it again from its start. If it extends past the end of the
+      // file, it is corrupt.
       if (error?.kind === 'cut' && at > 0 && position + filled < size) break
       if (error !== null && (error.kind === 'cut' || error.kind === 'structure')) {
         yield describeUnreadableRange(position + at, size - position - at, `${error.kind}: ${error.detail}`)

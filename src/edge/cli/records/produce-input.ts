@@ -102,7 +102,7 @@ export class ProduceInput {
       isCancelled = true
       return source.cancel()
     }
-    // Without read-ahead, an error cannot discard chunks that precede it.
+    // Disable read-ahead. Otherwise an error would discard the chunks that were buffered before it.
     return new ReadableStream<Uint8Array>({ pull, cancel }, { highWaterMark: 0 })
   }
 
@@ -154,7 +154,7 @@ function createJsonConverter({ split, splitPointer, keyPointer, tagPointer }: In
     }
     const error = readJsonValueBody(document.view(), options, sink, hostCodec)
     if (error === null) return yield lines.view()
-    // The parser's advice names query parameters.
+    // The parser's message refers to query parameters, so replace them with the command-line flags.
     const message = error.message
       .replace('add split=lines', 'use --format ndjson')
       .replace('splitPointer', '--split-pointer')

@@ -32,8 +32,8 @@ interface ProduceOptions extends DelayedProduceOptions, Omit<InputOptions, keyof
 
 const FORMATS = ['text', 'ndjson', 'record', 'json', 'csv']
 /**
- * Number of input bytes parsed between backpressure checks. It is small enough that all resulting records can wait in
- * the producer.
+ * Number of input bytes parsed between backpressure checks. It is small enough that the producer can queue all the
+ * resulting records.
  */
 const SLICE_BYTES = 8 * 1024
 /** Interval between progress updates, which continue while the input is idle. */
@@ -169,7 +169,7 @@ class ProduceRun {
   #failureStatus: number | undefined
   /** True if a batch failed with an unknown outcome. */
   #isUncertain = false
-  /** Resolves when the producer has buffer space for the most recent record that had to wait. */
+  /** Resolves when the producer has buffer space for the last record that did not fit. */
   #bufferSpace: Promise<void> | undefined
 
   constructor(topic: string, options: ProduceOptions, recordBytes: number) {

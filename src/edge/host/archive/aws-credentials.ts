@@ -1,5 +1,6 @@
-// Finds the credentials for S3. All parts of the credentials come from the first of these sources that is configured:
-// the key file, an access key in the environment, or a web identity token that AWS STS exchanges for a temporary key.
+// Finds the credentials for S3. The sources are, in order: the key file, an access key in the environment, and a web
+// identity token. AWS STS exchanges that token for a temporary key. All parts of the credentials come from the first
+// source that is configured.
 
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
@@ -23,7 +24,7 @@ interface RoleSession {
 /** Matches a line of the key file, in the syntax of a shell script or of the AWS credentials file. */
 const KEY_LINE =
   /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*=\s*["']?([^"'\s]+)["']?\s*$/
-/** How long before their expiry temporary credentials are renewed. */
+/** Temporary credentials are renewed this long before they expire. */
 const RENEWAL_MARGIN_MS = 5 * 60_000
 const STS_TIMEOUT_MS = 10_000
 

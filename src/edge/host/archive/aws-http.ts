@@ -18,7 +18,10 @@ export function awsDomainOf(region: string): string {
   return region.startsWith('cn-') ? 'amazonaws.com.cn' : 'amazonaws.com'
 }
 
-/** Creates a connection pool that follows the proxy variables, and trusts `AWS_CA_BUNDLE` besides the default CAs. */
+/**
+ * Creates a connection pool that respects the proxy environment variables. It trusts the CAs in `AWS_CA_BUNDLE` in
+ * addition to the default CAs.
+ */
 export function createAwsSession({ AWS_CA_BUNDLE: bundle }: AwsEnvironment): Bun.FetchSession {
   if (!bundle) return new Bun.FetchSession()
   return new Bun.FetchSession({

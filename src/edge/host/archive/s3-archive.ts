@@ -11,7 +11,10 @@ import { type AwsEnvironment, awsDomainOf, createAwsSession, parseXml, readAwsEr
 import { encodeAwsComponent, formatCanonicalQuery, signS3Request } from './aws-signature.ts'
 
 const LIST_PAGE_SIZE = 1_000
-/** Stops a listing whose server returns empty truncated pages without end. */
+/**
+ * Maximum number of empty truncated pages in one listing. This stops a listing if the server returns such pages
+ * indefinitely.
+ */
 const EMPTY_PAGES_MAX = 10_000
 const MESSAGE_CHARS_MAX = 300
 
@@ -41,7 +44,8 @@ const ListingSchema = z.object({
 })
 
 /**
- * Prefixes of the error codes that mean the storage rejected the request. All other errors are treated as transient.
+ * An error code with one of these prefixes means that the storage rejected the request. All other errors are treated as
+ * transient.
  */
 const REJECTION_CODE_PREFIXES = [
   'AccessDenied',
@@ -194,7 +198,10 @@ export class S3Archive implements ArchiveStorage {
   }
 }
 
-/** Builds the error for an S3 error code and message. The rest of an error response can contain secrets. */
+/**
+ * Builds an error from the code and message of an S3 error response. The rest of the response is omitted, because it
+ * can contain secrets.
+ */
 function archiveError(code: string, detail: string): ArchiveError {
   const message = `${code}: ${detail}`.slice(0, MESSAGE_CHARS_MAX)
   if (code === 'NoSuchKey') return new ArchiveError('not-found', message)

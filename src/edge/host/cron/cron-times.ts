@@ -34,7 +34,10 @@ export const hostCronEvaluator: CronEvaluator = {
   },
 }
 
-/** Describes a mistake that croner would accept with an unintended meaning. Returns null if there is none. */
+/**
+ * Checks for syntax that croner would accept but interpret differently than the user intended. Returns a description of
+ * the mistake, or null if there is none.
+ */
 function findDialectMistake(expression: string): string | null {
   // croner reads any text with a colon as the date and time of a single occurrence.
   if (expression.includes(':') && !/^\s*\d{4}-\d\d-\d\d/.test(expression)) {

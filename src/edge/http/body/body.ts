@@ -29,8 +29,8 @@ const DRAIN_BYTES = 32 * 1024 * 1024
 const DRAIN_MS = 2_000
 const DRAIN_QUIET_MS = 250
 /**
- * Bodies up to the size of one batch reserve all their memory before reading, which is faster. Larger ones reserve it
- * chunk by chunk.
+ * Maximum size of a body that reserves all of its memory before it is read, which is faster. The limit is the maximum
+ * size of one batch. A larger body reserves memory chunk by chunk.
  */
 const UPFRONT_RESERVATION_BYTES_MAX = limits.BATCH_BYTES_MAX
 const NO_BYTES = new Uint8Array(0)
@@ -87,8 +87,8 @@ export class RequestBodyReader {
   }
 
   /**
-   * Reads the entire body. `declared` is its Content-Length, or -1. If `share` is given, memory for the body is
-   * reserved in it.
+   * Reads the entire body. `declared` is its Content-Length, or -1 if there is none. If `share` is given, the memory
+   * for the body is reserved from that share of the memory budget.
    */
   readAll(
     request: Request,
@@ -254,7 +254,8 @@ class StreamedUpload implements Upload {
   }
 
   /**
-   * Shortens the deadline of the pending read, because the broker is shutting down or accepts no more from this client.
+   * Shortens the deadline of the pending read. Called when the broker is shutting down or accepts no more data from
+   * this client.
    */
   shortenDeadline(): void {
     if (this.#wait !== null) this.#deadlines.bringForward(this.#wait, performance.now() + STOPPING_QUIET_MS)

@@ -98,7 +98,8 @@ export class DecodedUpload implements Upload {
         this.#hasSourceFailed = true
         throw new DecodingError(chunk)
       }
-      // Input such as blank CSV rows produces no output, so `#decode` alone would not yield during a large chunk.
+      // Some input, such as blank CSV rows, produces no output. Yield to the event loop here, because `#decode` would
+      // not yield during a large chunk of such input.
       for (let at = 0; at < chunk.length; at += SOURCE_STEP_BYTES) {
         await this.#yieldIfDue()
         yield chunk.subarray(at, at + SOURCE_STEP_BYTES)

@@ -1,5 +1,5 @@
-// Maps record indexes of an upload to line numbers, so that an error can report the first line that was not stored.
-// Blank lines make the two diverge, and only the points of divergence are stored.
+// Maps the record indexes of an upload to line numbers, so that an error can report the first line that was not stored.
+// The two numbers differ only because of blank lines, so an entry is stored only where blank lines occur.
 
 const ENTRIES_MAX = 4_096
 
@@ -10,7 +10,10 @@ export class RecordLineMap {
    */
   #drifts: { record: number; line: number }[] = []
 
-  /** Whether the map uses too much memory, so the upload must wait for its pending records before it continues. */
+  /**
+   * Whether the map has reached its size limit. If so, the upload must wait for its pending records before it
+   * continues.
+   */
   get isFull(): boolean {
     return this.#drifts.length > ENTRIES_MAX
   }

@@ -12,8 +12,8 @@ import {
 import { NDJSON_MEDIA_TYPES } from '../negotiation.ts'
 
 /**
- * The kind of a media type. `raw` covers the types that clients send by default, which say nothing about the content.
- * `typed` covers all types without a kind of their own, such as `image/png`.
+ * The kind of produce body that a media type indicates. `raw` covers the types that clients send by default, which do
+ * not describe the content. `typed` covers all types that match no other kind, such as `image/png`.
  */
 export type ProduceBodyKind =
   'raw' | 'typed' | 'form' | 'json' | 'json-suffix' | 'ndjson' | 'cloudevent' | 'cloudevent-batch'
@@ -83,8 +83,8 @@ function bodyKind(contentType: string): ProduceBodyKind | Problem {
 }
 
 /**
- * Rejects unsupported multi-record media types. Stored as one raw value, their records could not be consumed
- * individually.
+ * Rejects unsupported media types that contain several records. If such a body were stored as one raw value, its
+ * records could not be consumed individually.
  */
 function rejectUnsupportedEnvelope(mediaType: string): Problem | null {
   const sendInstead = ENVELOPES.find(([type]) => mediaType.startsWith(type))?.[1]

@@ -40,8 +40,8 @@ function groupsByState(groups: Broker['groups']): Sample[] {
 }
 
 /**
- * Returns the age of each tracked group's oldest unconsumed record. Omits a lagging group if no leader reported that
- * record's timestamp, because 0 would mean that the group is caught up.
+ * Returns the age of the oldest unconsumed record of each tracked group. Omits a lagging group if no leader reported
+ * the timestamp of that record. Reporting 0 instead would suggest that the group has caught up.
  */
 function lagSeconds(broker: Broker): Sample[] {
   const { lag } = broker.groups

@@ -17,7 +17,7 @@ const RESOLUTIONS = [
 /** Maximum number of topics and groups tracked at once. Beyond it, the least recently requested one is evicted. */
 const TRACKED_RESOURCES_MAX = 200
 const TRACKING_IDLE_TIMEOUT_MS = 10 * 60_000
-/** Number of samples between refreshes of the consumer lag while any group is tracked. */
+/** While any group is tracked, the consumer lag is refreshed once per this many samples. */
 const LAG_REFRESH_SAMPLES = 5
 
 const TOPIC_SERIES = ['inRecordsPerS', 'inBytesPerS', 'outRecordsPerS', 'outBytesPerS']

@@ -32,8 +32,8 @@ export class TimeSeriesRing {
   }
 
   /**
-   * Stores one value per series, in the order of the series names. Ignores a sample for the latest stored interval or
-   * an earlier one.
+   * Stores one value per series, in the order of the series names. A sample is ignored unless its interval is later
+   * than the last stored interval.
    */
   put(atMs: number, values: ArrayLike<number>): void {
     const step = Math.floor(atMs / this.stepMs)

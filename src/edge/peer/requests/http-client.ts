@@ -3,8 +3,8 @@
 import { needsLookup, type PeerResolver } from '../resolver.ts'
 
 /**
- * The write methods that Bun sends again on a new connection if a reused one breaks. It then reports only the error of
- * the second attempt, so a refused connection does not prove that the request had no effect.
+ * Bun resends requests with these write methods on a new connection if a reused connection breaks. It then reports only
+ * the error of the second attempt. A refused connection therefore does not prove that the request had no effect.
  */
 const RESENT_WRITE_METHODS: ReadonlySet<string> = new Set(['PUT', 'DELETE'])
 
@@ -19,7 +19,10 @@ export class PeerHttpClient {
     this.#resolver = resolver
   }
 
-  /** Sends a request. If it fails, the error has a connection error code only if no earlier attempt was sent. */
+  /**
+   * Sends a request. If Bun may already have sent a write request in an earlier attempt, the error for a failure
+   * carries no connection error code.
+   */
   async fetch(url: URL, init: BunFetchRequestInit): Promise<Response> {
     try {
       return await this.#send(url, init)

@@ -8,7 +8,10 @@ const Id = z.int().min(0)
 const Headers = z.array(z.tuple([z.string(), z.string()])).max(256)
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
-/** Schema of the JSON header. If `more` is true, further body chunks follow, each after the receiver requests it. */
+/**
+ * Schema of the JSON header. If `more` is true, further body chunks follow. Each is sent only after the receiver
+ * requests it.
+ */
 const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   // Sent by the forwarding broker: `ask` starts a request, `body` carries a request chunk, `next` requests the next
   // response chunk, and `gone` cancels the request.

@@ -8,8 +8,8 @@ const SECRET_CHARS_MIN = 16
 const LINES_MAX = 2
 const WRAPPED_BASE64 = /^(?:(?:[A-Za-z\d+/]{64}|[A-Za-z\d+/]{76})\r?\n)+[A-Za-z\d+/=]{1,76}$/
 /**
- * Minimum length of a cluster secret that is assumed to be randomly generated. It equals the length of the output of
- * `openssl rand -hex 16`.
+ * A cluster secret must have at least this many characters to count as randomly generated. This is the length of the
+ * output of `openssl rand -hex 16`.
  */
 const RANDOM_SECRET_CHARS_MIN = 32
 const RANDOM_SECRET_DISTINCT_CHARS_MIN = 10

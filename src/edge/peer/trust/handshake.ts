@@ -38,8 +38,8 @@ import { EphemeralKeyExchange, type FrameCipher } from './frame-cipher.ts'
 /** The state machine for one side of a peer handshake. */
 export interface PeerHandshake {
   /**
-   * True if further input, including a close reason, can be trusted to come from a peer that has the secret. Always
-   * false on a network without TLS, where a close reason can be forged.
+   * True if the peer has proved that it has the secret, so that its further input, including a close reason, can be
+   * trusted. Always false on a network without TLS, because a close reason can be forged there.
    */
   readonly isProven: boolean
   receive(text: string): HandshakeStep
@@ -157,8 +157,8 @@ export class DialerHandshake implements PeerHandshake {
 export interface AcceptorHandshakeDeps {
   readonly self: PeerIdentity
   /**
-   * The cluster secrets that this broker accepts. Handshake version 1 requires this broker to authenticate before the
-   * peer does, and it then uses the first secret in the list.
+   * The cluster secrets that this broker accepts. In handshake version 1, this broker must authenticate before the peer
+   * does. It uses the first secret in the list for that.
    */
   readonly secrets: readonly string[]
   /** True if the connection crosses a network without TLS, and therefore requires frame encryption. */
@@ -168,7 +168,7 @@ export interface AcceptorHandshakeDeps {
   /** Validates the identity of an authenticated dialer. Returns the reason for rejecting it, or null to accept it. */
   validateHello(hello: PeerHello): PeerCloseReason | null
   peers(): readonly KnownPeerAddress[]
-  /** Called when the dialer has proved the secret, before its identity is checked. */
+  /** Called after the dialer has proved that it has the secret, and before its identity is checked. */
   onProven?(hello: PeerHello): void
 }
 

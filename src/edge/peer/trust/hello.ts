@@ -3,12 +3,12 @@
 import { z } from 'zod'
 
 /**
- * The current handshake version. The dialer sends its proof first, so a client without the secret cannot obtain a proof
- * for offline guessing.
+ * The current handshake version. The connecting broker sends its proof first. A client without the secret therefore
+ * cannot obtain a proof from which to guess the secret offline.
  */
 export const PEER_PROTOCOL_VERSION = 2
 /**
- * The handshake version of older brokers. It is accepted while the cluster's feature level is one that they support.
+ * The handshake version of older brokers. It is accepted as long as those brokers support the cluster's feature level.
  */
 export const LEGACY_PEER_PROTOCOL_VERSION = 1
 
@@ -23,8 +23,8 @@ export interface PeerIdentity {
   /** The URL at which the broker accepts requests. */
   readonly address: string
   /**
-   * A random id generated at each start. It distinguishes a restarted broker from a second process on a copy of its
-   * data directory. Older versions do not send it.
+   * A random id that is generated at each start. It distinguishes a restarted broker from a second process that runs on
+   * a copy of the broker's data directory. Older versions do not send it.
    */
   readonly processId?: string | undefined
   /** A hash of the seed list. Only a broker without a cluster sends it. */

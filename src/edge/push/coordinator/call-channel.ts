@@ -19,7 +19,7 @@ const EMPTY_BODY = new Uint8Array(0)
 const SWEEP_INTERVAL_MS = 250
 const SEND_RETRY_INTERVAL_MS = 5
 
-/** Registers the function that ends the wait of a call early. */
+/** Registers a function that cancels a waiting call, so that the call returns early. */
 export type OnPark = (cancel: () => void) => void
 
 /** Handles a call from another broker and resolves to the reply. Throws `InvalidPeerMessageError` if it is malformed. */
@@ -46,7 +46,7 @@ interface PendingCall {
 
 interface ServedCall {
   isCancelled: boolean
-  /** True if the link was lost, so that no reply may be sent. */
+  /** True if the link to the calling broker was lost. The reply must then not be sent. */
   isOrphaned: boolean
   endWait: () => void
 }
@@ -123,7 +123,10 @@ export class CoordinatorCallChannel implements PeerListener {
     }
   }
 
-  /** Asks the coordinator to reply at once. If the message cannot be sent, the call ends at its own deadline. */
+  /**
+   * Asks the coordinator to stop waiting and reply immediately. If this message cannot be sent, the call ends at its
+   * deadline.
+   */
   #cancel(id: number): void {
     const pending = this.#pending.get(id)
     if (pending !== undefined) this.#send(pending.call.to, MessageType.cancel, id, EMPTY_BODY)

@@ -24,7 +24,10 @@ export type CoordinatorCall =
   | { readonly kind: 'join'; readonly request: Omit<JoinCommand, 'kind'> }
   | { readonly kind: 'heartbeat'; readonly request: FirstParameter<'heartbeat'>; readonly waitMs: number }
   | { readonly kind: 'poll'; readonly request: FirstParameter<'submitPoll'> }
-  /** Waits until the membership differs from `membership`, or the offset of an undecided partition is resolved. */
+  /**
+   * Waits until the membership differs from `membership`, or until a transaction commits or discards the pending offset
+   * of a partition in `undecided`.
+   */
   | {
       readonly kind: 'watch'
       readonly membership: Membership

@@ -1,5 +1,6 @@
-// Runs the group and queue calls of WebSockets at their coordinator, which may be this broker or another one. The state
-// of a subscription stays on the broker that holds its socket, so the subscription continues if the coordinator changes.
+// Runs the group and queue calls of WebSocket clients at the responsible coordinator, which may be this broker or
+// another one. The state of a subscription stays on the broker that holds its socket, so the subscription continues if
+// the coordinator changes.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { SUBSCRIBER_ROUTING_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
@@ -13,7 +14,10 @@ const REPLY_TIMEOUT_MS = 15_000
 /** How long a client's operation is retried while its coordinator changes. */
 export const FAILOVER_TIMEOUT_MS = 15_000
 const FAILOVER_RETRY_INTERVAL_MS = 100
-/** Maximum number of calls from other brokers in progress. A group member has two, and a queue receiver has one. */
+/**
+ * Maximum number of concurrent calls from other brokers. A group member has two calls in progress, and a queue receiver
+ * has one.
+ */
 const SERVED_CALLS_MAX = 100_000
 const NO_COORDINATOR: NotCoordinatorRefusal = { kind: 'not-coordinator', leader: null }
 
@@ -34,7 +38,10 @@ export class CoordinatorRouter {
     )
   }
 
-  /** Whether the cluster's feature level allows calls to other brokers. Below it, a socket needs a local coordinator. */
+  /**
+   * Whether the cluster's feature level allows calls to other brokers. If it does not, a WebSocket can use only
+   * coordinators on this broker.
+   */
   get isEnabled(): boolean {
     return this.#broker.image.featureLevel >= SUBSCRIBER_ROUTING_FEATURE_LEVEL
   }
@@ -53,7 +60,7 @@ export class CoordinatorRouter {
     return reply as Promise<Reply | CoordinatorRefusal>
   }
 
-  /** Runs a call, and repeats it for up to `FAILOVER_TIMEOUT_MS` while it has no effect because of a failover. */
+  /** Runs a call. If the call has no effect because of a failover, retries it for up to `FAILOVER_TIMEOUT_MS`. */
   async callWithRetries<Reply extends object>(call: CoordinatorCall): Promise<Reply | CoordinatorRefusal> {
     const deadlineMs = this.#clock.monotonic() + FAILOVER_TIMEOUT_MS
     for (;;) {
@@ -118,7 +125,8 @@ export class CoordinatorRouter {
     this.#servedCount++
     try {
       const reply = await this.#runLocally(call, onPark)
-      // The caller's broker is not shutting down, so it must continue at the next coordinator.
+      // This broker is shutting down, but the calling broker is not. Report a missing coordinator, so that the caller
+      // continues at the next coordinator.
       return 'kind' in reply && reply.kind === 'closing' ? NO_COORDINATOR : reply
     } catch (error) {
       this.#onFailure(error)

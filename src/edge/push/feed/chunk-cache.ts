@@ -11,8 +11,8 @@ const CACHE_BYTES_MAX = 8 * 1024 * 1024
 const CACHED_CHUNK_BYTES_MAX = 1024 * 1024
 
 /**
- * The range of offsets in one partition that a cached message of records covers. `index` is the partition's index in
- * the fetch session's list of positions.
+ * The offset range that a cached chunk of records covers in one partition. `index` is the partition's index in the
+ * fetch session's list of positions.
  */
 export interface ChunkOffsetRange {
   readonly index: number

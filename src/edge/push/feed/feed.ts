@@ -1,7 +1,7 @@
-// A shared reader for all subscriptions that are caught up on the same partitions. One fetch session reads for all of
-// them, and each chunk is encoded once and offered to every member. A member that cannot accept a chunk leaves with its
-// own reader at that position, and rejoins when it has caught up. The feed yields between groups of members, so that
-// ten thousand members do not block the event loop.
+// A shared reader for all subscriptions that have caught up on the same partitions. One fetch session reads for all of
+// them. Each chunk is encoded once and offered to every subscription. If a subscription cannot accept a chunk, it
+// leaves the feed and continues from that position with its own reader. It rejoins when it has caught up. The feed
+// yields to the event loop at intervals, so that ten thousand subscriptions do not block it.
 
 import type { ChunkReadResult, ChunkReader } from './chunk-reader.ts'
 
@@ -37,7 +37,10 @@ export class SharedFeed {
     return this.#members.size
   }
 
-  /** The cursor shared by all members, or null unless the feed is waiting for records. */
+  /**
+   * The cursor that all members share. It is available only while the feed is waiting for records, and is null
+   * otherwise.
+   */
   get cursor(): string | null {
     return this.#isIdle ? this.#reader.cursor : null
   }

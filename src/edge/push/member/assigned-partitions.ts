@@ -1,6 +1,6 @@
-// Tracks the partitions assigned to a group member, with the sent and committed offset of each and whether it is
-// revoked. It filters out client commits that make no progress. The group coordinator decides whether a commit is
-// valid.
+// Tracks the partitions that are assigned to a group member. For each partition, it stores the sent offset, the
+// committed offset and whether the partition is revoked. It filters out client commits that make no progress. The group
+// coordinator decides whether a commit is valid.
 
 import type { TopicId } from '../../../core/base/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../core/contracts/index.ts'
@@ -55,8 +55,8 @@ export class AssignedPartitions {
   }
 
   /**
-   * Adopts the positions of a new fetch session and advances them past the records already sent. Returns the partitions
-   * that were added and removed.
+   * Takes over the positions of a new fetch session, and advances them past the records that were already sent. Returns
+   * the partitions that were added and those that were removed.
    */
   adopt(positions: readonly FetchPosition[]): { assigned: AssignedPartitionOffset[]; gone: MemberPartition[] } {
     const before = this.#partitions
@@ -109,7 +109,7 @@ export class AssignedPartitions {
       progress.deliveredOffset = progress.sentOffset = progress.position.offset
   }
 
-  /** Records that the session advanced without any record to send. */
+  /** Notes that the session has advanced although it found no records to send. */
   markSkipped(): void {
     for (const progress of this.#partitions.values()) progress.sentOffset = progress.position.offset
   }
@@ -145,8 +145,8 @@ export class AssignedPartitions {
   }
 
   /**
-   * Records a successful commit. Returns true if it is beyond the records sent, in which case the reader must seek
-   * forward.
+   * Updates the committed offsets after a successful commit. Returns true if the commit goes beyond the records that
+   * were sent. The reader must then seek forward.
    */
   recordCommit(offsets: readonly OffsetCommit[]): boolean {
     let isMoved = false

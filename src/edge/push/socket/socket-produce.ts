@@ -29,8 +29,8 @@ import { encodeErrorMessage } from '../messages.ts'
 const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
 
 /**
- * Appends the records of a `produce` operation. Returns or resolves once their order is fixed, so that the next
- * operation can append after them. Calls `respond` once, when the outcome is known.
+ * Appends the records of a `produce` operation. Returns or resolves as soon as their order in the log is fixed, so that
+ * the next operation can append after them. Calls `respond` once, when the outcome is known.
  */
 export function handleSocketProduce(
   broker: Broker,

@@ -61,7 +61,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   readonly #raw: RawClientSocket
   readonly #sendQueue: SocketSendQueue
   readonly #subscriptions = new Map<string, ActiveSubscription>()
-  /** The operation that opened each subscription. It is authorized again when the caller's permissions change. */
+  /**
+   * The operation that opened each subscription. When the caller's permissions change, the operation is authorized
+   * again.
+   */
   readonly #openingOps = new WeakMap<ActiveSubscription, SubscribeOp | ReceiveOp>()
   /** Resolves when the latest asynchronous operation finishes. Null if none is in progress. */
   #pendingOperation: Promise<void> | null = null
@@ -72,7 +75,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #isDraining = false
   #isClosed = false
   /**
-   * Time at which the client last read data while the socket was stalled. `#stalledBytes` is the amount buffered then.
+   * The time at which the client last read data while the socket was stalled. `#stalledBytes` is the number of bytes
+   * that were buffered at that time.
    */
   #stalledAtMs = 0
   #stalledBytes = 0
@@ -137,7 +141,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   /**
-   * Ends a subscription and returns true if the caller no longer has permission for it. This also runs when a
+   * If the caller no longer has permission for a subscription, ends it and returns true. This also runs when a
    * subscription finishes opening, because `reauthorize` checks only subscriptions that are already open.
    */
   #endIfDenied(subscription: ActiveSubscription): boolean {
@@ -177,7 +181,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     if (this.#inFlightCount === 0) this.closeForRestart()
   }
 
-  /** Closes the socket with code 1012, on which clients reconnect immediately. */
+  /** Closes the socket with code 1012, which makes clients reconnect immediately. */
   closeForRestart(): void {
     this.#close(PushCloseCode.restart, 'the broker is restarting')
   }
@@ -246,8 +250,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   /**
-   * Closes the socket because the group has removed the member. A client that overlooked a mere error message would
-   * keep processing records.
+   * Closes the socket because the group has removed the member. An error message is not enough, because a client could
+   * ignore it and keep processing records.
    */
   fenced(member: PushGroupMember, problem: Problem): void {
     this.#context.members.delete(member)
@@ -331,7 +335,9 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     if (!this.#endIfDenied(subscription)) subscription.resume()
   }
 
-  /** Joins a consumer group. If another socket has the same member name, it is fenced after the join succeeds. */
+  /**
+   * Joins a consumer group. If another socket uses the same member name, that socket is fenced after the join succeeds.
+   */
   async #join(op: SubscribeOp, join: Omit<JoinCommand, 'kind'>): Promise<void> {
     const error = validateNewSubscription(op, this.#subscriptions)
     if (error !== null) return this.#send(encodeErrorMessage({ id: op.id }, error))
@@ -416,8 +422,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   /**
-   * Releases revoked partitions. Responds after the commits in progress have finished, so that the next owner starts
-   * after them.
+   * Releases revoked partitions. Responds only after the commits in progress have finished, so that the next owner
+   * starts at the offsets that they commit.
    */
   async #release(op: Extract<ClientOp, { op: 'release' }>): Promise<void> {
     const member = this.#subscriptions.get(op.sub)

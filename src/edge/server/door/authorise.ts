@@ -45,7 +45,7 @@ export function authorizeRequest(
     return { caller, denied: scopedTicketProblem() }
   const { isFree, grants, allowed } = caller.permissions
   if (isFree || (found !== null && requestInfo.queryText === '' && allowed.has(found))) return { caller, denied: null }
-  // An anonymous caller without grants must not learn even which routes exist.
+  // Do not reveal which routes exist to an anonymous caller that has no grants.
   if (caller.isAnonymous && grants.length === 0) return { caller, denied: caller.refusal('describe', CLUSTER) }
   // An unparsable path identifies no resource. The routing step reports that error.
   if (needs === 'admitted' || found === null || found.address instanceof Problem) return { caller, denied: null }

@@ -19,7 +19,7 @@ const EXPOSED_HEADERS =
   'Naru-Held-By, Naru-High-Watermark, Naru-Key, Naru-Leader, Naru-Leader-Epoch, Naru-Log-End-Offset, Naru-Log-Start-Offset, ' +
   'Naru-Member-State, Naru-Next-Offset, Naru-Partition-State, Naru-Request-Id, Naru-Served-By, Naru-Timestamp, Retry-After'
 const PREFLIGHT_MAX_AGE_SECONDS = '600'
-/** Matches a lower-case field name (RFC 9110). It excludes `*`, which is a wildcard in CORS. */
+/** Matches a lower-case HTTP header name (RFC 9110). It excludes `*`, which is a wildcard in CORS. */
 const HEADER_NAME = /^[!#$%&'+.^_`|~0-9a-z-]+$/
 /** Response headers that are already listed, or that only the browser itself needs. */
 const UNLISTED_RESPONSE_HEADERS: ReadonlySet<string> = new Set([
@@ -65,8 +65,9 @@ export function corsPreflightResponse(origin: string, requestedHeaders: string |
 }
 
 /**
- * Allows credentials on produce requests, because `navigator.sendBeacon` always includes them. Other routes do not allow
- * them, so that a page cannot read or administer with the browser's client certificate or a proxy's cookie.
+ * Allows credentials on produce requests, because `navigator.sendBeacon` always includes them. Other routes do not
+ * allow credentials. A page could otherwise use the browser's client certificate or a proxy's cookie to read data or
+ * administer the cluster.
  */
 export function allowBeacon(response: Response, { request, headers, path }: HttpRequestContext): Response {
   const method = request.method === 'OPTIONS' ? headers['access-control-request-method'] : request.method

@@ -10,13 +10,16 @@ import type { HostAllowlist } from './hosts.ts'
 
 export interface HostOriginGuardOptions {
   readonly hosts: HostAllowlist
-  /** Origins, in addition to the broker's own, whose pages may send state-changing requests. `*` allows all origins. */
+  /**
+   * Web pages from these origins may send state-changing requests, as may pages from the broker's own origin. `*`
+   * allows all origins.
+   */
   readonly allowedOrigins: readonly string[]
   /** The listener's URL scheme. Together with the Host header, it forms the broker's own origin. */
   readonly scheme: 'http' | 'https'
   /**
-   * Returns true if this request can succeed only with a valid credential. A DNS rebinding page has none, so any Host
-   * is then safe.
+   * Returns true if this request can succeed only with a valid credential. Any Host header is then safe, because a page
+   * that uses DNS rebinding has no credential.
    */
   readonly needsCredential?: (headers: RequestHeaderMap) => boolean
 }
@@ -70,9 +73,9 @@ export class HostOriginGuard {
   }
 
   /**
-   * Checks a browser request that has Sec-Fetch-Site but no Origin: a followed link, a form in an old browser or an
-   * embedded resource. A page could detect which resources exist from whether an embed loads, so cross-site embeds are
-   * rejected before any lookup.
+   * Checks a browser request that has a Sec-Fetch-Site header but no Origin header. Such a request comes from a link,
+   * an embedded resource or a form in an old browser. Cross-site embeds are rejected before any lookup. Otherwise a
+   * page could detect whether a resource exists by checking whether the embed loads.
    */
   #isAllowedWithoutOrigin({ method }: Request, headers: RequestHeaderMap, site: string): boolean {
     if ((site !== 'cross-site' && site !== 'same-site') || this.#allowedOrigins.has('*')) return true
@@ -111,7 +114,10 @@ function isProbe(url: string): boolean {
   return PROBE_PATH.test(url.slice(urlPathStartIndex(url)))
 }
 
-/** The URL of a webhook is a credential that a DNS rebinding page does not have, so any Host is safe. */
+/**
+ * The URL of a webhook is itself a credential. A page that uses DNS rebinding does not know that URL, so any Host
+ * header is safe.
+ */
 function isWebhookUrl(url: string): boolean {
   return url.startsWith(WEBHOOK_PATH_PREFIX, urlPathStartIndex(url))
 }

@@ -15,13 +15,13 @@ type ScheduleRefusal = Parameters<typeof scheduleRefusalToProblem>[0]
 
 /** The feature-specific steps of routing one request to its coordinator. `Refusal` is the feature's error type. */
 export interface CoordinatorLookup<Refusal> {
-  /** The topics that must be in this broker's metadata before the coordinator can be found. */
+  /** The topics that this broker's metadata must contain before the broker can look up the coordinator. */
   readonly topics: readonly string[]
   /** Creates the internal topic for a PUT request, and resolves to null on success. Absent if no route creates it. */
   readonly ensureTopic?: () => Promise<Refusal | null>
   /**
-   * Identifies the coordinator if it is not this broker. Returns null if the request is handled locally. That includes
-   * list requests, which have an empty name and whose handlers query the other coordinators.
+   * Identifies the coordinator if it is another broker. Returns null if the request is handled locally. List requests
+   * are always handled locally: they have an empty name, and their handlers query the other coordinators.
    */
   readonly findRemote: () => NotCoordinatorRefusal | null
   readonly toProblem: (refusal: Refusal | NotCoordinatorRefusal) => Problem

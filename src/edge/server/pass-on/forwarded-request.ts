@@ -32,7 +32,10 @@ export interface ForwardedRequestDeps {
   readonly bodyMemory: BodyMemoryBudget
   readonly deadlines: DeadlineList
   readonly gate: RequestAuthenticator
-  /** Returns the client certificate to present to other brokers and the settings for verifying theirs. */
+  /**
+   * Returns the TLS options for connections to other brokers: the client certificate, and the settings for verifying
+   * their certificates.
+   */
   readonly tlsOfClient: (() => Bun.TLSOptions | undefined) | undefined
   readonly sendPeerRequest: PeerRequestSender | undefined
 }
@@ -94,7 +97,7 @@ export class ForwardedRequest extends Deadline {
   readonly #abort = new AbortController()
   readonly #isWrite: boolean
   #relay: ResponseRelay | null = null
-  /** The reason for abandoning the request, if it is more specific than a broken connection. */
+  /** The reason why the request was abandoned. Null if nothing more specific than a broken connection is known. */
   #refusal: Problem | null = null
   #isSent = false
   readonly #isStillLeader: () => boolean
@@ -136,7 +139,7 @@ export class ForwardedRequest extends Deadline {
     }
   }
 
-  /** Winds down the request because this broker will stop within `drainMs`. */
+  /** Prepares the request for a broker shutdown, which will happen within `drainMs`. */
   stop(drainMs: number): void {
     if (this.#relay !== null) this.#relay.stop(drainMs)
     else if (this.#isWrite) this.#arm(SHUTDOWN_GRACE_MS)

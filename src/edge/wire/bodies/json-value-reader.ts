@@ -1,5 +1,5 @@
-// Turns JSON values into records. JSON Pointers can select a key and a tag from each value: a string is used as is, a
-// number as its source text, and a missing or null field as none.
+// Converts JSON values into records. JSON Pointers can select a key and a tag from each value. A string is used as is,
+// and a number is used as its source text. If the field is missing or null, the record gets no key or tag from it.
 
 import { limits } from '../../../core/base/index.ts'
 import {

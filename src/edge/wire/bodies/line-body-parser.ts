@@ -82,7 +82,7 @@ export abstract class LineBodyParser {
     return this.#error === null && this.#partialLineBytes > 0 ? this.#pushUtf8(Uint8Array.of(LINE_FEED)) : this.#error
   }
 
-  /** Returns true if `bytes`, an entire body that contains CR but no LF, is valid as a single line. */
+  /** Returns true if `bytes` is valid as a single line. `bytes` is an entire body that contains CR but no LF. */
   protected isOneLine(_bytes: Uint8Array): boolean {
     return false
   }

@@ -33,7 +33,7 @@ const NAME_BYTES = new Int32Array(RECORD_FIELD_NAMES.length)
 for (const [field, name] of RECORD_FIELD_NAMES.entries()) {
   NAME_BYTES[field] = new TextEncoder().encodeInto(`"${name}"`, NAMES.subarray(field * NAME_SLOT_BYTES)).written
 }
-/** The field number under which the scanner skips the broker-assigned fields of a fetched record. */
+/** The field number for the fields that the broker adds to a fetched record. The scanner skips these fields. */
 const IGNORED_FIELD = RECORD_FIELD_NAMES.length
 const FETCHED_RECORD_POINTERS = [['partition'], ['offset'], ['appendedAt']]
 
@@ -69,7 +69,7 @@ export class RecordFieldScanner {
     return (this.plain & (1 << field)) !== 0
   }
 
-  /** Returns the start position of a found field's value. */
+  /** Returns the position at which the value of `field` starts. The field must have been found. */
   startOf(field: RecordFieldNumber): number {
     return this.#spans[field * 2]
   }
@@ -95,8 +95,9 @@ export class RecordFieldScanner {
   }
 
   /**
-   * Fast path for a record without spaces that starts with a `key` field, a `value` field, or both in that order.
-   * Returns the position after these fields, `at` if the record starts differently, or -1 on an error.
+   * Fast path for the first fields of a record that has no whitespace. It handles `key`, `value`, or `key` followed by
+   * `value`. Returns the position after these fields. Returns `at` if the record starts with something else, and -1 on
+   * an error.
    */
   #scanCommonPrefix(at: number, end: number): number {
     const bytes = this.#bytes

@@ -28,8 +28,8 @@ export type RecordFieldNumber = (typeof RecordField)[keyof typeof RecordField]
 export const RECORD_FIELD_NAMES = Object.keys(RecordField) as readonly (keyof typeof RecordField)[]
 
 /**
- * Fields that only fetched records have. They are ignored in a complete fetched record. In any other record they are
- * rejected, because the sender may expect them to have an effect.
+ * Fields that only fetched records have. If a client produces a complete record as it was fetched, these fields are
+ * ignored. In any other record they are rejected, because the sender may expect them to have an effect.
  */
 export const SET_BY_BROKER = new Set(['topic', 'partition', 'offset', 'appendedAt'])
 

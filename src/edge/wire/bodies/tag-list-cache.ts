@@ -1,5 +1,6 @@
-// Parses and caches record tags. Records in a body usually repeat a few tag lists, so the raw bytes of a `tags` field
-// are first compared with the most recent ones, then looked up as text, and parsed only on a miss.
+// Parses and caches record tags. The records in a body usually repeat a few tag lists. The raw bytes of a `tags` field
+// are therefore compared with the most recent lists first, and then looked up as text in the cache. They are parsed
+// only if both steps miss.
 
 import { limits } from '../../../core/base/index.ts'
 import { validateRecordTag } from '../../../core/record/index.ts'
@@ -7,7 +8,7 @@ import { decodeUtf8Span } from '../json/json-text.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 
 /**
- * Maximum size of the JSON text to parse. An escape takes six bytes per stored byte, and the rest allows for
+ * Maximum size of the JSON text to parse. It allows eight bytes for each stored byte: six for a JSON escape and two for
  * whitespace.
  */
 const JSON_BYTES_MAX = 8 * limits.BATCH_TAGS_MAX * limits.TAG_BYTES_MAX

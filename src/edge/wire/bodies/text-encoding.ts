@@ -23,7 +23,10 @@ export function mayStartByteOrderMark(byte: number): boolean {
   return byte === 0xef || byte >= 0xfe
 }
 
-/** Converts a complete text. Returns `bytes` itself if it has no byte order mark or is not valid in that encoding. */
+/**
+ * Converts a complete text to UTF-8. Returns `bytes` itself if it has no byte order mark, or if it is not valid in the
+ * encoding that the mark indicates.
+ */
 export function decodeByteOrderMark(bytes: Uint8Array): Uint8Array {
   if (!mayStartByteOrderMark(bytes[0])) return bytes
   return new Utf8Transcoder(null).convert(bytes, true) ?? bytes
@@ -33,7 +36,10 @@ export function decodeByteOrderMark(bytes: Uint8Array): Uint8Array {
 export class Utf8Transcoder {
   /** The encoding of the input. It is final after the first three bytes. */
   encoding: string
-  /** The first bytes, while they are an incomplete byte order mark. Null after the encoding is final. */
+  /**
+   * The first bytes of the input, buffered while they could be the start of a byte order mark. Null once the encoding
+   * is final.
+   */
   #head: Uint8Array | null = NO_BYTES
   #decoder: InstanceType<typeof TextDecoder> | null = null
 

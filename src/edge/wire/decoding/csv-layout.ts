@@ -17,7 +17,7 @@ export interface CsvOptions {
   readonly delimiter: CsvDelimiterName | null
   /** The one-based line on which the header row starts, or null to detect it. */
   readonly headerLine: number | null
-  /** The names by which the user sets these options, for error messages. */
+  /** The user-facing names of these options. Error messages use them. */
   readonly optionNames: { readonly encoding: string; readonly delimiter: string; readonly headerLine: string }
 }
 
@@ -33,14 +33,14 @@ export interface CsvRow {
   readonly hasQuoteError: boolean
 }
 
-/** A delimiter and the header row that it would give. */
+/** A possible delimiter, and the header row that results from splitting with it. */
 interface Candidate extends CsvLayout {
   readonly name: string
   /** True if all sampled rows have as many fields as the header. */
   readonly isConsistent: boolean
 }
 
-/** Matches the first line that Excel uses to declare the delimiter. */
+/** Matches a `sep=` line at the start of a file, with which Excel declares the delimiter. */
 const DELIMITER_DECLARATION = /^"?sep=([,;\t|])"?\n/i
 
 export function csvError(line: number, message: string): DecodingError {

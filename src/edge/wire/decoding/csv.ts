@@ -19,7 +19,10 @@ import {
 /** The layout is detected when this many lines or characters have arrived, or at the end of the input. */
 const SAMPLE_LINES = 50
 const SAMPLE_CHARS = 128 * 1024
-/** An incomplete row above this length is parsed again only after it has doubled, which keeps the total work linear. */
+/**
+ * If an incomplete row exceeds this length, it is parsed again only after its length has doubled. This keeps the total
+ * work linear.
+ */
 const LONG_ROW_CHARS = 16 * 1024
 const OUTPUT_CHUNK_CHARS = 64 * 1024
 const encoder = new TextEncoder()
@@ -35,7 +38,10 @@ export function createCsvDecoder(options: CsvOptions): ChunkDecoder {
 interface Column {
   /** The column's name as a JSON string, followed by a colon. */
   readonly prefix: string
-  /** False if the header field is blank. Such a column is omitted from the rows in which it is blank too. */
+  /**
+   * False if the column has a blank name in the header row. Such a column is omitted from each row in which its value
+   * is blank.
+   */
   readonly isNamed: boolean
 }
 
@@ -73,7 +79,7 @@ class CsvConverter {
     for (const row of rows) {
       const error = this.#validateRow(row, headerLine)
       if (error === null) output += this.#convertRow(row)
-      // The rows before an invalid one are emitted, regardless of how the input was divided into chunks.
+      // Always emit the rows that precede an invalid row, regardless of how the input was divided into chunks.
       if (output.length >= (error === null ? OUTPUT_CHUNK_CHARS : 1)) {
         yield encoder.encode(output)
         output = ''
@@ -93,7 +99,8 @@ class CsvConverter {
     try {
       text = this.#utf8.decode(bytes, { stream: !isLast })
     } catch {
-      // A chunk can start with the last bytes of a valid character, which also decode to U+FFFD.
+      // The chunk can start in the middle of a valid character. Ignore those leading bytes, because they decode to
+      // U+FFFD just as invalid bytes do.
       const [valid] = new TextDecoder()
         .decode(bytes)
         .replace(/^\ufffd{1,3}/, '')

@@ -4,7 +4,10 @@
 import { Buffer } from 'node:buffer'
 
 const encoder = new TextEncoder()
-/** From this length, a native copy is faster than a loop. Unlike `set` with a `subarray`, it allocates no object. */
+/**
+ * For at least this many bytes, a native copy is faster than a loop. Unlike `set` with a `subarray`, the native copy
+ * allocates no object.
+ */
 const NATIVE_COPY_BYTES = 24
 const nativeCopy = Buffer.prototype.copy
 

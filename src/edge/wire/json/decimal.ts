@@ -54,7 +54,7 @@ export class InPlaceDecimalCounter {
   #start = 0
   #end = 0
   #value = 0
-  /** The range of values that have the same length as the current one. */
+  /** The range of values that have the same number of digits as the current value. */
   #min = 0
   #max = -1
 

@@ -1,6 +1,6 @@
-// Evaluates JSON Pointers (RFC 6901) on raw bytes, in the same pass that checks the JSON syntax. As with `JSON.parse`,
-// the last of duplicate fields wins. As in core/record/json.ts, a negative result encodes the position of a syntax
-// error.
+// Evaluates JSON Pointers (RFC 6901) on raw bytes, in the same pass that checks the JSON syntax. If a field occurs more
+// than once, the last occurrence is used, as in `JSON.parse`. As in core/record/json.ts, a negative result encodes the
+// position of a syntax error.
 
 import { limits } from '../../../core/base/index.ts'
 import {

@@ -38,7 +38,8 @@ export function parseJsonStringSpan(bytes: Uint8Array, start: number, end: numbe
 }
 
 /**
- * Yields the source text of each element of the first array. The JSON comes from a broker, so no depth limit applies.
+ * Yields the source text of each element of the first JSON array in `bytes`. The JSON comes from a broker, so no depth
+ * limit applies.
  */
 export function* iterateJsonArray(bytes: Uint8Array): Iterable<string> {
   const words = createInt32ViewForJsonScan(bytes)
@@ -55,7 +56,8 @@ export function* iterateJsonArray(bytes: Uint8Array): Iterable<string> {
 }
 
 /**
- * Whether a quoted span equals the ASCII string `text`. Only a longer span can contain escapes, so only that is parsed.
+ * Whether the quoted JSON string in the span equals the ASCII string `text`. The span is parsed only if it is longer
+ * than `text`, because only then can it match by using escapes.
  */
 export function jsonStringEquals(bytes: Uint8Array, start: number, end: number, text: string): boolean {
   const length = end - start - 2

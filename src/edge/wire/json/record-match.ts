@@ -72,8 +72,8 @@ export class RecordMatcher {
   }
 
   /**
-   * Whether the value contains the substring. A batch's values are contiguous, so one search finds the next match and
-   * most records need no scan.
+   * Whether the value contains the substring. The values of a batch share one buffer, so a single search finds the next
+   * match in any of them. Records before that match need no scan.
    */
   #hasBytes({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {
     const wanted = this.#contains

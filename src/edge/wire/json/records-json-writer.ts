@@ -58,8 +58,8 @@ export interface RecordsWriteOptions {
   /** Only records with one of these tags are written. Null disables the filter. */
   wantedTags: ReadonlySet<string> | null
   /**
-   * No new batch is started after this many bytes have been decompressed. The caller then yields to the event loop and
-   * resumes at `nextOffset`.
+   * Limit on the number of decompressed bytes. Once it is reached, no new batch is started. The caller then yields to
+   * the event loop and resumes at `nextOffset`.
    */
   inflatedBytesMax: number
   /**
@@ -93,8 +93,8 @@ export interface RecordsWriteResult {
   /** If the batch at `nextOffset` is corrupt, its exclusive end offset. Otherwise -1. */
   corruptUntilOffset: number
   /**
-   * A copy of the batch at `nextOffset`, if it is too large to decompress synchronously. The caller passes it to
-   * `inflate`, and the result to the next `write`.
+   * A copy of the batch at `nextOffset`, if it is too large to decompress synchronously. The caller decompresses it
+   * with `inflate` and passes the result to the next `write` call.
    */
   largeBatch: Uint8Array | null
 }
@@ -293,8 +293,8 @@ export class RecordsJsonWriter {
   }
 
   /**
-   * Fast path with a single capacity check, for a JSON value with no key or a key without escapes. Returns false, with
-   * nothing written, for other records.
+   * Fast path that checks the buffer's capacity only once. It handles a record with a JSON value whose key is absent or
+   * needs no escapes. For any other record, it writes nothing and returns false.
    */
   #writePlainRecord(record: RecordFieldSpans, prefixStart: number): boolean {
     const out = this.#out
@@ -315,7 +315,7 @@ export class RecordsJsonWriter {
     return true
   }
 
-  /** Writes the key. The output ends with `,"key":"`, which is replaced if the key needs base64. */
+  /** Writes the key. The output must already end with `,"key":"`. That prefix is replaced if the key needs base64. */
   #writeKey(record: RecordFieldSpans, isJson: boolean): void {
     const out = this.#out
     const { key, keyStart, keyEnd } = record

@@ -22,7 +22,10 @@ const MERGED_HEADLINES: Readonly<Partial<Record<HealthFindingCode, string>>> = {
   'clock-off': 'The clocks of several brokers differ',
 }
 
-/** Returns the root causes in the order of `findings`. Every finding is a cause or is listed under at least one. */
+/**
+ * Returns the root causes in the order of `findings`. Every finding is either a root cause itself or is listed under at
+ * least one root cause.
+ */
 export function groupFindingsByRootCause(findings: readonly HealthFindingView[]): HealthRootCauseView[] {
   const roots = new Map(findings.map((finding) => [finding, findRootCauses(finding, findings)]))
   const unexplained = findings.filter((finding) => roots.get(finding)!.includes(finding))
@@ -51,7 +54,8 @@ function findRootCauses(finding: HealthFindingView, findings: readonly HealthFin
 function directCauses(finding: HealthFindingView, findings: readonly HealthFindingView[]): HealthFindingView[] {
   const { code, subject, waitingForBrokers = [] } = finding
   if (code === 'broker-down' || code === 'peer-down') {
-    // Without a controller, the advice for a single broker cannot be followed: the quorum must be restored first.
+    // If there is no controller, report that as the root cause. The operator cannot fix a single broker until the
+    // quorum is restored.
     const noController = findings.filter((other) => other.code === 'no-controller')
     if (noController.length > 0 || code === 'broker-down') return noController
     return findings.filter((other) => other.code === 'broker-down' && other.subject.broker === subject.broker)

@@ -63,8 +63,8 @@ const delayFields = {
 
 export const ProduceRecordSchema = produceRecordSchema('RecordIn', { ...commonFields, ...delayFields })
 /**
- * A record without scheduling fields, for operations that do not delay records or that set the delay for the entire
- * request.
+ * A record without scheduling fields. It is used by operations that do not support delays, and by operations that set
+ * one delay for the entire request.
  */
 export const NonDelayedRecordSchema = produceRecordSchema('RecordNow', commonFields)
 
@@ -247,7 +247,10 @@ export const SearchResponseLineSchema = z
       'success or a `problem` field on failure.',
   })
 
-/** The fields of an offset reset, which reports where reading continues if the requested records are unavailable. */
+/**
+ * The fields of an offset reset. If the requested records are unavailable, a reset reports the offset at which reading
+ * continues.
+ */
 export const offsetResetFields = {
   topic: TopicNameSchema.describe('Topic whose position was reset.'),
   partition: z

@@ -120,12 +120,12 @@ function settingSchema(key: TopicConfigKey): z.ZodType {
   }
   const { min, max, orNone } = setting
   const within = z.int().min(min).max(max)
-  // A value of -1 means no limit.
+  // In this setting, a value of -1 means that there is no limit.
   const schema = orNone && min > 0 ? z.union([z.literal(-1), within]) : orNone ? z.int().min(-1).max(max) : within
   return schema.openapi({ description, default: setting.default })
 }
 
-/** An offset that is null if it is unavailable from the partition leader, which is its only source. */
+/** An offset that only the partition leader can report. Null if the leader does not provide it. */
 const NullableOffset = OffsetSchema.nullable()
 
 export const PartitionSchema = z

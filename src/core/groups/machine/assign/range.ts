@@ -1,6 +1,6 @@
-// The range assignor. It splits each topic's partitions into consecutive ranges for the subscribers, sorted by name. If
-// the split is uneven, the first subscribers get one extra partition. Topics with equal partition counts are split
-// identically, so one member can join their matching partitions.
+// The range assignor. It sorts the subscribers by name and gives each a consecutive range of each topic's partitions.
+// If the split is uneven, the first subscribers get one extra partition. Topics with equal partition counts are split
+// identically, so one member can perform a stream join across their matching partitions.
 
 import type { Assignment } from '../view.ts'
 import type { ConsumableTopic } from '../state/topics.ts'

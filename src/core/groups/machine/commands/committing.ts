@@ -1,5 +1,5 @@
-// Decides offset commands: commit validation, the initial offsets of `from: latest`, and the removal of offsets when
-// their group or topic is deleted or their retention expires.
+// Decides the commands that change a group's offsets. It validates commits and sets the initial offsets for `from:
+// latest`. It also removes offsets when their group or topic is deleted or their retention expires.
 
 import { isBugInjected, limits } from '../../../base/index.ts'
 import { scheduleOffsetsExpiry, renewSessionTimers } from '../state/timers.ts'
@@ -191,7 +191,7 @@ function decideOperatorCommit(
 
 /**
  * Commits offsets before their records are sent, for at-most-once delivery. The command is rejected if the committed
- * offset is already past the first of those records, because another poll has then sent them.
+ * offset is already past the first of those records, because that means another poll has sent them.
  */
 export function decideClaimOffsets(
   group: ConsumerGroupState,
@@ -225,9 +225,9 @@ export interface PinnedEndOffsets {
 }
 
 /**
- * Pins `from: latest` to the end offset of each partition at the time when the group first subscribes to its topic.
- * Only topics that are new to the group are pinned. Other partitions without an offset, such as those created later,
- * are read from their first record, so that no records are skipped.
+ * Resolves `from: latest` to the end offset of each partition when the group first subscribes to a topic. This applies
+ * only to topics that are new to the group. Any other partition without an offset, such as one created later, is read
+ * from its first record, so that no records are skipped.
  */
 export function pinEndOffsets(
   group: ConsumerGroupState,
@@ -276,8 +276,8 @@ function removals(
 }
 
 /**
- * Deletes a group's offsets over as many decisions as necessary, and the group itself in the last one. Fails while a
- * transaction has offsets pending.
+ * Deletes a group's offsets, which may take several decisions. The last decision also deletes the group. Fails if a
+ * transaction has pending offsets in the group.
  */
 export function decideDeleteGroup(group: ConsumerGroupState): GroupDecision {
   if (group.members.size > 0) {

@@ -25,7 +25,7 @@ export type GroupDecision = StateMachineDecision<GroupRecord, GroupReply, GroupC
 export interface GroupDecisionContext extends GroupChangeSetOptions {
   /** Returns the number of groups across all state machines of this broker, which is subject to a limit. */
   groupCount: () => number
-  /** How long the offsets of a group without members are retained. */
+  /** Retention period for the offsets of a group that has no members. */
   offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   canStoreStartTime: () => boolean
@@ -71,7 +71,7 @@ export function newGroupRecord(group: string, now: number): GroupStateRecord {
   }
 }
 
-/** Creates a draft in which a command can change the group. */
+/** Creates a change set, which collects the changes that a command makes to the group. */
 export function createGroupChangeSet(group: ConsumerGroupState, context: GroupDecisionContext): GroupChangeSet {
   return new GroupChangeSet(group, groupRecordOf(group), context)
 }
@@ -105,8 +105,8 @@ export function fencedMemberRefusal(
 
 /**
  * Whether a member has released all partitions that are being revoked from it. `owned` lists the partitions that the
- * member reports owning, and must contain none of the revoked ones. `generation` must be the member's current
- * generation or null.
+ * member reports as its own. The result is true if `owned` contains no revoked partition, and `generation` is null or
+ * the member's current generation.
  */
 export function hasReleasedRevokedPartitions(
   { record }: GroupMemberState,
@@ -146,7 +146,7 @@ export function buildMembership(
   }
 }
 
-/** Builds the membership reply as it will be after the draft is applied. */
+/** Builds the membership reply from the state that the group will have after the change set is applied. */
 export function buildMembershipFromChangeSet(
   draft: GroupChangeSet,
   name: string,
@@ -162,7 +162,10 @@ export function buildMembershipFromChangeSet(
   }
 }
 
-/** Returns the plan request if the member is the group leader and its plan is awaited. Otherwise returns null. */
+/**
+ * Returns the request for an assignment plan if the member is the group leader and the group is waiting for its plan.
+ * Otherwise returns null.
+ */
 function planFor(
   group: GroupStateRecord,
   { member }: MemberStateRecord,

@@ -1,5 +1,5 @@
-// Decides joins by new members, members that change their parameters, retries, and static members that take over an
-// assignment.
+// Decides join commands. A join can add a new member, change a member's parameters, repeat an earlier join, or let a
+// static member take over an assignment.
 
 import { limits } from '../../../base/index.ts'
 import type { GroupChangeSet } from '../assign/draft.ts'
@@ -101,7 +101,8 @@ export function decideJoin(
 }
 
 /**
- * Adds the member to the draft. Returns true if the members or their subscriptions changed, which requires a rebalance.
+ * Adds the member to the change set. Returns true if the members or their subscriptions changed, which requires a
+ * rebalance.
  */
 function addMember(
   draft: GroupChangeSet,

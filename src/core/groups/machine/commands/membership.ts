@@ -58,7 +58,7 @@ export function decideRenewSession(group: ConsumerGroupState, { member: name }: 
   return { records: [], reply: { kind: 'touched' }, timers: renewSessionTimers(member.record, 0, false) }
 }
 
-/** Removes a member, or marks a static one as away. */
+/** Removes a member from the group. A static member is marked as temporarily absent (`away`) instead. */
 export function decideLeave(
   group: ConsumerGroupState,
   command: LeaveCommand,

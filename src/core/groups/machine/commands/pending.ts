@@ -16,8 +16,8 @@ import type { GroupDecision } from './decision.ts'
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
 
 /**
- * How long a settled transaction is remembered in order to reject late offsets. A peer connection times out much
- * sooner.
+ * How long a group retains the record of a settled transaction, so that it can reject offsets that arrive late. This is
+ * much longer than the timeout of a peer connection.
  */
 const SETTLED_RETENTION_MS = 15 * 60_000
 
@@ -87,8 +87,9 @@ function checkTransactionLimits(offsets: readonly PendingOffsetRecord[]): GroupR
 }
 
 /**
- * Commits or discards a transaction's pending offsets, regardless of who now owns the partitions. The transaction is
- * recorded as settled even if it has none, because offsets still in flight would otherwise stay pending forever.
+ * Commits or discards a transaction's pending offsets, regardless of which members now own the partitions. The
+ * transaction is recorded as settled even if it has no pending offsets. Otherwise, offsets that are still in flight
+ * would stay pending forever.
  */
 export function decideResolvePendingOffsets(
   group: ConsumerGroupState,
@@ -115,8 +116,8 @@ export function decideResolvePendingOffsets(
 }
 
 /**
- * Returns tombstones for up to two of the group's oldest settled transactions, if they have expired or the group
- * remembers too many. Each decision adds at most one settled transaction, so removing two keeps the total bounded.
+ * Returns tombstones for up to two of the group's oldest settled transactions, if they have expired or the group stores
+ * too many. Each decision adds at most one settled transaction, so removing two keeps the total bounded.
  */
 function expireSettled({ name: group, settled }: ConsumerGroupState, but: number, now: number): GroupRecord[] {
   const records: GroupRecord[] = []
@@ -128,7 +129,10 @@ function expireSettled({ name: group, settled }: ConsumerGroupState, but: number
   return records
 }
 
-/** Describes a partition whose position is undecided for a member that polls outside the pending transaction. */
+/**
+ * Describes a partition that has a pending transactional offset. A member that polls outside that transaction receives
+ * no position for the partition until the transaction is settled.
+ */
 export function describePartitionWithPendingOffset(
   pending: PendingOffsetRecord,
   { ownedPartitions }: GroupMemberState,

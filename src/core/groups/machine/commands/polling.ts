@@ -21,8 +21,8 @@ import {
 import { isPendingInTransaction, describePartitionWithPendingOffset } from './pending.ts'
 
 /**
- * A poll that commits more offsets than this does not also complete a revocation, because both might not fit in one
- * batch. A poll that commits by cursor always stays below this limit.
+ * If a poll commits more offsets than this, it does not also complete a revocation. The commits and the revocation
+ * might not fit in one batch. A poll that commits a cursor always stays below this limit.
  */
 const COMMITS_WITH_REVOCATION_MAX = 500
 

@@ -1,5 +1,5 @@
-// Validates the parameters of a join, extracts the per-member settings, and compares the rest with the group's shared
-// settings.
+// Validates the parameters of a join request, extracts the per-member settings, and compares the remaining settings
+// with the group's shared settings.
 
 import { isValidResourceName, limits } from '../../../base/index.ts'
 import { isSameList } from '../partition-set.ts'
@@ -23,7 +23,7 @@ export const DEFAULT_GROUP_SETTINGS: GroupSettings = {
   assignor: 'sticky',
 }
 
-/** The minimum and maximum of each limited field. */
+/** The minimum and maximum value of each join parameter that has limits. */
 const BOUNDS: readonly (readonly [field: LimitedJoinFieldName, min: number, max: number])[] = [
   ['topics', 1, limits.GROUP_TOPICS_MAX],
   ['tags', 0, limits.BATCH_TAGS_MAX],

@@ -54,7 +54,10 @@ function stateOfMember(record: MemberStateRecord, assignment: Assignment): Membe
   return isSameAssignment(assignment, record.target) ? 'stable' : 'waiting'
 }
 
-/** Derives the group's state. It is stable if every member owns its target and has no pending revocation. */
+/**
+ * Derives the group's state. The group is stable if every member owns its target assignment and has no pending
+ * revocation.
+ */
 function stateOfGroup(record: GroupStateRecord, members: ReadonlyMap<string, MemberView>): GroupStateName {
   if (members.size === 0) return 'empty'
   if (record.plannedEpoch < record.epoch) return 'assigning'

@@ -38,8 +38,8 @@ export class GroupMemberState {
 export class ConsumerGroupState {
   readonly name: string
   /**
-   * Null only during replay of a compacted log before the group record is reached, or while the remains of a deleted
-   * group are removed.
+   * The group record. It is null in two cases: the replay of a compacted log has not reached it yet, or the group was
+   * deleted and its remaining state is being removed.
    */
   record: GroupStateRecord | null = null
   readonly members = new Map<string, GroupMemberState>()

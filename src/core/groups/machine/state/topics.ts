@@ -8,7 +8,7 @@ export interface ConsumableTopic {
   readonly id: TopicId
   /** The consumable partitions in ascending order: active ones, and retiring ones that are still readable. */
   readonly partitions: readonly number[]
-  /** Whether the topic has additional partitions that this broker leads but has not opened yet. */
+  /** Whether the topic has additional partitions that are not open yet, although this broker leads them. */
   readonly isOpening?: boolean
 }
 

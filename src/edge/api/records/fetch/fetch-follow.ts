@@ -88,8 +88,8 @@ async function runFollowLoop(
     share.set(lines.queuedBytes)
     await allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
     if (session.isComplete) break
-    // Skip the wait only if this read scanned data or more data is ready. A loop that never waits would block the event
-    // loop, so data from other brokers could not arrive.
+    // Skip the wait only if this read scanned data or more data is ready. If the loop never waited, it would block the
+    // event loop and prevent data from other brokers from arriving.
     if (gathered.scannedBytes > 0 || session.ready() !== null) continue
     const wake = await session.wait(path.broker.monotonicMs() + path.heartbeatMs)
     if (wake === 'deadline') lines.writeHeartbeat()

@@ -5,8 +5,8 @@ import type { FetchSession } from '../../../../core/fetch/index.ts'
 import { fetchSessionCursor, refusalToProblem, toOffsetResetView, servingBrokerIds } from '../../../wire/index.ts'
 
 /**
- * Returns the JSON that completes a response starting with `{"records":[`. Pass `coversAllPartitions` as false if there
- * are partitions to read outside this session.
+ * Returns the closing JSON of a response that starts with `{"records":[`. Pass `coversAllPartitions: false` if this
+ * session reads only some of the requested partitions.
  */
 export function formatFetchPositionJson(
   session: FetchSession,

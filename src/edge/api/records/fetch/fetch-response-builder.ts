@@ -12,8 +12,8 @@ import type { ResponseMemoryReservation } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
 /**
- * Factor by which a read exceeds its estimated size, so that a second read is rarely needed. The margin is small,
- * because excess data must be validated and is then discarded.
+ * Factor by which the estimated size of a read is increased, so that a second read is rarely needed. The margin is
+ * small, because excess data must be validated and is then discarded.
  */
 const READ_AHEAD_FACTOR = 1.125
 const READ_BYTES_MIN = 64 * 1024
@@ -25,8 +25,8 @@ const READ_BYTES_MAX = 256 * 1024
  */
 const FILTERED_READ_BYTES = 1024 * 1024
 /**
- * Stored and decompressed bytes to process before yielding to the event loop. The first limit is about one millisecond
- * of work, and the second a few milliseconds.
+ * Maximum numbers of stored bytes and of decompressed bytes to process before yielding to the event loop. The first
+ * limit corresponds to about one millisecond of work, and the second to a few milliseconds.
  */
 const TICK_BYTES_MAX = 512 * 1024
 const TICK_INFLATED_BYTES_MAX = 1024 * 1024
@@ -55,7 +55,7 @@ export interface FetchResponseLimits {
 interface LargeBatch {
   /** The fetch position at which the batch was found. */
   readonly position: FetchPosition
-  /** An owned copy of the batch. */
+  /** A copy of the batch that shares no memory with the read buffer. */
   readonly batch: Uint8Array
   /** The decompressed records, or null until decompression finishes. */
   inflated: InflatedBatch | null

@@ -49,8 +49,8 @@ export class FetchWaiter {
     while (!this.hasEnded && !session.isComplete && session.availableBytes() < this.#bytesMin) {
       if (this.#hasStatusChange()) return
       this.#watch()
-      // The caller may have lost its permission before this wait began, while the session was being opened or read. No
-      // wait could be cancelled then, so check now.
+      // The caller may have lost its permission while the session was being opened or read. There was no wait to cancel
+      // at that time, so check the permission now.
       if (this.denied !== null) {
         this.hasEnded = true
         return

@@ -1,6 +1,5 @@
 // GET …/records and GET …/batches. Both read through a `FetchSession` and differ only in their response format. A
-// long-polling request waits on its partitions without holding a buffer, and is released as soon as its client
-// disconnects.
+// long-polling request holds no buffer while it waits for records, and ends as soon as its client disconnects.
 
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'
@@ -20,8 +19,8 @@ import { FetchWaiter } from './fetch-waiter.ts'
 import { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch-position.ts'
 
 /**
- * How long to wait for data from a remote leader. After this time, its partitions are reported with an error and the
- * other partitions are returned normally.
+ * How long to wait for data from a remote leader. After this time, the response reports an error for that leader's
+ * partitions and returns the other partitions normally.
  */
 export const REMOTE_FETCH_TIMEOUT_MS = 2_000
 const NO_BYTES = new Uint8Array(0)

@@ -53,7 +53,7 @@ export class LineResponseStream {
     this.write(Uint8Array.of(0x0a))
   }
 
-  /** The number of bytes written that the connection has not yet consumed. */
+  /** The number of bytes that have been written to the stream but not yet consumed by the connection. */
   get queuedBytes(): number {
     return this.isClosed ? 0 : BUFFER_BYTES - (this.#controller.desiredSize ?? BUFFER_BYTES)
   }

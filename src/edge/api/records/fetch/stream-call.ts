@@ -1,6 +1,6 @@
-// Parses a Server-Sent Events request from its path, query and headers. For the start position, `Last-Event-ID` takes
-// precedence over `cursor`, and `cursor` over `from`, because a reconnecting browser sends that header with the
-// original URL.
+// Parses a Server-Sent Events request from its path, query and headers. The start position comes from `Last-Event-ID`,
+// then `cursor`, then `from`. The header has the highest precedence, because a reconnecting browser sends it together
+// with the original URL.
 
 import { Problem } from '../../../wire/index.ts'
 import {
@@ -14,8 +14,8 @@ import {
 import { parseReadMode, parseCursorStart, parseFetchStart, parseRecordFilter, parseTopicsParam } from './fetch-call.ts'
 
 /**
- * Accepted query parameters. EventSource polyfills add `lastEventId`, because they cannot set the header, and `_`, to
- * bypass caches.
+ * Accepted query parameters. EventSource polyfills add `lastEventId`, because they cannot set the `Last-Event-ID`
+ * header. They also add `_` to bypass caches.
  */
 const STREAM_PARAMETERS = ['cursor', 'from', 'key', 'tag', 'tags', 'replica', 'isolation', 'lastEventId', '_']
 const MULTI_TOPIC_STREAM_PARAMETERS = [...STREAM_PARAMETERS, 'topics']

@@ -48,7 +48,7 @@ export interface ParsedProduceRequest {
   readonly format: BodyFormat
   /** The decoders that the body passes through before it is parsed, or null if there are none. */
   readonly decoders: readonly ChunkDecoder[] | null
-  /** The record fields that the query and the HTTP headers set, or null if they set none. */
+  /** The record fields that are set by the query or the HTTP headers. Null if there are none. */
   readonly given: RecordParameterInput | null
   /** The validated form of `given`. */
   readonly parameters: RecordParameters
@@ -63,7 +63,10 @@ const UINT32_MAX = 0xffff_ffff
 
 const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
 
-/** `declaredKind` is the kind of the Content-Type, or the error for a type that only an explicit format can read. */
+/**
+ * `declaredKind` is the body kind that the Content-Type implies. It is an error instead if that Content-Type can be
+ * read only with an explicit format.
+ */
 export function parseProduceRequest(
   address: RouteParams,
   declaredKind: ProduceBodyKind | Problem,
@@ -114,7 +117,8 @@ export function parseProduceRequest(
       key,
       codec,
       JSON.stringify([
-        // Earlier versions stored these bodies as `raw`, and a retry must match across an upgrade.
+        // Earlier versions classified these bodies as `raw`. Keep that value, so that a retry after an upgrade still
+        // matches the original request.
         kind === 'json-or-raw' ? 'raw' : kind,
         lines,
         given,

@@ -105,8 +105,8 @@ function respondPerBatch(
 }
 
 /**
- * If the topic does not exist yet, reads and validates the first chunk of the upload, so that a body that is invalid
- * from the start does not create the topic.
+ * If the topic does not exist yet, reads and validates the first chunk of the upload. This avoids creating the topic
+ * for a body whose first chunk is invalid.
  */
 async function readFirstChunk(
   path: DataPathDeps,

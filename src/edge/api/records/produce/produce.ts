@@ -80,7 +80,7 @@ export async function produceRecords(
     if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
     const taken = addBodyToSession(path, produceCall, body, session)
     if (typeof taken !== 'string') {
-      // Individual records can request delayed delivery.
+      // An individual record can specify delayed delivery.
       if (taken.code === 'later') return await produceDelayed(path, produceCall, body, readInto)
       return problemResponse(bodyErrorToProblem(taken))
     }
@@ -127,7 +127,7 @@ async function bufferOrStreamLines(
 
 /**
  * Opens a produce session for the body, or returns the error. Returns `later` if the topic does not exist and the
- * records request delayed delivery. In the common case, the result is synchronous.
+ * records specify delayed delivery. In the common case, the function returns synchronously.
  */
 function openProduceSession(
   path: DataPathDeps,
@@ -247,7 +247,10 @@ function valueOptions({ parameters, keyPointer, tagPointer, format }: ParsedProd
   return { parameters, pointers: { key: keyPointer, tag: tagPointer }, splitPointer: format.splitPointer }
 }
 
-/** Suggests `format=value` if the body does not start with a valid record, because it may be the sender's own data. */
+/**
+ * Adds a hint to use `format=value` if the first record of the body is invalid. The sender may have intended the entire
+ * body to be a record value.
+ */
 function suggestValueFormat(error: BodyValidationError): BodyValidationError {
   if (error.code !== 'invalid' || error.record > 0) return error
   const end = /[.?]$/.test(error.message) ? '' : '.'

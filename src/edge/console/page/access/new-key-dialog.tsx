@@ -1,5 +1,5 @@
-// A dialog that creates an API key for a predefined role. It shows the equivalent API request, which can be adapted for
-// finer grants.
+// A dialog that creates an API key for a predefined role. It shows the equivalent API request, which the user can edit
+// to grant more specific permissions.
 
 import { useState } from 'preact/hooks'
 import type { Grant, NewKey } from '../../../../../openapi/client/types.gen.ts'

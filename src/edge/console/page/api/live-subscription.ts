@@ -54,14 +54,17 @@ const SUBSCRIPTION_ID = 'page'
 const CREDIT = { records: 1_000, bytes: 1024 * 1024 }
 const BACKOFF_MS = 250
 const BACKOFF_MS_MAX = 5_000
-/** Number of consecutive WebSocket attempts before one EventSource attempt, in case a proxy blocks WebSockets. */
+/**
+ * After this many consecutive failed WebSocket attempts, one attempt uses an EventSource, in case a proxy blocks
+ * WebSockets.
+ */
 const ATTEMPTS_OVER_SOCKET = 2
 /** A connection is treated as dead after this much silence. The broker sends a message every 15 seconds. */
 const SILENCE_MS_MAX = 40_000
 const PONG_MS_MAX = 3_000
 /**
- * Close codes from this value upward are rejections and end the subscription. Lower codes indicate a restart, a slow
- * reader or a lost connection, and the subscription resumes.
+ * Close codes at or above this value mean that the broker rejected the subscription, which then ends. Lower codes
+ * indicate a restart, a slow reader or a lost connection, and the subscription resumes.
  */
 const REJECTION_CLOSE_CODE_MIN = 4400
 const CREDENTIAL_EXPIRED_CLOSE_CODE = 4401
@@ -238,8 +241,8 @@ export class LiveSubscription {
 }
 
 /**
- * Requests a read ticket for the topic. Returns undefined on failure, in which case the broker's rejection of the
- * stream reports the error.
+ * Requests a read ticket for the topic. Returns undefined on failure. The broker then rejects the stream, which reports
+ * the error.
  */
 function requestTicket(topic: string): Promise<string | undefined> {
   return sendJson<{ ticket: string }>('POST', 'v1/tickets', { topics: [topic] }).then(

@@ -29,8 +29,8 @@ export const SORTED_LIST_POLL_INTERVAL_MS = 15_000
 const CACHE_ENTRIES_MAX = 50
 
 /**
- * Polls the relative path `to`, or nothing if it is null. `read` parses responses that contain records and must be the
- * same function on every render.
+ * Polls the relative path `to`. If `to` is null, nothing is polled. Pass `read` to parse responses that contain
+ * records. It must be the same function on every render.
  */
 export function usePolledResource<Result>(
   to: string | null,

@@ -21,7 +21,7 @@ type Unit = keyof typeof UNITS
 const POWERS_OF_2 = Array.from({ length: 50 }, (_, i) => 2 ** i)
 
 /**
- * Axis settings by unit. `topMin` is the minimum top of the scale, which keeps noise near zero from looking like a
+ * Axis settings by unit. The axis always extends at least to `topMin`, so that noise near zero does not look like a
  * spike. `steps` lists the allowed grid intervals.
  */
 const UNITS = {

@@ -1,4 +1,5 @@
-// The table of brokers. Data that only a broker itself has, such as its disk usage, is fetched separately for each row.
+// The table of brokers. Some data, such as disk usage, is available only from each broker itself. It is fetched
+// separately for each row.
 
 import type { Broker, BrokerList } from '../../../../../openapi/client/types.gen.ts'
 import { apiPath } from '../api/urls.ts'

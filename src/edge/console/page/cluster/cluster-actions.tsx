@@ -90,8 +90,8 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
 }
 
 /**
- * Offers to raise the feature level. A new version's formats stay disabled until then, so that the brokers can still be
- * downgraded.
+ * Offers to raise the feature level. Until it is raised, the formats of a new version stay disabled, so that the
+ * brokers can still be downgraded.
  */
 export function FeatureLevelUpgradeNotice({ cluster, onDone }: { cluster: Cluster; onDone: () => void }) {
   const { featureLevel, featureLevelNewest } = cluster

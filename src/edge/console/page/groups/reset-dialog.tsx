@@ -1,5 +1,5 @@
-// A dialog that resets a group's offsets. The user must first preview how many records each partition will reread or
-// skip, and can apply only the previewed reset.
+// A dialog that resets a group's offsets. The user must first open a preview, which shows how many records the group
+// will reread or skip in each partition. Only the previewed reset can be applied.
 
 import { useState } from 'preact/hooks'
 import type { Group, GroupResetDone } from '../../../../../openapi/client/types.gen.ts'

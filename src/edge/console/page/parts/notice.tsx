@@ -22,7 +22,8 @@ export function EmptyState({ title, children }: { title: string; children?: Comp
 }
 
 /**
- * Shows an error message. For a broker error, adds the problem code and the request ID for searching the broker's log.
+ * Shows an error message. For a broker error, it also shows the problem code and the request ID. The user can search
+ * the broker's log for that ID.
  */
 export function ErrorNotice({ error, onRetry }: { error: Error | null; onRetry?: () => void }) {
   if (error === null) return null

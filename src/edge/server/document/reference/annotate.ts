@@ -29,8 +29,8 @@ interface DocumentedOperation {
 export type DocumentedPaths = Record<string, Record<string, DocumentedOperation>>
 
 /**
- * Annotates the operations in `paths` in place. An operation without an entry stays unchanged, which the reference test
- * reports.
+ * Annotates the operations in `paths` in place. An operation that has no annotations is left unchanged, and the test of
+ * the API reference reports it.
  */
 export function annotateOpenApiPaths(paths: DocumentedPaths): void {
   const descriptions = operationDescriptions()
@@ -43,7 +43,8 @@ export function annotateOpenApiPaths(paths: DocumentedPaths): void {
     for (const parameter of operation.parameters ?? []) {
       if (parameter.in !== 'path') continue
       parameter.description = pathParameters[parameter.name]
-      // Path parameters share schemas: a group name is validated as a topic name, whose description does not apply.
+      // Remove the description, because path parameters share schemas. For example, a group name uses the schema of a
+      // topic name, but the description of that schema does not fit a group.
       delete parameter.schema.description
     }
     if (headers[id] !== undefined) addHeaders(operation.responses['200'], headers[id])
@@ -69,7 +70,7 @@ function addExample(
   setExample(operation.responses[status], response)
 }
 
-/** The example belongs to the JSON media type, or to the first one if there is no JSON. */
+/** Attach the example to the JSON media type. If the body has no JSON media type, attach it to the first one. */
 function setExample(body: Body | undefined, example: unknown): void {
   if (body?.content === undefined || example === undefined) return
   const media = body.content['application/json'] ?? Object.values(body.content)[0]

@@ -1,5 +1,5 @@
-// The summary, description and example of each message in the AsyncAPI document, by message name. Functions return
-// them, so that they are built only when the document is requested.
+// The summary, description and example of each message in the AsyncAPI document, keyed by message name. They are
+// wrapped in functions, so that they are built only when the document is requested.
 
 export interface MessageDoc {
   readonly summary: string

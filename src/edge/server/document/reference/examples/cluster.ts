@@ -2,7 +2,7 @@
 
 import { BINARY_EXAMPLE, type Examples } from './operation-example.ts'
 
-/** Examples by operation id that need several brokers, an archive or a backup. */
+/** Returns the examples that need several brokers, an archive or a backup, keyed by operation id. */
 export function clusterExamples(): Examples {
   return {
     verifyTopic: {
