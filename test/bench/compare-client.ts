@@ -97,6 +97,7 @@ async function startBullMqWorker(onCompleted: () => void): Promise<void> {
 async function prepareWorker(): Promise<Phase> {
   let completed = 0
   await (spec.system === 'naru' ? startNaruWorker : startBullMqWorker)(() => void completed++)
+  while (completed === 0) await Bun.sleep(2)
   return async (deadline, limit) => {
     const before = completed
     while (completed < limit && performance.now() < deadline) await Bun.sleep(2)

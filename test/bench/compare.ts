@@ -34,8 +34,8 @@ const SCENARIO_GROUPS: Record<string, (run: ComparisonRun) => Promise<void>>[] =
   },
   { replication: compareReplication, failover: compareFailover },
   { start: compareStartup },
-  { partitions: compareManyPartitions },
   { brokers: compareBrokerCounts },
+  { partitions: compareManyPartitions },
 ]
 const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
@@ -123,6 +123,11 @@ async function measure(): Promise<Results> {
   const dataParent = resolve(options.data ?? options.cache)
   mkdirSync(dataParent, { recursive: true })
   const dataFolder = mkdtempSync(join(dataParent, 'run-'))
+  // Removing the folders of 10,000 partitions is slow, so it happens after the results have been reported.
+  process.on('exit', () => {
+    killChildren()
+    rmSync(dataFolder, { recursive: true, force: true, maxRetries: 5 })
+  })
   const run = new ComparisonRun(
     { tools, naru, beside, peers, dataFolder, rounds, peerFailoverRounds, seconds, warmupSeconds },
     results,
@@ -135,9 +140,6 @@ async function measure(): Promise<Results> {
   } catch (error) {
     results.failures.push(String(error))
   }
-  // The process exits without another turn of the event loop, so an interrupted scenario starts no further servers.
-  killChildren()
-  rmSync(dataFolder, { recursive: true, force: true, maxRetries: 5 })
   return results
 }
 
@@ -148,7 +150,7 @@ async function runScenarios(run: ComparisonRun): Promise<void> {
       await scenario(run).catch((error: unknown) => run.results.failures.push(`${name}: ${String(error)}`))
       console.error(`Finished ${name} in ${Math.round((performance.now() - startedAt) / 1_000)} s`)
     }
-    await run.destroyDeployments()
+    await run.stopDeployments()
   }
 }
 

@@ -1,7 +1,6 @@
 // Runs the servers of one system on free loopback ports.
 
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Subprocess } from 'bun'
 import { findFreePort } from '../../support/free-port.ts'
@@ -85,11 +84,6 @@ export class Deployment {
     for (const node of nodes) this.#processes.delete(node)
     for (const child of children) child.kill(signal)
     await Promise.all(children.map((child) => child.exited))
-  }
-
-  async destroy(): Promise<void> {
-    await this.stop('SIGKILL')
-    for (const { folder } of this.nodes) await rm(folder, { recursive: true, force: true })
   }
 
   /** Returns true if the server accepts requests, and null if it is still starting. Throws if it has exited. */

@@ -71,24 +71,26 @@ export async function compareStartup(run: ComparisonRun): Promise<void> {
   await run.interleave([costMetric(SECTION, '`naru topic list`', 'ms')], run.select('beside'), async (system) => {
     const { executable, url } = await run.deploy(system, 1, 'synced')
     const startedAt = performance.now()
-    await runCommand([executable, 'topic', 'list', '--url', url])
+    await runCommand([executable, 'topic', 'list', '--server', url])
     return [performance.now() - startedAt]
   })
 }
 
 export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
-  const filled = new Set<Deployment>()
+  const systems = run.select('beside')
+  await Promise.all(
+    systems.map(async (system) => {
+      const deployment = await run.deploy(system, 1, 'synced')
+      await fillPartitions(deployment)
+      await deployment.stop('SIGTERM')
+    }),
+  )
   const metrics = [
     costMetric(SECTION, 'Restart with 10,000 partitions', 'ms'),
     costMetric(SECTION, 'Idle CPU with 10,000 partitions', '% of a core'),
   ]
-  await run.interleave(metrics, run.select('beside'), async (system) => {
+  await run.interleave(metrics, systems, async (system) => {
     const deployment = await run.deploy(system, 1, 'synced')
-    if (!filled.has(deployment)) {
-      await fillPartitions(deployment)
-      await deployment.stop('SIGTERM')
-      filled.add(deployment)
-    }
     const startedAt = performance.now()
     await deployment.start()
     await writeToPartitions(deployment, WIDE_TOPICS - 1, [PARTITIONS_PER_WIDE_TOPIC - 1])

@@ -45,7 +45,7 @@ export class ComparisonRun {
     return [naru, ...besides, ...peers.filter(({ protocol }) => others.includes(protocol))]
   }
 
-  /** Returns a deployment of `size` servers. It is started on first use, and runs until {@link destroyDeployments}. */
+  /** Returns a deployment of `size` servers. It is started on first use, and runs until {@link stopDeployments}. */
   deploy(system: System, size: number, durability: Durability): Promise<Deployment> {
     const key = `${system.name} ${size} ${system.hasTopicDurability || durability}`
     if (!this.#deployments.has(key)) {
@@ -95,10 +95,10 @@ export class ComparisonRun {
     }
   }
 
-  async destroyDeployments(): Promise<void> {
+  async stopDeployments(): Promise<void> {
     const deployments = await Promise.allSettled(this.#deployments.values())
     this.#deployments.clear()
-    for (const result of deployments) if (result.status === 'fulfilled') await result.value.destroy()
+    for (const result of deployments) if (result.status === 'fulfilled') await result.value.stop('SIGKILL')
   }
 
   /** Runs `action` and returns whether it succeeded. An error is added to the results. */
