@@ -11,8 +11,8 @@ export interface RecordBatch<T = unknown> {
   /** The records, in offset order within each partition. */
   readonly records: readonly ConsumedRecord<T>[]
   /**
-   * The position after these records. Pass it as the `cursor` option to resume from there. Empty if more records from
-   * the same response follow.
+   * The position after these records. Pass it as the `cursor` option to resume from there. It is an empty string if
+   * more records from the same broker response follow this batch.
    */
   readonly cursor: string
   /** Whether the consumer had reached the end of the topic when the broker sent this batch. */
@@ -64,8 +64,8 @@ export class PrefetchBuffer {
   /** The cursor at which the next connection resumes. Null means the configured start position. */
   cursor: string | null
   /**
-   * Called with the size of each batch that the consumer loop takes, so that the connection can grant the broker that
-   * much flow-control credit again.
+   * Called with the size of each batch that the consumer loop takes. The connection can then return the same amount of
+   * flow-control credit to the broker.
    */
   onTaken: ((records: number, bytes: number) => void) | null = null
   #records = 0
@@ -121,8 +121,8 @@ export class PrefetchBuffer {
   }
 
   /**
-   * Advances the cursor at which the next connection resumes. An empty cursor means that the rest of a response is
-   * still to come. It is ignored, so a new connection would read that entire response again.
+   * Advances the cursor at which the next connection resumes. An empty cursor is ignored, because it means that part of
+   * a response has not been buffered yet. A new connection would then read that entire response again.
    */
   #advanceCursor(cursor: string): void {
     if (cursor !== '') this.cursor = cursor

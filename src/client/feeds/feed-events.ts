@@ -57,7 +57,8 @@ async function openStream(context: ConsumerTransportContext, signal: AbortSignal
             : '/v1/records/stream',
       path: { topic: topics[0], partition },
       query: isOne ? position : { ...position, topics: topics.join(',') },
-      // With a second type, an unavailable broker returns an HTTP error, on which the client tries another broker.
+      // Accept problem documents too, so that an unavailable broker returns an HTTP error. The client can then try
+      // another broker.
       headers: { accept: 'text/event-stream, application/problem+json' },
       parseAs: 'stream',
       signal,

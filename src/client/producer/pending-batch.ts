@@ -28,7 +28,10 @@ export class PendingBatch {
   isCompressed = false
   /** True if an attempt had an unknown outcome, so the batch may have been appended. */
   isUncertain = false
-  /** True if the batch contains a record from `add`, in which case `flush` must report a failure. */
+  /**
+   * True if the batch contains a record that was passed to `add`. If such a batch fails, `flush` must report the
+   * failure.
+   */
   hasUnawaitedRecords = false
   /** Resolves when the broker acknowledges the batch, or rejects with a `NaruError`. */
   readonly acknowledged: Promise<BatchAcknowledgement>

@@ -210,7 +210,7 @@ export class RecordEncoder {
     this.#used += bytes.length
   }
 
-  /** Appends the text as UTF-8 and returns its start offset. */
+  /** Appends the text to the buffer as UTF-8. Returns the position at which it starts. */
   #text(text: string): number {
     checkText(text)
     const at = this.#used

@@ -46,8 +46,8 @@ export async function sendWithRetries<Data>(
       brokers.markFailed(url)
     } else {
       if (response.problem.outcome !== 'none') isUncertain = true
-      // The broker may reject a retry before it checks for a duplicate request id. A rejection therefore does not prove
-      // that an earlier attempt was not applied.
+      // The broker may reject a retry before it checks for a duplicate request id. An earlier attempt may therefore
+      // have been applied, even though this one was rejected.
       if (!response.problem.retryable) throw NaruError.of(response.problem, isUncertain ? 'unknown' : 'none')
     }
     const waitMs = backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0)

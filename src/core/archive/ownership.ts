@@ -1,6 +1,7 @@
-// Tracks which cluster owns the archive storage. The `owner` object names the cluster and is written before anything is
-// archived. If it names another cluster, or is missing although archiving has started, the broker does not write or
-// delete objects and does not delete local segments that it has archived.
+// Tracks which cluster owns the archive storage. Before anything is archived, the broker writes an `owner` object that
+// names the cluster. The ownership check fails if this object names another cluster, or if it is missing after
+// archiving has started. The broker then writes and deletes no objects, and keeps the local segments that it has
+// archived.
 
 import { ARCHIVE_OWNER_OBJECT_NAME } from './machine/names.ts'
 import { isClusterIdRecoveredFrom } from '../base/index.ts'

@@ -31,8 +31,8 @@ export class RestoreStorage {
 
   /**
    * Reads one object by calling `read`. If only this object is unreadable, returns the error instead of throwing it.
-   * Rejects if the entire storage is failing, for example after an outage or expired credentials, because
-   * `acceptDataLoss` would otherwise skip intact objects.
+   * Rejects if the entire storage is failing, for example because of an outage or expired credentials. Otherwise
+   * `acceptDataLoss` would skip intact objects.
    */
   async readObject<T>(name: string, read: () => Promise<T>): Promise<T | ArchiveError> {
     const keepError = (error: unknown): ArchiveError => {

@@ -29,9 +29,9 @@ const CONCURRENT_UPLOADS_MAX = 2
 /** Bytes to process between yields to the event loop. */
 const STEP_BYTES = 1024 * 1024
 /**
- * The produce rate, in bytes per second, above which the broker counts as busy. A busy broker throttles uploads to
- * `BUSY_UPLOAD_BYTES` per second, unless the upload backlog has reached `BACKLOG_BYTES`. The threshold is low because
- * many small requests can keep a broker busy with few bytes.
+ * The broker counts as busy if its produce rate exceeds this many bytes per second. A busy broker throttles uploads to
+ * `BUSY_UPLOAD_BYTES` per second, unless the upload backlog has reached `BACKLOG_BYTES`. The threshold is low, because
+ * many small requests can keep a broker busy even at a low byte rate.
  */
 const BUSY_BYTES = 256 * 1024
 const BUSY_UPLOAD_BYTES = 8 * 1024 * 1024
@@ -249,16 +249,17 @@ export class ArchiveUploader {
 }
 
 /**
- * Whether the replica has a sealed segment that is not archived yet and can be uploaded completely. A segment with an
- * open transaction has to wait, because uploading it piece by piece would create many small objects.
+ * Whether the replica has a sealed segment that is ready for upload. The segment must not be archived yet, and it must
+ * be possible to upload all of it. A segment that contains an open transaction has to wait, because uploading it in
+ * parts would create many small objects.
  */
 function isDue(replica: Replica, archive: ArchiveTier): boolean {
   return archive.isKnown && !replica.isRemoved && replica.archivableEnd > nextOffsetOf(replica, archive)
 }
 
 /**
- * Returns the base offset of the next object: the end of the archive, or the local log start if the archive is empty or
- * not contiguous with the log.
+ * Returns the base offset of the next object to upload. This is normally the end offset of the archive. If the archive
+ * is empty or is not contiguous with the local log, it is the local log start offset.
  */
 function nextOffsetOf(replica: Replica, archive: ArchiveTier): number {
   return Math.max(archive.endOffset, replica.localStartOffset)

@@ -15,9 +15,12 @@ import { toBackupBatches } from './backup-batches.ts'
 import type { BackupCommand, BackupReply, CapturedPartition } from './peer-commands.ts'
 import { type BackupRefusal, conflict, describePartition, unavailable } from './refusal.ts'
 
-/** Coordinators resume after this time even if the cut is unfinished, for example because its broker has crashed. */
+/**
+ * Maximum time for which coordinators pause while a backup takes a consistent cut. They then resume even if the cut is
+ * unfinished, for example because the broker that was taking it has crashed.
+ */
 const PAUSE_TIMEOUT_MS = 5_000
-/** How long a cut waits for transactions and batches that are in the middle of committing. */
+/** How long a backup waits for in-progress commits of transactions and batches when it takes a consistent cut. */
 const COMMIT_TIMEOUT_MS = 2_000
 const READ_BYTES = 1024 * 1024
 
@@ -35,7 +38,10 @@ export interface BackupReadRequest extends TopicPartitionId {
   readonly from: number
   /** The offset at which the read ends, at most the end offset of the cut. */
   readonly to: number
-  /** If true, returns only the batch that contains `from`, and records below it stay protected from retention. */
+  /**
+   * If true, the read returns only the batch that contains `from`. Retention still may not delete the records below
+   * that offset.
+   */
   readonly isProbe: boolean
 }
 
@@ -116,8 +122,9 @@ export class BackupSource {
   }
 
   /**
-   * Captures each log's end offset and waits until it is committed. The high watermark would not be enough: records
-   * that were acknowledged with `acks=1`, or by the previous leader, can lie above it.
+   * Captures each log's end offset and waits until the log is committed up to it. Capturing the high watermark would
+   * miss acknowledged records. A record can be above the high watermark if it was acknowledged with `acks=1` or by the
+   * previous leader.
    */
   async #capture(running: RunningBackup, partitions: readonly TopicPartitionId[]): Promise<BackupReply> {
     const { routes, timers } = this.#context
@@ -208,7 +215,10 @@ export class BackupSource {
     for (const { replica } of running.replicas.values()) this.#protect(replica)
   }
 
-  /** Updates the offset from which retention and compaction leave the partition unchanged. */
+  /**
+   * Protects the records that running backups still need. Retention and compaction do not change the partition at or
+   * above the lowest offset that a backup requires.
+   */
   #protect(replica: Replica): void {
     const key = partitionKey(replica.topicId, replica.partition)
     const required = Array.from(this.#backups.values(), ({ replicas }) => replicas.get(key)?.requiredOffset ?? Infinity)

@@ -47,7 +47,9 @@ export class BackupService {
     this.#pacer = new ReadPacer(context.timers, context.traffic)
   }
 
-  /** Whether a backup is running. Records that queues have finished with are not deleted during that time. */
+  /**
+   * Whether a backup is running. During a backup, records are not deleted even if queues have finished processing them.
+   */
   get hasRunningBackup(): boolean {
     return this.#source.hasRunningBackup
   }
@@ -56,7 +58,10 @@ export class BackupService {
     return this.#source.handle(command)
   }
 
-  /** Takes a cut and starts the backup's lease. An earlier cut of the same backup becomes invalid. */
+  /**
+   * Takes a consistent cut of the cluster: its metadata and the offset range of every partition. Also starts the
+   * backup's lease. An earlier cut of the same backup becomes invalid.
+   */
   async takeCut(backup: string): Promise<ClusterCut | BackupRefusal> {
     const { routes, random } = this.#context
     const refusal = await this.#checkCluster()

@@ -35,7 +35,10 @@ import { type BackupRefusal, conflict, describePartition, unavailable } from './
 
 const { integerBetween, isCount, listOf, objectWith } = schema
 
-/** Added to the backup's epochs, because clients may have seen higher ones in the original cluster after the backup. */
+/**
+ * Safety margin added to the epochs in the backup. The original cluster may have kept running after the backup, so
+ * clients may have seen higher epochs.
+ */
 const EPOCH_SAFETY_MARGIN = 10_000
 const COMMIT_TIMEOUT_MS = 10_000
 
@@ -67,13 +70,16 @@ export interface RestoreStep {
   /** The topics to create. Each must be a valid `RestoredTopic`. */
   readonly topics: readonly unknown[]
   readonly metadata: readonly string[]
-  /** The topics whose records are complete. */
+  /** The topics for which all records have been restored. */
   readonly finish: readonly TopicId[]
 }
 
 export interface RestoreStepResult {
   readonly kind: 'restored'
-  /** Describes each setting that this cluster cannot keep, and each other difference that needs attention. */
+  /**
+   * Warnings about settings that this cluster cannot preserve, and about other differences that need the operator's
+   * attention.
+   */
   readonly warnings: readonly string[]
 }
 
@@ -138,7 +144,10 @@ export class RestoreTarget {
     return refusal ?? (routes.image.topicNamed(name)?.id === id ? null : notEmpty(name))
   }
 
-  /** Returns settings with which the topic behaves as it did in the original cluster, as far as this cluster allows. */
+  /**
+   * Adapts a topic's settings to this cluster. As far as possible, the topic then behaves as it did in the original
+   * cluster.
+   */
   #adaptConfig({ name, config, defaults }: RestoredTopic, warnings: string[]): TopicConfigPatch {
     const { routes, topicDefaults, hasArchive } = this.#context
     const original = resolveTopicConfig(config, defaults).config
@@ -210,7 +219,10 @@ export class RestoreTarget {
   }
 }
 
-/** Returns an error unless the cluster has no topics or an unfinished restore of `backup`. */
+/**
+ * Checks that the cluster can receive `backup`. It must either have no topics or contain an unfinished restore of the
+ * same backup. Otherwise returns an error.
+ */
 function checkEmpty(image: ClusterImage, backup: string): BackupRefusal | null {
   for (const { restoreId } of image.topics()) {
     if (restoreId === backup) return null
@@ -225,7 +237,7 @@ function notEmpty(topic: string): BackupRefusal {
   return conflict('not-empty', `this cluster is not empty: it has the topic "${topic}". Restore into a new cluster`)
 }
 
-/** Returns the larger of two retention limits, of which -1 means unlimited. */
+/** Returns the larger of two retention limits. A limit of -1 means unlimited. */
 function longerRetention(a: number, b: number): number {
   return a < 0 || b < 0 ? -1 : Math.max(a, b)
 }
@@ -235,7 +247,10 @@ function isOpen(image: ClusterImage, id: TopicId): boolean {
   return topic !== null && topic.restoreId === undefined
 }
 
-/** Whether the fields of a topic agree with each other, so that the controller can apply its records. */
+/**
+ * Returns true if the fields of a topic are consistent with each other. The controller can apply the topic's metadata
+ * records only if they are.
+ */
 function isConsistent({ name, partitionCount, begins, removed, retiring }: RestoredTopic): boolean {
   const special = [...removed, ...retiring.map(({ partition }) => partition)]
   return (

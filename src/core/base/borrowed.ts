@@ -1,7 +1,7 @@
 // Types that distinguish owned from borrowed bytes. A function must own any bytes that it returns, stores or holds
-// across an await. `Lent<T>` is a view of a buffer that its owner reuses, so it is valid only during a synchronous
-// callback. The callback type returns `undefined`, so that an async function, which could outlive the view, does not
-// type-check.
+// across an await. `Borrowed<T>` is a view of a buffer that its owner reuses, so it is valid only during a synchronous
+// callback. An async callback could outlive the view. The callback type therefore returns `undefined`, which makes an
+// async function a type error.
 
 declare const borrowed: unique symbol
 

@@ -33,7 +33,10 @@ type GroupBug =
   | 'session-reset-by-stale-commit'
   /** Commits the pending offsets of an aborted transaction. */
   | 'offsets-applied-on-abort'
-  /** Lets a member read from the committed offset while a transaction has an offset pending in the partition. */
+  /**
+   * Lets a member start reading from the committed offset although an open transaction has a pending offset for the
+   * partition.
+   */
   | 'older-position-while-pending'
 
 type BrokerBug =
@@ -95,7 +98,7 @@ type BrokerBug =
   | 'ignore-key-order'
   /** A forwarded batch is retried although the leader cannot detect the duplicate. */
   | 'repeat-blindly'
-  /** The last stable offset exposes the first record of an open transaction. */
+  /** The last stable offset is too high, so consumers can read the first record of an open transaction. */
   | 'serve-first-open'
   /** Transaction markers are written before the decision is committed. */
   | 'mark-undecided'
@@ -117,7 +120,7 @@ type BrokerBug =
   | 'remove-last-admin'
   /** A restarted broker leads without comparing logs, although its data folder may have been rolled back. */
   | 'trust-restored-folder'
-  /** A new leader reports the end of the log before it knows the commit point. */
+  /** A new leader reports the end of the log before it knows which records are committed. */
   | 'report-unknown-end'
 
 let injectedBug: InjectedBug | null = null

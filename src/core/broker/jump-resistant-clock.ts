@@ -9,11 +9,14 @@
 
 import type { Clock, EventLogger } from '../ports/index.ts'
 
-/** Maximum deviation of a reading from its expected value. */
+/** Maximum difference between a wall-clock reading and the value expected from the monotonic clock. */
 const JUMP_TOLERANCE_MS = 1_000
 /** After the wall clock jumps, its new time is accepted once it has run for this long without another jump. */
 const JUMP_ACCEPT_AFTER_MS = 30_000
-/** How often the accepted offset is updated to track gradual clock adjustments. */
+/**
+ * Interval for updating the accepted difference between the wall clock and the monotonic clock. The updates follow
+ * gradual clock adjustments.
+ */
 const DRIFT_UPDATE_INTERVAL_MS = 10_000
 
 export class JumpResistantClock implements Clock {
@@ -69,7 +72,7 @@ export class JumpResistantClock implements Clock {
     this.#jump = null
   }
 
-  /** Records a clock jump, and returns true once the new offset has been stable for long enough. */
+  /** Records a jump of the wall clock. Returns true once the clock has run for long enough without another jump. */
   #isJumpStable(course: number, monotonicMs: number): boolean {
     const jump = this.#jump
     const byMs = Math.round(course - this.#offsetMs)

@@ -176,8 +176,8 @@ function decideMode(access: AccessImage, command: SetAccessPolicyCommand, now: n
   if (command.isFirst === true && access.mode !== null) {
     return { records: [], reply: { ...reply, mode: access.mode, anonymous: access.anonymous } }
   }
-  // Switching to `required` must not lock everyone out. The caller needs the `access` permission, and either the admin
-  // key file or a key that never expires must have that permission too.
+  // Switching to `required` must not lock everyone out. The caller must have the `access` permission. In addition, a
+  // credential that never expires must have it: either the admin key file or an API key without an expiry time.
   const isLasting = by === ADMIN_PRINCIPAL || lastAdminKeyExpiry(access, now) === Infinity
   const isProven =
     isLasting && by !== ANONYMOUS_PRINCIPAL && isClusterActionAllowed(grantsOf(access, by, now) ?? [], 'access')
@@ -186,9 +186,9 @@ function decideMode(access: AccessImage, command: SetAccessPolicyCommand, now: n
 }
 
 /**
- * Whether the principal may change access settings. In open mode every valid principal may, but a revoked or expired
- * key may not. Token principals are accepted, because only the receiving broker knows their grants and it has already
- * checked them.
+ * Whether the principal may change access settings. In open mode every principal may do so, except for revoked or
+ * expired keys. JWT principals are always accepted here. Only the broker that received the request knows their grants,
+ * and it has already checked them.
  */
 function canChangeAccess(access: AccessImage, by: string, now: number): boolean {
   if (by.startsWith(TOKEN_PRINCIPAL_PREFIX)) return true

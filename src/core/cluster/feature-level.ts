@@ -17,8 +17,8 @@ import { type ClusterRecord, NEWEST_FEATURE_LEVEL, RECOVERY_FEATURE_LEVEL } from
 import { WEBHOOKS_FEATURE_LEVEL } from './webhooks/webhook-records.ts'
 
 /**
- * The minimum feature level of each record kind. Unlisted kinds have level 0, including the record that raises the
- * level, because it is written before the new level takes effect.
+ * The minimum feature level of each record kind. Unlisted kinds have level 0. That includes the record that raises the
+ * level, which must be written before the new level takes effect.
  */
 const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'partitions-assigned': 2,
@@ -42,8 +42,8 @@ export function requiredFeatureLevel(record: ClusterRecord): number {
 
 /**
  * Raises the feature level if every registered broker supports it. `able` lists the levels that the brokers have
- * reported. A report from before a broker's latest registration does not count. If support is missing, nothing changes
- * and the reply lists the brokers concerned.
+ * reported. A report is ignored if the broker has registered again since sending it. If some brokers do not support the
+ * level, nothing changes and the reply lists them.
  */
 export function decideRaiseFeatureLevel(
   image: ClusterImage,

@@ -47,8 +47,8 @@ export interface BalanceReplicasCommand {
 }
 
 /**
- * Sent by a broker that is about to stop. Transfers its leaderships where possible, while it keeps serving the other
- * partitions.
+ * Sent by a broker that is about to stop. Transfers the leadership of its partitions to other brokers if possible. The
+ * broker keeps serving the partitions that cannot be transferred.
  */
 export interface ResignLeadershipsCommand {
   kind: 'leave-leads'
@@ -56,8 +56,8 @@ export interface ResignLeadershipsCommand {
 }
 
 /**
- * With `leaders`, the broker leads only partitions that no other broker can lead. With `replicas`, its replicas also
- * move to other brokers. `none` ends the drain.
+ * How far a broker is drained. With `leaders`, it leads only the partitions that no other broker can lead. With
+ * `replicas`, its replicas also move to other brokers. `none` ends the drain.
  */
 export type DrainMode = 'none' | 'leaders' | 'replicas'
 
@@ -82,7 +82,7 @@ export interface UnregisterBrokerCommand {
   nodeId: number
   isLost: boolean
   /**
-   * Removes the broker even if it has the last replica of a partition that is eligible to lead. If such a partition has
+   * Removes the broker even if it holds the last replica that is eligible to lead some partition. If that partition has
    * no other replica, it restarts empty. Otherwise it stays offline until an operator elects one of the other replicas.
    */
   acceptDataLoss: boolean

@@ -39,7 +39,7 @@ export type ProduceRefusal =
   | { kind: 'too-many-topics'; topicsMax: number }
   | PartitionLimitRefusal
   | { kind: 'record-too-large'; bytes: number; bytesMax: number; record: number }
-  /** The topic is compacted, and a record without a key could never be superseded. */
+  /** The record has no key, but the topic is compacted. Compaction could never remove such a record. */
   | { kind: 'key-required'; topic: string; record: number }
   /** The client's ticket does not allow the key or the tags of the record. */
   | { kind: 'outside-ticket'; field: 'key' | 'tags'; record: number }

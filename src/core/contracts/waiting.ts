@@ -1,7 +1,7 @@
 // Manages fetches that wait for records: long polls, streamed responses and push subscriptions. A waiter registers with
-// each replica that it reads. When the high watermark of one advances, the waiter is woken once and removed from all of
-// them. Wake-ups are spread over several ticks, so that thousands of polls with the same topic or deadline do not block
-// the event loop.
+// each replica that it reads. When any of those replicas advances its high watermark, the waiter is woken once and
+// unregistered from all of them. Wake-ups are spread over several ticks, so that thousands of polls with the same topic
+// or deadline do not block the event loop.
 
 import { yieldToEventLoop } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
@@ -116,7 +116,7 @@ export class FetchWaitManager {
   wake(waitList: FetchWaitList): void {
     waitList.wakeCount++
     if (waitList.waiters.size === 0) return
-    // Removing a waiter from its other wait lists takes linear time, so that is deferred until the waiter runs.
+    // Removing a waiter from its other wait lists takes linear time, so postpone the removal until the waiter runs.
     for (const waiter of waitList.waiters) this.#queueWake(waiter, 'advanced')
     waitList.waiters.clear()
   }

@@ -56,7 +56,7 @@ const TEXT_CHARS_MAX = 512
 const LEVEL_MAX = 1_000_000
 /** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */
 const CONFIG_FIELDS_MAX = 64
-/** Maximum epoch of a restored cluster, which leaves half of the epoch range for the new cluster. */
+/** Maximum epoch that a restore may set. The limit leaves half of the epoch range for the restored cluster to use. */
 const EPOCH_MAX = 0x7fff_ffff
 /** Maximum length of a replica list. It must fit both the old and the new replicas of a reassignment. */
 const REPLICAS_MAX = 64
@@ -77,8 +77,8 @@ const isDrains = oneOf('none', 'leaders', 'replicas')
 const named = { name: isText, partition: isPartitionNumber }
 
 /**
- * Field validators for each command. Out-of-range partition counts, names and settings pass here, so that `decide` can
- * reject them with a message for the client.
+ * Field validators for each command. They accept out-of-range partition counts, names and settings, so that `decide`
+ * can reject those with a message for the client.
  */
 const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalCommandKind>]: Schema } = {
   'create-topic': {
@@ -359,8 +359,8 @@ export const forwardMessageCodec = {
 }
 
 /**
- * Validates `value` and returns it. Otherwise returns the name of the invalid field, or an empty string for an unknown
- * kind.
+ * Returns `value` if it is valid. Otherwise returns the name of the invalid field, or an empty string if the kind is
+ * unknown.
  */
 function validateByKind(value: unknown, schemas: SchemasByKind): Record<string, unknown> | string {
   if (!isObject(value) || typeof value['kind'] !== 'string') return 'kind'

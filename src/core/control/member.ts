@@ -44,7 +44,10 @@ export interface ClusterMemberDeps {
   readonly timers: Timers
   readonly random: Random
   readonly events: EventLogger
-  /** Whether this start forms a new cluster, because the data folder is new and joins no other cluster. */
+  /**
+   * True if the broker forms a new cluster at this startup. It does so if its data folder is new and it is not joining
+   * an existing cluster.
+   */
   readonly forms: boolean
   /** Controls when the feature level is raised automatically. */
   readonly raisePolicy: FeatureUpgradePolicy
@@ -144,8 +147,8 @@ export class ClusterMember {
 
   /**
    * Registers this process with the controller, and retries until the local metadata image includes the registration.
-   * With an older image, the broker could mistake valid partition folders for leftovers of deleted partitions. Each
-   * partition that the broker leads again gets a new leader epoch.
+   * With an older image, the broker could mistake valid partition folders for leftovers of deleted partitions. If the
+   * broker becomes the leader of a partition again, that partition gets a new leader epoch.
    */
   async register(): Promise<void> {
     const { cluster, events, timers } = this.#deps
@@ -177,8 +180,8 @@ export class ClusterMember {
   async #raiseLevelAtStartup(): Promise<void> {
     const { identity, metadata, forms } = this.#deps
     if (!this.#levels.shouldRaiseAtStartup(metadata.image, identity.nodeId, forms)) return
-    // This fails if another broker is registering or the disk is full. An operator or a later start then raises the
-    // level.
+    // This fails if another broker is registering or the disk is full. The level is then raised later, by an operator
+    // or during another startup.
     await this.upgrade({ kind: 'upgrade-cluster', isDryRun: false })
   }
 

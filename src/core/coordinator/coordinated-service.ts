@@ -3,7 +3,10 @@
  * transactions. The broker keeps these services in one list and calls each method on all of them.
  */
 export interface CoordinatedService {
-  /** Starts loading the partitions of the internal topic that this broker leads. Requests wait for the load. */
+  /**
+   * Starts loading this broker's share of the internal topic: the partitions that it leads. Requests wait until loading
+   * has finished.
+   */
   start(): void
   /**
    * Called when any topic is created, or when its settings, partitions or leaders change. May be called before `start`.

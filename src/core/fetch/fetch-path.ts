@@ -25,7 +25,10 @@ import {
 } from './positions.ts'
 import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
-/** How long a trim waits for followers. It is shorter than the timeout of a broker that forwarded the trim. */
+/**
+ * How long a trim waits for followers. If another broker forwarded the trim request, this timeout expires before that
+ * broker's timeout does.
+ */
 const TRIM_TIMEOUT_MS = 8_000
 
 interface FetchPathContext {

@@ -20,8 +20,9 @@ export type GroupServiceRefusal =
   | GroupRefusal
   | CoordinatorRefusal
   /**
-   * Another broker leads the topic, and this broker cannot fetch from it for the member. A join that gets this error
-   * has no effect. A poll gets it if leadership has moved since the join; the poll's offsets are still committed.
+   * Another broker leads the topic, and this broker cannot fetch from that broker on the member's behalf. If a join
+   * gets this error, it has no effect. A poll gets this error if leadership has moved since the join. The offsets sent
+   * with that poll are still committed.
    */
   | { kind: 'held-elsewhere'; group: string; topic: string }
   /** The member uses `from: none`, and an assigned partition has no committed offset to start from. */
@@ -53,7 +54,7 @@ export interface GroupPartitionPosition {
   readonly topic: string
   readonly topicId: TopicId
   readonly partition: number
-  /** The member that owns the partition, even if it is being revoked. */
+  /** The member that owns the partition. It is also set while the partition is being revoked from that member. */
   readonly member: string | null
   /** The committed offset, or null if the group has never committed in this partition. */
   readonly nextOffset: number | null
@@ -81,7 +82,10 @@ export interface GroupPartitionPosition {
 /** A group together with its position in each partition. */
 export interface DescribedGroup {
   readonly group: GroupView
-  /** All partitions that the group subscribes to, owns or has committed in, sorted by topic name and partition. */
+  /**
+   * Every partition that the group subscribes to, owns or has a committed offset for. Sorted by topic name and
+   * partition.
+   */
   readonly places: readonly GroupPartitionPosition[]
 }
 
@@ -93,11 +97,11 @@ export interface OffsetResetRequest {
   group: string
   to: OffsetResetTarget
   /**
-   * The partitions to reset, or null for all that the group subscribes to or has committed in. Out-of-range offsets are
-   * clamped to the log.
+   * The partitions to reset. Null selects every partition that the group subscribes to or has a committed offset for.
+   * Out-of-range offsets are clamped to the log's offset range.
    */
   only: readonly { readonly topicId: TopicId; readonly partitions: readonly number[] | null }[] | null
-  /** Restricts a reset of all partitions to the matching topics. Defaults to every topic. */
+  /** Selects the topics to reset if `only` is null. By default, every topic is selected. */
   isMeant?: (topic: string) => boolean
   dryRun: boolean
 }

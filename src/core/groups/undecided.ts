@@ -1,5 +1,5 @@
-// Unblocks consumers that wait for pending transactional offsets. The group does not decide the outcome itself, but
-// makes sure that the transaction ends. Used only by the group service.
+// Unblocks consumers that are waiting for the pending offsets of a transaction. The group does not decide the
+// transaction's outcome, but makes sure that the transaction ends. Used only by the group service.
 
 import type { GroupTransaction } from './machine/commands.ts'
 

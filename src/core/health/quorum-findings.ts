@@ -1,5 +1,5 @@
-// Health findings for voters and replicas that are placed so that the cluster tolerates fewer failures than its brokers
-// and racks would allow.
+// Health findings for poor placement of voters and replicas. They are reported if the cluster tolerates fewer failures
+// than it could with the same brokers and racks.
 
 import { type ClusterImage, minInSyncReplicas } from '../cluster/index.ts'
 import { rackWithMajority, targetVoterCount } from '../control/index.ts'
@@ -32,8 +32,8 @@ export async function collectQuorumFindings(
 }
 
 /**
- * Reports partitions that would fall below their minimum ISR size if one rack were lost. Only racks that hold several
- * replicas of the partition count, so a low replication factor alone is not reported.
+ * Reports partitions that would fall below their minimum ISR size if one rack were lost. A rack is considered only if
+ * it holds several replicas of the partition, so a low replication factor alone is not reported.
  */
 async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<HealthFinding[]> {
   const findings: HealthFinding[] = []

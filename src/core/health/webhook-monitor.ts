@@ -27,14 +27,17 @@ export class WebhookMonitor {
   /** Called for each delivery, to update the metrics. */
   onDelivery: (outcome: WebhookOutcome) => void = () => {}
   readonly #broker: Broker
-  /** Keyed by the webhook's image, so a change to its settings ends the streak. */
+  /**
+   * The consecutive rejections of each webhook. The key is the webhook's metadata object, so changing its settings
+   * resets the count.
+   */
   readonly #streaks = new Map<Webhook, RejectionStreak>()
 
   constructor(broker: Broker) {
     this.#broker = broker
   }
 
-  /** The number of webhooks that have a finding. */
+  /** The number of webhooks that are currently reported for repeatedly rejecting deliveries. */
   get rejectingCount(): number {
     return this.#rejecting().length
   }
@@ -59,7 +62,7 @@ export class WebhookMonitor {
       })
   }
 
-  /** Drops the streaks that are outdated, and returns those that are long enough to report. */
+  /** Returns the webhooks that have enough consecutive rejections to be reported. First removes outdated entries. */
   #rejecting(): [Webhook, RejectionStreak][] {
     const { webhooks } = this.#broker.image
     const nowMs = this.#broker.nowMs()

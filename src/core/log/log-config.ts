@@ -1,5 +1,5 @@
 export interface LogConfig {
-  /** Maximum segment size. A segment is sealed before a batch that would exceed it. */
+  /** Maximum segment size. If the next batch would exceed this size, the segment is sealed first. */
   readonly segmentBytes: number
   /** A segment is sealed when its first batch reaches this age. -1 disables rolling by age. */
   readonly segmentMs: number
@@ -17,9 +17,9 @@ export interface LogConfig {
    */
   readonly flush: 'group' | 'os'
   /**
-   * If true, each sync of the log also syncs the recovery checkpoint that was written after the previous sync. After a
-   * power loss, recovery can then truncate only the latest writes, and reports any earlier invalid bytes as corruption.
-   * This costs one additional file sync each time.
+   * If true, each sync of the log also syncs the recovery checkpoint, which was written after the previous sync.
+   * Recovery after a power loss may then truncate only the latest writes. It reports any earlier invalid bytes as
+   * corruption. This costs one additional file sync each time.
    */
   readonly syncsCheckpoint?: boolean
 }

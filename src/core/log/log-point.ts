@@ -1,4 +1,5 @@
-// A position in a log after a batch, with the values that the recovery checkpoint stores once that batch is synced.
+// A position in a log at the end of a batch. It includes the values to store in the recovery checkpoint once that batch
+// is synced.
 
 import type { RecoveryCheckpointFields } from './recovery-checkpoint.ts'
 

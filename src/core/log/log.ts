@@ -47,7 +47,7 @@ export class Log implements CompactableLog, RepairableLog {
   readonly #truncationMarker: TruncationMarkerFile
   readonly #tail: LogAppender
   #startOffset: number
-  /** True while a higher start offset is written to the checkpoint but not yet synced. */
+  /** True while a higher log start offset has been written to the recovery checkpoint but has not been synced yet. */
   #isRaisingStart = false
   /** Serializes truncation, reset, trimming, retention and closing. */
   readonly #exclusive = new SerialExecutor()
@@ -158,7 +158,7 @@ export class Log implements CompactableLog, RepairableLog {
     return this.#damages.all
   }
 
-  /** Removes corrupt ranges that `repairer.repair` has reported as intact. */
+  /** Removes ranges from the list of corrupt ranges after `repairer.repair` has reported that they are intact. */
   clearDamage(repaired: readonly LogCorruption[]): void {
     this.#damages.retain((damage) => !repaired.includes(damage))
   }
@@ -193,8 +193,8 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Appends one batch with its leader-assigned header. Only the leader may call this, with a batch that it built, and
-   * the log must not be corrupt.
+   * Appends one batch whose header the leader has already assigned. Only the leader may call this, and only with a
+   * batch that it built itself. The log must not be corrupt.
    */
   append(batch: Uint8Array): void {
     assert(!this.#isClosed && !this.#isTruncating, 'append to a log that is being closed or truncated')
@@ -264,9 +264,9 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Returns the largest known leader epoch that is at most `epoch`, with its end offset. Returns null if `epoch` is
-   * above the epoch of the last batch. This can happen on a new leader that has not appended yet, which should then
-   * send `latestEpoch` and `endOffset` to the follower.
+   * Returns the largest known leader epoch that is at most `epoch`, together with its end offset. Returns null if
+   * `epoch` is above the epoch of the last batch. This can happen if a new leader has not appended anything yet. The
+   * leader should then send `latestEpoch` and `endOffset` to the follower.
    */
   endOffsetOfEpoch(epoch: number): { epoch: number; endOffset: number } | null {
     return this.#epochs.endOf(epoch, this.endOffset)
@@ -278,17 +278,19 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Records a corrupt range. Ignores ranges entirely below the log start offset, which a read from the front of the
-   * first segment can encounter. Also ignores reports after the log is closed, because its files may have been deleted.
+   * Records a corrupt range. A read from the beginning of the first segment can find corruption that lies entirely
+   * below the log start offset. Such ranges are ignored. Reports are also ignored after the log is closed, because its
+   * files may have been deleted.
    */
   noteDamage(damage: LogCorruption): void {
     if (!this.#isClosed && damage.nextReadableOffset > this.#startOffset) this.#damages.note(damage)
   }
 
   /**
-   * Returns the offset to which a follower should truncate its log. The follower has sent its latest epoch to the
-   * leader. `leader` is the response: the leader's largest epoch that does not exceed it, and the end offset of that
-   * epoch. The follower truncates and repeats the request until the result equals its log end offset.
+   * Returns the offset to which a follower should truncate its log. The follower first sends its latest epoch to the
+   * leader. The leader responds with its own largest epoch that is not above the follower's, and with the end offset of
+   * that epoch. Pass that response as `leader`. The follower truncates and repeats the request until the result equals
+   * its log end offset.
    */
   agreedEnd(leader: { epoch: number; endOffset: number }): number {
     const own = this.endOffsetOfEpoch(leader.epoch)
@@ -422,8 +424,8 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Writes the recovery checkpoint without syncing, on behalf of the tail. A full disk is ignored, because a stale
-   * checkpoint only makes recovery verify more data.
+   * Called by the log's tail to write the recovery checkpoint without syncing it. A full disk is ignored, because a
+   * stale checkpoint only makes recovery verify more data.
    */
   writeCheckpoint(): void {
     try {
@@ -481,8 +483,8 @@ export class Log implements CompactableLog, RepairableLog {
       this.#tail.writer.seal()
       this.#tail.startNewSegment()
     }
-    // Sync the checkpoint before deleting files. Recovery treats a missing file that the checkpoint still counts as
-    // corruption.
+    // Sync the checkpoint before deleting files. If the checkpoint still included a deleted file, recovery would report
+    // the log as corrupt.
     this.#isRaisingStart = true
     await this.#context.commits.syncNow([this.#checkpoint.writeBothSlots(this.#checkpointFields())], [])
     this.#isRaisingStart = false

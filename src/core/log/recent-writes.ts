@@ -65,8 +65,8 @@ export class SegmentTailCache {
   #writes: RecentWritesCache | null = null
 
   /**
-   * Caches complete batches that were just written at `position`, after all cached data. `isOwned` means that the log
-   * owns the buffer and it will not change, so it need not be copied.
+   * Caches complete batches that were just written at `position`, which must follow all cached data. If `isOwned` is
+   * true, the log owns the buffer and will not change it, so it does not need to be copied.
    */
   add(writes: RecentWritesCache, bytes: Uint8Array, position: number, isOwned: boolean): void {
     this.#writes = writes
@@ -82,9 +82,9 @@ export class SegmentTailCache {
   }
 
   /**
-   * Returns the cached bytes from the batch at `position` to approximately `end`, or null on a cache miss. A single
-   * entry is returned without copying, because its bytes never change. Several entries are joined in `buffer`; without
-   * a buffer, only the first is returned.
+   * Returns the cached bytes from the batch at `position` to approximately `end`, or null on a cache miss. If the range
+   * is within one cache entry, the bytes are returned without copying, because they never change. If it spans several
+   * entries, they are joined in `buffer`. If `buffer` is null, only the first entry is returned.
    */
   from(position: number, end: number, buffer: ReadBuffer | null): Uint8Array | null {
     const first = this.#indexOf(position)

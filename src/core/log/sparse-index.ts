@@ -22,8 +22,8 @@ export class SparseIndex {
   readonly #disk: Disk
   readonly #codec: Codec
   /**
-   * The index entries in memory. These are all entries if `isComplete`, and otherwise only those not yet written to the
-   * file.
+   * The index entries in memory. If `isComplete` is true, these are all entries. Otherwise they are only the entries
+   * that have not been written to the file yet.
    */
   #rows = new Float64Array(0)
   #count = 0
@@ -32,7 +32,7 @@ export class SparseIndex {
   #fileBytes: number
   #lastPosition = Number.NEGATIVE_INFINITY
   isComplete: boolean
-  /** True once this index no longer owns its path, which another segment may now use. */
+  /** True once this index must no longer access its file, because another segment may now use the same path. */
   #isDetached = false
 
   /** Pass `isComplete: true` for a segment that has no batches yet. */

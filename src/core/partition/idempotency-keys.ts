@@ -1,6 +1,6 @@
-// Tracks, for each Idempotency-Key, which records of the request this partition has stored and at which offsets. The
-// state is derived from the appended batches. A key expires `idempotencyMs` after the `appendedAt` of its last batch.
-// If the size limits are exceeded, the oldest entries are evicted earlier. An expired or evicted key is treated as new.
+// Tracks which records this partition has stored for each Idempotency-Key, and at which offsets. The state is derived
+// from the appended batches. A key expires `idempotencyMs` after the `appendedAt` of its last batch. If the size limits
+// are exceeded, the oldest entries are evicted earlier. An expired or evicted key is treated as new.
 
 import { limits, readU32 } from '../base/index.ts'
 import type { IdempotencyEntry } from '../record/index.ts'
@@ -18,7 +18,7 @@ export interface IdempotencyKeyRange {
   lastOffset: number
   appendedAt: number
   /**
-   * Digest of the records that the request sent to this partition, from its first record through the end of this range.
+   * Cumulative digest of the request's records in this partition. It covers all of them up to the end of this range.
    */
   digest: bigint
 }
@@ -35,8 +35,8 @@ export type IdempotencyCheckResult =
   { kind: 'next' } | { kind: 'duplicate'; range: IdempotencyKeyRange } | { kind: 'key-conflict'; nextOrdinal: number }
 
 /**
- * Limits how many batches with an Idempotency-Key all partitions of a broker track together. While the limit is
- * exceeded, a partition that appends a batch evicts its own oldest entries.
+ * A broker-wide limit on the number of tracked batches that have an Idempotency-Key. While the limit is exceeded, a
+ * partition that appends a batch evicts its own oldest entries.
  */
 export class IdempotencyKeyBudget {
   ranges = 0
@@ -44,7 +44,10 @@ export class IdempotencyKeyBudget {
   constructor(readonly rangesMax: number = limits.IDEMPOTENCY_RANGES_MAX) {}
 }
 
-/** Number of batches with an Idempotency-Key that a partition may track even if the broker-wide limit is exceeded. */
+/**
+ * Each partition may track at least this many batches with an Idempotency-Key, even if the broker-wide limit is
+ * exceeded.
+ */
 const GUARANTEED_RANGES = 1_000
 const NEXT: IdempotencyCheckResult = { kind: 'next' }
 

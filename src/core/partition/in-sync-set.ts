@@ -23,7 +23,9 @@ export interface LeaderAssignment {
 /** The lag limits beyond which a follower is removed from the ISR. */
 export interface ReplicaLagLimits {
   readonly lagMsMax: number
-  /** Lag in records that is always tolerated. With -1, only `lagMsMax` applies. */
+  /**
+   * A follower that lags by at most this many records always stays in the ISR. If this is -1, only `lagMsMax` applies.
+   */
   readonly lagMessagesMax: number
 }
 
@@ -59,7 +61,10 @@ export interface ReplicaLogEnd {
 }
 
 interface Follower {
-  /** All offsets below this are on the follower's disk. -1 until it has fetched from this leader. */
+  /**
+   * The follower has synced all offsets below this one. The value is -1 until the follower has fetched from this
+   * leader.
+   */
   syncedEnd: number
   /** See `FollowerLogOffsets`. */
   divergentEpoch: number | undefined
@@ -156,7 +161,10 @@ export class InSyncReplicaTracker {
     return { lastEpoch: follower.divergentEpoch, endOffset: follower.syncedEnd }
   }
 
-  /** Yields each follower's synced end and the time since it was last caught up, which is 0 if it is caught up now. */
+  /**
+   * Yields each follower's synced end offset and the time since it was last caught up. That time is 0 if the follower
+   * is caught up now.
+   */
   *lags(leaderEnd: number, nowMs: number): Iterable<{ nodeId: number; syncedEnd: number; ms: number }> {
     for (const [nodeId, { syncedEnd, caughtUpMs }] of this.#followers) {
       yield { nodeId, syncedEnd, ms: syncedEnd >= leaderEnd ? 0 : nowMs - caughtUpMs }
@@ -222,8 +230,8 @@ export class InSyncReplicaTracker {
   }
 
   /**
-   * Returns the lowest log start offset in the ISR. Returns -1 if the ISR is below its minimum, because a replica
-   * outside it may then be elected.
+   * Returns the lowest log start offset in the ISR. Returns -1 if the ISR is below its minimum size, because a replica
+   * outside the ISR may then be elected.
    */
   lowestStart(ownStart: number): number {
     if (this.isBelowMin) return -1
@@ -235,8 +243,8 @@ export class InSyncReplicaTracker {
   }
 
   /**
-   * The highest log start offset among the followers. It is safe to adopt, because followers trim their logs only if
-   * this leader or an earlier one received a request to do so.
+   * The highest log start offset among the followers. The leader can safely adopt it, because a follower trims its log
+   * only after this leader or an earlier one has received a trim request.
    */
   get highestStart(): number {
     let start = 0
@@ -250,9 +258,9 @@ export class InSyncReplicaTracker {
   }
 
   /**
-   * Returns the ISR change to propose now, or null. Lagging followers leave. Followers join once they have all
-   * committed records and have reached this leader's epoch. Only one proposal is in flight at a time. `mayJoin` returns
-   * whether the controller would accept a broker with the given broker epoch.
+   * Returns the ISR change to propose now, or null if there is none. It removes lagging followers. It adds followers
+   * that have all committed records and have reached the first offset of this leader's epoch. Only one proposal is in
+   * flight at a time. `mayJoin` returns whether the controller would accept a broker with the given broker epoch.
    */
   propose(
     log: { readonly endOffset: number; readonly highWatermark: number },
@@ -288,8 +296,8 @@ export class InSyncReplicaTracker {
   }
 
   /**
-   * Records the outcome of a proposal. If it was refused, only the committed ISR counts. Otherwise the proposed ISR
-   * also counts until the metadata or a retry resolves it.
+   * Records the outcome of an ISR proposal. If it was rejected, the high watermark again depends only on the committed
+   * ISR. Otherwise it also depends on the proposed ISR, until a metadata update or a retry resolves the proposal.
    */
   settle(proposal: IsrChangeProposal, outcome: IsrProposalOutcome): void {
     if (proposal !== this.#proposed) return

@@ -36,7 +36,7 @@ export class IdempotencyKeyIndex {
     return shard.slots[slot] === 0 ? NONE : this.#rangeAt(shard, slot)
   }
 
-  /** Makes entry `range` the latest entry of its idempotency key. */
+  /** Records that the entry numbered `range` is the latest one for its idempotency key. */
   set(range: number): void {
     const a = this.#ring.word(range, 0)
     this.#shards ??= new Array<Shard | undefined>(SHARDS).fill(undefined)
@@ -48,8 +48,8 @@ export class IdempotencyKeyIndex {
   }
 
   /**
-   * Removes the idempotency key of entry `range` from the index, unless the key has a later entry. Call this before the
-   * entry is evicted.
+   * Removes an entry's idempotency key from the index, unless the key has a later entry. `range` is the entry's number.
+   * Call this before the entry is evicted.
    */
   forget(range: number): void {
     const a = this.#ring.word(range, 0)

@@ -69,8 +69,8 @@ export class Partition extends ReadablePartition implements LogListener {
   }
 
   /**
-   * Takes the partition offline if its files cannot be read or created, so that other partitions are still served. A
-   * disk error rejects only if the disk is full.
+   * Opens the log. If its files cannot be read or created, takes the partition offline, so that the broker can still
+   * serve other partitions. A full disk is the only disk error that is rethrown.
    */
   async #open(options: PartitionOptions): Promise<void> {
     try {
@@ -124,8 +124,8 @@ export class Partition extends ReadablePartition implements LogListener {
   // --- role ----------------------------------------------------------------------------------------------------------
 
   /**
-   * Whether the partition is offline because its log is newer than the restored or lost metadata. The log may be the
-   * only copy of its records.
+   * Whether the partition is offline because its log is newer than the cluster metadata. This happens if the metadata
+   * was restored or lost. The log may be the only copy of its records.
    */
   get isOfOtherHistory(): boolean {
     return this.#isOfOtherHistory
@@ -166,8 +166,8 @@ export class Partition extends ReadablePartition implements LogListener {
     this.#leaderEpoch = assignment.leaderEpoch
     if (inSync === null) this.#role = null
     await this.#truncations.idle()
-    // If a write failed on a full disk, wait until the log is rolled back before choosing the new epoch's start offset.
-    // Otherwise followers that still have the discarded batches would count as caught up.
+    // If a write failed because the disk was full, wait until the log is rolled back. Only then choose the start offset
+    // of the new epoch. Otherwise followers that still have the discarded batches would count as caught up.
     for (let refusing = this.log.writePending(); refusing !== null; refusing = this.log.writePending()) await refusing
     // Another role change may have happened during the wait.
     if (assignment.leaderEpoch !== this.#leaderEpoch) return 'stale-epoch'
@@ -253,7 +253,7 @@ export class Partition extends ReadablePartition implements LogListener {
     return { highWatermark: this.highWatermark, startOffset: this.startOffset, stableEnd: this.stableEnd }
   }
 
-  /** Notifies `waiter` once the log start offset of every in-sync replica is above the waiter's offset. */
+  /** Notifies `waiter` once every in-sync replica has a log start offset above the waiter's offset. */
   notifyWhenTrimmed(waiter: CommitWaiter): void {
     if (waiter.lastOffset < this.#trimWaiters.value) return waiter.settle('committed')
     this.#trimWaiters.add(waiter)
@@ -339,8 +339,8 @@ export class Partition extends ReadablePartition implements LogListener {
   }
 
   /**
-   * Whether this is a new leader whose high watermark has not reached the start of its epoch, so it does not know how
-   * far its predecessors had committed.
+   * True if this replica is a new leader and its high watermark is still below the first offset of its epoch. Until it
+   * reaches that offset, the leader does not know which records earlier leaders committed.
    */
   get isCommitUnknown(): boolean {
     const { inSync } = this
@@ -362,8 +362,8 @@ export class Partition extends ReadablePartition implements LogListener {
   // --- append and commit ---------------------------------------------------------------------------------------------
 
   /**
-   * Appends one complete, admitted batch that has no leader-assigned header yet. The log takes ownership of the bytes
-   * unless the batch is refused.
+   * Appends one complete batch and fills in the header fields that the leader assigns. The batch must already have
+   * passed admission checks. The log takes ownership of the bytes unless the batch is rejected.
    */
   append(batch: Uint8Array, offer: PartitionAppendOptions): AppendSuccess | AppendRefusal {
     assert(
@@ -410,7 +410,7 @@ export class Partition extends ReadablePartition implements LogListener {
     return kind
   }
 
-  /** Resolves when the batch that ends at `lastOffset` is committed, or can no longer commit under this leader. */
+  /** Resolves when the batch that ends at `lastOffset` is committed, or when this leader can no longer commit it. */
   whenCommitted(lastOffset: number): 'committed' | Promise<CommitOutcome> {
     if (lastOffset >= this.highWatermark && this.#isClosed && !this.#isSoleReplica) return Promise.resolve('lead-ended')
     if (lastOffset >= this.highWatermark && this.#isBelowMinIsr) return Promise.resolve('too-few-in-sync')
@@ -436,7 +436,9 @@ export class Partition extends ReadablePartition implements LogListener {
     return this.inSync?.isBelowMin ?? false
   }
 
-  /** Notifies `waiter` once its batch, which must not be synced yet, is on the local disk. */
+  /**
+   * Notifies `waiter` once its batch is synced to the local disk. Call this only for a batch that is not synced yet.
+   */
   notifyWhenSynced(waiter: CommitWaiter): void {
     this.#synced.add(waiter)
   }
@@ -494,7 +496,8 @@ export class Partition extends ReadablePartition implements LogListener {
   async close(): Promise<void> {
     if (this.#isClosed) return this.#housekeeping.idle()
     this.#isClosed = true
-    // With other replicas, uncommitted batches may never commit. A single replica commits them by closing.
+    // If the partition has other replicas, uncommitted batches may never commit. If it has only this replica, closing
+    // the log commits them.
     if (!this.#isSoleReplica) this.abortWaiters()
     await this.#housekeeping.close(async () => {
       await this.#truncations.idle()
@@ -530,7 +533,7 @@ export class Partition extends ReadablePartition implements LogListener {
     this.keeper.saveCommitted(this.highWatermark)
   }
 
-  /** Raises the high watermark as far as the role allows. */
+  /** Advances the high watermark as far as the replica's current role (leader or follower) permits. */
   #advanceHighWatermark(): void {
     const end = Math.max(this.#committedEnd(), this.log.startOffset)
     const isRisen = end > this.watermark.value

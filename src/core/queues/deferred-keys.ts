@@ -1,5 +1,6 @@
-// Reads the next records of a key-ordered queue's deferred keys. A key is deferred if its backlog is too long to track.
-// Its records are read from the topic again once all its tracked records are acknowledged or dead.
+// Reads the next records of deferred keys in a queue that preserves key order. A key is deferred if its backlog is too
+// long to track. Once all its tracked records are acknowledged or dead, its remaining records are read from the topic
+// again.
 
 import { limits } from '../base/index.ts'
 import type { FetchSessionDependencies } from '../fetch/index.ts'
@@ -17,7 +18,10 @@ export interface ResumableKey {
   readonly key: DeferredKey
 }
 
-/** Returns the deferred keys that have no tracked records left, in partitions that can track more records. */
+/**
+ * Returns the deferred keys that can be read again. Such a key has no tracked records left, and its partition has
+ * capacity to track more.
+ */
 export function findResumableKeys({ keyOrder, partitions }: QueueState): ResumableKey[] {
   const resumable: ResumableKey[] = []
   for (const partition of partitions.values()) {
@@ -29,7 +33,9 @@ export function findResumableKeys({ keyOrder, partitions }: QueueState): Resumab
   return resumable
 }
 
-/** Reads once at a deferred key's offset. Returns the command that stores the result, or null if the read failed. */
+/**
+ * Performs one read at a deferred key's offset. Returns the command that stores the result, or null if the read failed.
+ */
 export async function readDeferredKey(
   host: FetchSessionDependencies,
   { name, record }: QueueState,

@@ -12,7 +12,10 @@ export interface RaftBatchHeader {
   readonly nowMs: number
 }
 
-/** Encodes records as one batch. They must fit, as the records of any single decision do. */
+/**
+ * Encodes records as one batch. The records must fit in one batch, which is always true for the records of a single
+ * decision.
+ */
 export function encodeRecordsBatch(
   records: readonly StoredRecord[],
   builder: BatchBuilder,

@@ -33,7 +33,7 @@ export class RaftSnapshots {
   readonly #folder: string
   readonly #context: LogContext
   readonly #files: SnapshotDirectory
-  /** The heads of the readable snapshots, oldest first. */
+  /** The metadata of each readable snapshot, oldest first. */
   #heads: RaftSnapshotMetadata[] = []
   /** The snapshot that another broker is sending. */
   #receiving: DiskFile | null = null
@@ -193,7 +193,10 @@ export class RaftSnapshots {
     this.#receiving = null
   }
 
-  /** Renames a synced file to its final name, then deletes the files that the two newest snapshots supersede. */
+  /**
+   * Renames a synced snapshot file to its final name. Then deletes the files that are older than the two newest
+   * snapshots.
+   */
   async #publish(path: string, head: RaftSnapshotMetadata): Promise<void> {
     const { disk, commits } = this.#context
     disk.rename(path, this.#pathOf(head))

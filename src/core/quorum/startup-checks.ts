@@ -16,8 +16,8 @@ export const FIRST_RAFT_INDEX = 1
 export class StartupRefusedError extends Error {}
 
 /**
- * Loads the vote file, or creates it in a new folder. A used folder must have one, or the replica could vote twice in a
- * term.
+ * Loads the vote file, or creates it if the data folder is new. An existing folder must contain a vote file. Otherwise
+ * the replica could vote twice in a term.
  */
 export async function openVoteFile(voteFile: VoteFile, log: Log, isFresh: boolean, forms: boolean): Promise<void> {
   const found = await voteFile.read()
@@ -46,8 +46,8 @@ export async function openVoteFile(voteFile: VoteFile, log: Log, isFresh: boolea
 }
 
 /**
- * Makes the log continue from the newest snapshot, or start at index 1 if there is none. This repairs a crash between
- * installing a snapshot and resetting the log.
+ * Aligns the log with the newest snapshot, so that the log continues where the snapshot ends. Without a snapshot, the
+ * log starts at index 1. This is needed if the broker crashed after installing a snapshot but before resetting the log.
  */
 export async function alignLogWithSnapshot(log: Log, snapshots: RaftSnapshots, folder: string): Promise<void> {
   const head = snapshots.newest

@@ -73,7 +73,10 @@ export class RaftDriver implements RaftStoreListener {
   #isPumpDue = false
   #isPumping = false
   #cancelTick: (() => void) | null = null
-  /** Leadership confirmations that wait for a read index. Once started, they move to `#reads`, keyed by read id. */
+  /**
+   * Callbacks of leadership checks whose ReadIndex request has not started yet. When it starts, they move to `#reads`
+   * under its read id.
+   */
   #pendingConfirmations: ((leads: boolean) => void)[] = []
   readonly #reads = new Map<number, (leads: boolean) => void>()
   #entryWaiters: (() => void)[] = []
@@ -127,7 +130,8 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   /**
-   * Whether this process found evidence that its data folder was copied or rolled back, even if it has caught up since.
+   * True if this process found evidence that its data folder was copied or rolled back. It stays true after the replica
+   * has caught up.
    */
   get wasRolledBack(): boolean {
     return this.#wasRolledBack
@@ -155,7 +159,7 @@ export class RaftDriver implements RaftStoreListener {
     this.#pumpSoon()
   }
 
-  /** Proposes an entry on the leader. All proposals of one event-loop tick are sent together in the next. */
+  /** Proposes an entry on the leader. Proposals made during one event-loop tick are sent together in the next tick. */
   propose(bytes: Uint8Array, count: number): ReturnType<Raft['propose']> {
     assert(this.#raft !== null, 'only a leader proposes')
     const proposed = this.#raft.propose(bytes, count)
@@ -230,7 +234,7 @@ export class RaftDriver implements RaftStoreListener {
     }
   }
 
-  /** Reports that the storage has a snapshot up to `index`. */
+  /** Reports that a snapshot was stored. The snapshot includes the entries up to `index`. */
   onSnapshotCreated(index: number): void {
     // If the Raft state machine was recreated after a full disk, it may not have applied the log up to `index` yet.
     if (this.#raft !== null && index <= this.#raft.appliedIndex) this.#raft.onSnapshotCreated(index)
@@ -360,9 +364,7 @@ export class RaftDriver implements RaftStoreListener {
     for (const voter of this.#raft?.voters ?? []) if (this.#connected.has(voter)) this.#sendWitness(voter)
   }
 
-  /**
-   * Persists and logs the change when this replica starts or stops abstaining because its data folder was rolled back.
-   */
+  /** A replica abstains from voting if its data folder was rolled back. Persists and logs each change of that state. */
   #noteRollback(): void {
     if (this.#raft === null) return
     const { rollback, events } = this.#dependencies
@@ -379,7 +381,7 @@ export class RaftDriver implements RaftStoreListener {
     const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#connected.size === 0)
     if (!needsTime || this.#cancelTick !== null) return
     const { clock, tickMs } = this.#dependencies
-    // Process queued messages before the tick, so that a stalled event loop does not cause a false timeout.
+    // Process queued messages before the Raft tick. Otherwise a stalled event loop could cause a false timeout.
     this.#cancelTick = clock.wakeAt(clock.monotonic() + tickMs, () =>
       clock.yieldToEventLoop(() => {
         if (this.#isClosed) return

@@ -71,7 +71,10 @@ export class MembershipHistory {
     this.#sets = [base]
   }
 
-  /** Drops the sets that were superseded at or before `index`, after a snapshot was taken there. */
+  /**
+   * Called after a snapshot was taken at `index`. Drops the voter sets that a newer set replaced at or before that
+   * index.
+   */
   forgetBefore(index: number): void {
     while (this.#sets.length > 1 && this.#sets[1].index <= index) this.#sets.shift()
   }

@@ -1,6 +1,6 @@
-// A Raft replica is identified by its node id and its data folder. A node that lost its folder returns as a new
-// replica, and the old id is never used again, because an empty folder cannot honour the lost folder's votes and
-// acknowledgements.
+// A Raft replica is identified by its node id and its data folder. A node that has lost its folder rejoins as a new
+// replica. The old id is never reused, because an empty folder has no record of the votes and acknowledgements that the
+// old replica gave.
 
 declare const brand: unique symbol
 

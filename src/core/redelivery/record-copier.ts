@@ -45,8 +45,8 @@ export interface RecordCopyRequest {
   /** The idempotency key. Repeating a copy with the same key has no effect, even with different parameters. */
   readonly key: string
   /**
-   * If true, expired records are copied too and the copies have no TTL. Otherwise a copy gets the remaining TTL of
-   * its original. The delay of a delayed copy does not count against that TTL.
+   * If true, expired records are copied too, and the copies have no TTL. Otherwise each copy gets the remaining TTL of
+   * the original record. If the copy is delayed, the delay does not count against that TTL.
    */
   readonly isKept: boolean
   /** Returns the destination topic, which must be the same for all records, and the headers to add to the copy. */
@@ -72,7 +72,8 @@ export interface RejectedRecordCopy {
 
 export type RecordCopyResult =
   /**
-   * All records were copied except those in `refused` and the `gone` records that the source topic no longer contains.
+   * The copy succeeded. `refused` lists the records that the destination rejected. `gone` counts the records that are
+   * no longer in the source topic. All other records were copied.
    */
   | {
       readonly kind: 'copied'
@@ -182,8 +183,8 @@ export class RecordCopier {
   }
 
   /**
-   * Schedules the delayed copies. Returns null if they are scheduled, or if an earlier attempt scheduled them and they
-   * were already delivered.
+   * Schedules the delayed copies. Returns null on success. It also returns null if an earlier attempt scheduled the
+   * copies and they have already been delivered.
    */
   async #schedule(topicId: TopicId, delayed: ScheduledRecordBuffer): Promise<ScheduleServiceRefusal | null> {
     if (delayed.count === 0) return null
@@ -193,8 +194,8 @@ export class RecordCopier {
 }
 
 /**
- * Yields the records of the batches, reusing one object. Each gets the TTL that remains at `copiedAtMs`, or no TTL if
- * that is null.
+ * Yields the records of the batches, reusing one object. Each record gets the TTL that remains at `copiedAtMs`. If
+ * `copiedAtMs` is null, the records have no TTL.
  */
 function* recordsIn(
   batches: readonly Uint8Array[],

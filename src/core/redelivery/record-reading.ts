@@ -1,5 +1,5 @@
-// Reads records from a local or remote partition, either once at a fetch position or at a list of possibly scattered
-// offsets.
+// Reads records from a local or remote partition. It can perform a single read at a fetch position, or read the records
+// at a list of offsets, which need not be consecutive.
 
 import { isBatchExpired, type FetchSessionDependencies, FetchSession } from '../fetch/index.ts'
 import type { FetchPosition, FetchRequest } from '../contracts/index.ts'
@@ -26,7 +26,10 @@ export function fetchRequestAtOffset(
   return { ...BASE_FETCH_REQUEST, start: { kind: 'cursor', entries: [{ topicId, partition, offset, epoch: null }] } }
 }
 
-/** Reads once at a ready position. Returns null if there are no records or the position has an error. */
+/**
+ * Performs one read at a fetch position, which must be ready for reading. Returns null if there are no records or the
+ * position has an error.
+ */
 export async function readIntoRecordSlicer(
   host: FetchSessionDependencies,
   session: FetchSession,
@@ -46,8 +49,9 @@ export async function readIntoRecordSlicer(
 const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 })
 
 /**
- * Reads as many of the ascending `offsets` as one read covers, starting with the lowest. The result includes the offset
- * at which the read ended. Returns null if they are currently unreadable.
+ * Performs one read that starts at the first of `offsets`, which must be in ascending order. Returns the requested
+ * records that this read contains, and the offset at which it ended. Returns null if the records are currently
+ * unreadable.
  */
 export function readRecordsAtOffsets(
   host: FetchSessionDependencies,
@@ -61,8 +65,8 @@ export function readRecordsAtOffsets(
 }
 
 /**
- * Reads once from an offset and extracts the wanted records. The result includes the offset at which the read ended.
- * Returns null if the records are currently unreadable.
+ * Performs one read from an offset and extracts the requested records. The result includes the offset at which the read
+ * ended. Returns null if the records are currently unreadable.
  */
 export async function readRecordsFrom(
   host: FetchSessionDependencies,

@@ -33,9 +33,9 @@ const LEADER_RETRY_INTERVAL_MS = 50
 const LEADER_WAIT_TIMEOUT_MS = 5_000
 /** How long a batch waits for a response if the client sets no timeout. */
 const RESPONSE_TIMEOUT_MS = 15_000
-/** Extra time for the response of a leader that waits for the client's full timeout. */
+/** Extra time to wait for a response, because the leader may use the client's entire timeout before it responds. */
 const RESPONSE_GRACE_MS = 250
-/** After a leader change, how long the old leader has to report the outcome of a batch that cannot be resent. */
+/** How long to wait for the old leader's response after a leader change. Applies to batches that cannot be resent. */
 const OLD_LEADER_TIMEOUT_MS = 1_000
 /** An empty wait list shared by all pipes. An out-of-sequence batch waits at the leader, not on this broker. */
 const EMPTY_WAIT_LIST = new FetchWaitList()
@@ -102,8 +102,8 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
   /** The batches that have no response yet, in order. */
   readonly #batches: ForwardedBatch[] = []
   /**
-   * The id under which the leader tracks the order of this request's batches. Negative before the first send and after
-   * an interruption.
+   * Identifies this pipe to the leader, which uses the id to keep the request's batches in order. Negative before the
+   * first send and after an interruption.
    */
   #pipeId = -1
   #pipeTo = -1
@@ -236,7 +236,9 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     return true
   }
 
-  /** Starts the timer that rejects an unappended batch if no leader is found in time. */
+  /**
+   * Starts a timer for a batch that has not been appended. If no leader is found in time, the timer rejects the batch.
+   */
   #awaitLeader(batch: ForwardedBatch): void {
     const { timers } = this.#context
     const { timeoutMs } = this.#options
@@ -286,7 +288,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     if (item.kind !== 'refused') return
     const { refusal } = item
     if (refusal.kind === 'not-leader' || refusal.kind === 'loading' || refusal.kind === 'closing') {
-      // The leader did not append this batch, and will reject the later ones in the same way.
+      // The leader did not append this batch. It will reject the later batches with the same error.
       if (this.#isBroken) return this.#settle(batch, this.#notAppended())
       this.#unsend(batch)
       if (!batch.mayBeAppended) this.#awaitLeader(batch)

@@ -146,8 +146,9 @@ const REQUEST_SCHEMAS = {
   end: { id: isCount },
   trim: { id: isCount, topicId: isTopicIdField, partition: isPartitionNumber, beforeOffset: isCount },
   /**
-   * Locks an Idempotency-Key at the leader of the topic's lowest partition until `free-key`. Both brokers must agree on
-   * the partition count, because it determines routing, and a retry that was routed differently would store duplicates.
+   * Locks an Idempotency-Key until a `free-key` item releases it. The leader of the topic's lowest-numbered partition
+   * holds the lock. Both brokers must agree on the partition count, because it determines routing. A retry that was
+   * routed differently would store duplicates.
    */
   'hold-key': {
     id: isCount,
@@ -180,12 +181,12 @@ const RESPONSE_SCHEMAS = {
     id: isCount,
     partitions: listOf(isReportedStatus, limits.PARTITIONS_PER_TOPIC_MAX),
   },
-  /** Confirms that a batch was appended, and committed if `acks` requires it. */
+  /** Confirms that a batch was appended. If `acks` requires a commit, it also confirms that the batch was committed. */
   kept: { id: isCount, baseOffset: isCount, lastOffset: isCount, count: isCount, appendedAt: isTimestampMs },
   refused: { id: isCount, refusal: isProduceRefusal },
   /**
-   * Reports the resolved start of a streaming fetch. `epoch` is that of the record before `offset`, or null if there is
-   * none.
+   * Reports the offset at which a streaming fetch starts. `epoch` is the leader epoch of the record before `offset`, or
+   * null if there is no such record.
    */
   placed: {
     id: isCount,
@@ -193,7 +194,8 @@ const RESPONSE_SCHEMAS = {
     untilOffset: nullable(isCount),
     epoch: nullable(isCount),
     /**
-     * Set if the requested offset `from` was unreadable and the fetch starts at the nearest readable offset instead.
+     * Set if the requested offset was unreadable, so that the fetch starts at the nearest readable offset instead.
+     * `from` is the requested offset.
      */
     jump: nullable(objectWith({ from: isCount, refusal: isFetchRefusal })),
     ...OFFSETS_SCHEMA,
@@ -204,12 +206,18 @@ const RESPONSE_SCHEMAS = {
     turn: isCount,
     fromOffset: isCount,
     nextOffset: isCount,
-    /** The end offset of a time-bounded fetch, if these batches determined it. */
+    /**
+     * The end offset of a fetch that stops at a timestamp. Set only if that offset was found while reading these
+     * batches.
+     */
     untilOffset: nullable(isCount),
     ...OFFSETS_SCHEMA,
   },
   ends: { id: isCount, ...OFFSETS_SCHEMA },
-  /** Reports that a fetch failed at `offset` or could not start (`offset` is null), or that a trim was rejected. */
+  /**
+   * Reports that a fetch failed at `offset`, or that a trim was rejected. `offset` is null if the fetch could not
+   * start.
+   */
   stopped: { id: isCount, turn: isCount, offset: nullable(isCount), refusal: isFetchRefusal },
   trimmed: { id: isCount, logStartOffset: isCount },
 }

@@ -1,5 +1,5 @@
-// Detects leader elections and ISR changes by comparing a partition's metadata before and after an update. Only the
-// resulting leader counts each one, so that the sum over all brokers is correct.
+// Detects leader elections and ISR changes by comparing a partition's metadata before and after an update. Each change
+// is counted only by the broker that leads the partition afterwards, so that the sum over all brokers is correct.
 
 import type { PartitionImage } from '../cluster/index.ts'
 import type { ElectionKind, BrokerThroughputMetrics } from './traffic.ts'

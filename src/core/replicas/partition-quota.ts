@@ -21,8 +21,7 @@ interface PendingPartitions {
   readonly topic: string
   readonly asked: number
   /**
-   * Number of partitions that the topic has before this command, including those that earlier commands are still
-   * creating.
+   * The topic's partition count before this command. It includes partitions that earlier commands are still creating.
    */
   readonly openBefore: number
 }
@@ -39,8 +38,8 @@ export class PartitionLimitEnforcer {
   }
 
   /**
-   * Runs a command unless its partitions would exceed the limit. A reply can arrive before the partitions are open, so
-   * they count as pending until the promise returned by `followed` resolves.
+   * Runs a command unless it would exceed the partition limit. The controller can reply before the new partitions are
+   * open. They therefore count as pending until the promise returned by `followed` resolves.
    */
   async submit<Reply>(
     command: TopicCommand,
@@ -64,7 +63,10 @@ export class PartitionLimitEnforcer {
     }
   }
 
-  /** Counts the partitions that are requested but not yet open, for one topic, or for all if `only` is null. */
+  /**
+   * Counts the partitions that have been requested but are not open yet. Counts only those of the topic `only`, or
+   * those of all topics if it is null.
+   */
   #countPending(open: OpenPartitionCounts, only: string | null): number {
     let count = 0
     for (const { topic, asked, openBefore } of this.#pending) {

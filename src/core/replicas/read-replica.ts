@@ -1,6 +1,6 @@
-// The readable view of a local replica: its offsets, its committed records and its wait list. Readers may keep a
-// reference after the replica has ended, and detect that through `removal`. `Replica` implements it for leaders and
-// `FollowerReplica` for nearest-replica reads.
+// The read interface of a local replica: its offsets, its committed records and its wait list. Readers may keep a
+// reference after the replica has stopped serving requests. They detect that through `removal`. `Replica` implements
+// this interface for leaders, and `FollowerReplica` implements it for nearest-replica reads.
 
 import type { TopicId, BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -44,7 +44,10 @@ export abstract class ReadableReplica implements PartitionReader {
   /** Whether the high watermark is still unknown, so that positions cannot be resolved from it. */
   abstract get isCommitUnknown(): boolean
 
-  /** Whether this is a new leader whose high watermark is only a lower bound: records above it may be acknowledged. */
+  /**
+   * Whether this is a new leader whose high watermark is only a lower bound. An earlier leader may already have
+   * acknowledged records above it.
+   */
   get isEndUnknown(): boolean {
     return this.live.isCommitUnknown
   }
@@ -174,9 +177,9 @@ export abstract class ReadableReplica implements PartitionReader {
   }
 
   /**
-   * The offset of corrupt data at which readers must wait for a repair or a failover. It is infinite if the log is
-   * intact. It is also infinite if no other replica can supply the data: readers then get an error and may skip the
-   * corrupt range.
+   * The offset at which readers must stop and wait for a repair or a failover, because the data there is corrupt.
+   * Infinity if the log is intact. It is also Infinity if no other replica can supply the data. Readers then get an
+   * error and may skip the corrupt range.
    */
   get #blockedFromOffset(): number {
     return this.damage !== null && (!this.isLastCopy || this.repairing !== null) ? this.damage.offset : Infinity

@@ -29,11 +29,14 @@ export interface ReplicaContext {
   readonly nodeId: number
   readonly traffic: BrokerThroughputMetrics
   readonly space: DiskSpaceMonitor
-  /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
+  /**
+   * Called when the high watermark advances, when appended batches are rolled back, or when the replica stops serving
+   * requests.
+   */
   readonly onAdvance: (replica: ReadableReplica) => void
   /**
-   * Whether this broker may still act as a leader. After almost a session timeout without controller contact it may
-   * have been replaced, and records that it acknowledged with acks=1 would later be truncated.
+   * Whether this broker may still act as a leader. If it has not reached the controller for almost a session timeout,
+   * another leader may have replaced it. Records that it then acknowledged with acks=1 would later be truncated.
    */
   readonly hasLease: () => boolean
   /** Checks with the controller whether this broker currently leads the partition. */
@@ -41,7 +44,10 @@ export interface ReplicaContext {
 }
 
 export class Replica extends ReadableReplica implements PartitionWriter {
-  /** Called when the high watermark advances, appended batches are rolled back, or the replica ends. */
+  /**
+   * Called when the high watermark advances, when appended batches are rolled back, or when the replica stops serving
+   * requests.
+   */
   onMove: (() => void) | null = null
   readonly #context: ReplicaContext
   /**
@@ -89,7 +95,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     const isRetiring = this.isRetiring && !isControlBatch(batch, 0)
     const offer = expectOffset === null ? { isRetiring } : { isRetiring, expectOffset }
     const appended = this.live.append(batch, offer)
-    // A retry will succeed after the repair, or after another replica has taken over.
+    // A retry will succeed after the corrupt log is repaired, or after another replica has become the leader.
     if (appended.kind === 'damaged' && (this.repairing !== null || !this.isLastCopy)) return { kind: 'loading' }
     if (!this.isInternal) this.#count(appended, batch, requestCount)
     return appended
@@ -181,8 +187,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /**
-   * Finds the first offset of the last `count` records, and continues into the archive if the local log has too few.
-   * The local log may have fewer records than offsets, because offsets can have gaps.
+   * Returns the offset at which the last `count` records begin. Also counts archived records if the local log has too
+   * few. Offsets can have gaps, so the local log may contain fewer records than its offset range suggests.
    */
   async #archivedLast(
     archive: ArchiveTier,
@@ -223,7 +229,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     return this.live.bytesBetween(from, to)
   }
 
-  /** Reads reader-visible batches from the local disk only. */
+  /** Reads the batches that are visible to consumers. Reads only the local disk, not the archive. */
   readBorrowedFromLocalLog(
     from: number,
     bytesMax: number,
@@ -239,7 +245,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
 
   // --- Backup and restore ---
 
-  /** The members of the partition that a backup or restore uses. */
+  /** Exposes the properties and methods of the partition that backups and restores need. */
   get backupAccess(): Pick<
     Partition,
     'backupOffset' | 'compactedEnd' | 'openTransactions' | 'isAborted' | 'appendRestored'
@@ -287,8 +293,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /**
-   * Whether the high watermark may be stale, because this leader has not yet committed in its own epoch or has lost its
-   * lease.
+   * Whether the high watermark may be stale. That is the case if this leader has lost its lease or has not yet
+   * committed a record in its own epoch.
    */
   get isCommitUnknown(): boolean {
     return this.live.isCommitUnknown || !this.#context.hasLease()
@@ -303,7 +309,10 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     return lastOffset < (waitsForAllReplicas(acks) ? this.live.highWatermark : this.live.syncedEnd)
   }
 
-  /** Notifies `waiter` of the outcome of a batch that has not yet reached the durability that `acks` requires. */
+  /**
+   * Notifies `waiter` when the outcome of a batch is known. Use it for a batch that is not yet as durable as `acks`
+   * requires.
+   */
   notifyWhenAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
     if (waitsForAllReplicas(acks)) this.live.notifyWhenCommitted(waiter)
     else this.live.notifyWhenSynced(waiter)
@@ -321,7 +330,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
 
   /**
    * Resolves when all batches appended so far are committed or rolled back. Resolves immediately if the replica has
-   * ended.
+   * stopped serving requests.
    */
   async settled(): Promise<void> {
     const { endOffset } = this.live

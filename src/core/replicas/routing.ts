@@ -47,8 +47,8 @@ export class TopicRoutingTable {
   }
 
   /**
-   * Returns the route as it was at time `ms`, when the topic had only the partitions below `end`. Partitions that began
-   * retiring later count as active.
+   * Returns the route as it was at time `ms`. At that time, the topic had only the partitions with numbers below `end`.
+   * A partition counts as active if its retirement began after that time.
    */
   asOf(end: number, ms: number): TopicRoutingTable {
     const active = this.topic.partitions
@@ -61,8 +61,8 @@ export class TopicRoutingTable {
   }
 
   /**
-   * Returns an error if `acks=all` cannot be satisfied for the given partition, or for any writable one if `partition`
-   * is null.
+   * Checks that there are enough in-sync replicas for `acks=all`, and returns an error if there are not. Checks the
+   * given partition, or every writable partition if `partition` is null.
    */
   acksRefusal(acks: 'all' | '1' | '0', partition: number | null): ProduceRefusal | null {
     if (acks !== 'all') return null

@@ -26,7 +26,10 @@ const PARTITION_FORWARDING_LEVEL = 2
 
 export class TopicRouter {
   readonly #context: TopicRouterContext
-  /** Caches each topic's route over all partitions, together with the local route from which it was built. */
+  /**
+   * Caches each topic's full route, which includes local and remote partitions. Each entry also stores the local route
+   * from which it was built.
+   */
   readonly #spanning = new WeakMap<
     TopicImage,
     { readonly local: TopicRoutingTable | null; readonly route: TopicRoutingTable }
@@ -53,7 +56,8 @@ export class TopicRouter {
   followerReplica(topicId: TopicId, partition: number): FollowerReplica | null {
     const localPartition = this.#context.replicas.localPartition(topicId, partition)
     const followerReplica = localPartition?.followed ?? null
-    // Only the leader knows the archived range, and therefore the log start offset.
+    // Do not use a follower if the topic may be archived. Only the leader knows the archived range, which determines
+    // the log start offset.
     if (
       localPartition !== null &&
       mayTopicBeArchived(localPartition.topic.config, this.metadataRouteOf(localPartition.topic).config)
@@ -76,7 +80,9 @@ export class TopicRouter {
     return { kind: 'unknown-topic', topic, recentlyDeleted: false }
   }
 
-  /** Whether this broker serves remote partitions by forwarding to their leaders per partition. */
+  /**
+   * Whether this broker forwards the reads and writes of each remote partition separately to that partition's leader.
+   */
   get forwardsPerPartition(): boolean {
     return !this.#context.isStandalone && this.image.featureLevel >= PARTITION_FORWARDING_LEVEL
   }
@@ -116,7 +122,7 @@ export class TopicRouter {
     return this.route(topic.id) ?? new TopicRoutingTable(topic, this.#context.topicDefaults.config, [])
   }
 
-  /** Returns the topic's name if a single other broker leads it, and null otherwise. */
+  /** Returns the topic's name if one other broker leads all of its partitions. Otherwise returns null. */
   remoteTopicName(topicId: TopicId): string | null {
     const topic = this.image.topicById(topicId)
     const other = topic === null ? null : this.checkLocalLeadership([topic.name], null)

@@ -18,8 +18,8 @@ export type LogComparisonResult =
   /** The follower has a better log. It joins the ISR and becomes the leader. */
   | { readonly kind: 'hand-over'; readonly nodeId: number }
   /**
-   * The leader must wait for more followers to report their logs. `required` lists the brokers for which it waits
-   * indefinitely, and is empty if the wait has a time limit.
+   * The leader must wait for more followers to report their logs. It waits indefinitely for the brokers in `required`.
+   * If that list is empty, the wait has a time limit.
    */
   | { readonly kind: 'wait'; readonly required: readonly number[] }
 
@@ -49,9 +49,9 @@ export function compareLogs(
   const needsWitness = localPartition.isUnverified && cluster.featureLevel >= RECOVERY_FEATURE_LEVEL
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
-  // If crash recovery truncated this log, it may have truncated the logs of other replicas too, so a report from one of
-  // them is not enough. Also wait for replicas outside the ISR and ELR: after an outage the controller first fences the
-  // absent brokers, which can remove a replica that has the records.
+  // If crash recovery truncated this log, it may have truncated the logs of other replicas too. A report from one
+  // replica is therefore not enough. Also wait for replicas outside the ISR and ELR. After an outage, the controller
+  // first fences the absent brokers, which can exclude a replica that has the records.
   const holders = followers.filter((nodeId) => !partition.adding.includes(nodeId))
   const mayHaveTail = needsWitness && !isLossAccepted ? holders : eligible
   const required = live.wasTruncatedByRecovery
@@ -78,9 +78,9 @@ export function compareLogs(
       !(isLive(nodeId) || (live.wasTruncatedByRecovery ? mayHaveTail.includes(nodeId) : isEligible && needsWitness))
     )
       continue
-    // A replica outside the ISR and ELR may have uncommitted records of a later epoch at offsets where committed
-    // records belong. Its log is therefore safe to choose only if it extends the local log. If the local log is
-    // suspected to be incomplete, any longer log is still the best choice.
+    // A replica outside the ISR and ELR may store uncommitted records from a later epoch at the offsets of committed
+    // records. It is therefore safe to choose its log only if that log extends the local log. However, if the local log
+    // may be incomplete, any longer log is still the best choice.
     const isSuspect = localPartition.mayLackTail || (localPartition.isRolledBack && !hasWitness)
     const isExtension = end.lastEpoch === ownEpoch || end.lastEpoch < 0 || ownEpoch < 0
     if (!isEligible && !(end.endOffset > own.endOffset && (isExtension || isSuspect))) continue

@@ -35,7 +35,10 @@ export interface ReplicationContext {
   /** Rate limit for out-of-sync replicas, or 0 for unlimited. */
   readonly catchUpBytesPerS: number
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
-  /** Called when this broker leads the partition and has confirmed that no other replica has records that it lacks. */
+  /**
+   * Called for a partition that this broker leads, once it has confirmed that its log is not missing any records that
+   * another replica has.
+   */
   onLogConfirmed(partition: LocalPartition): void
   /** Whether this broker has a valid lease and may act as a leader. */
   hasLease(): boolean
@@ -46,11 +49,14 @@ export interface ReplicationContext {
 
 /** Interval at which lagging followers are checked and ISR proposals with an unknown outcome are retried. */
 const ISR_CHECK_INTERVAL_MS = 500
-/** Number of checks for which a leader that may lack records waits for all followers to report their logs. */
+/**
+ * Maximum wait for all followers to report their logs, counted in periodic checks. Only a leader that may be missing
+ * records waits for these reports.
+ */
 const COMPARISON_CHECKS_MAX = 10
 /**
- * After this long without a lease, the quorum is down or this broker is isolated, and requests that wait for a commit
- * fail with an unknown outcome. A controller election takes much less time.
+ * Maximum time without a lease. After this time, the quorum is assumed to be down or this broker isolated, because a
+ * controller election takes much less time. Requests that are waiting for a commit then fail with an unknown outcome.
  */
 const LEASE_LOSS_TIMEOUT_MS = 10_000
 
@@ -60,8 +66,8 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
   readonly #feeds = new Map<number, FollowerFetchSession>()
   readonly #up = new Set<number>()
   /**
-   * The locally led partitions that have followers. Tracked separately, because a broker may have very many without
-   * any.
+   * The partitions that this broker leads and that have followers. They are tracked separately, because a broker may
+   * lead a very large number of unreplicated partitions.
    */
   readonly #followed = new Set<LocalPartition>()
   readonly #shared: ReplicaFetcherContext & FollowerFetchSessionContext
@@ -211,7 +217,10 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     })
   }
 
-  /** Compares the logs of a partition. Returns null unless this broker is its leader and still has to do so. */
+  /**
+   * Compares the local log of a partition with the followers' logs. Returns null if this broker is not the leader or no
+   * longer needs the comparison.
+   */
   #compare(localPartition: LocalPartition): LogComparisonResult | null {
     if (!localPartition.isComparingLogs || localPartition.image === null) return null
     return compareLogs(
@@ -251,8 +260,8 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     const { inSync } = live
     if (inSync === null || !inSync.hasFollowers || this.#isClosed) return
     const comparison = this.#compare(localPartition)
-    // Propose no ISR change while the leader waits for other replicas to report their logs. Growing the ISR would clear
-    // the eligible leader replicas (ELR), which are the replicas that it waits for.
+    // Do not propose an ISR change while the leader is waiting for other replicas to report their logs. Growing the ISR
+    // would clear the list of eligible leader replicas (ELR), and those are the replicas that must report.
     if (comparison?.kind === 'wait') return
     if (comparison?.kind === 'lead') this.#context.onLogConfirmed(localPartition)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null

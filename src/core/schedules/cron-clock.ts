@@ -41,8 +41,8 @@ export class CronTrigger {
   }
 
   /**
-   * Sets the timer for a schedule's next occurrence. That occurrence must be verified, because another broker with a
-   * different clock may have computed it. `verifiedAt` is the wall-clock time of the last verification.
+   * Sets the timer for a schedule's next occurrence. The time of that occurrence must be verified, because it may have
+   * been computed by another broker whose clock differs. `verifiedAt` is the wall-clock time of the last verification.
    */
   #arm(name: string, atLeastMs = 0, verifiedAt = Infinity): void {
     const { timers, clock, machine } = this.#host
@@ -73,8 +73,8 @@ export class CronTrigger {
 }
 
 /**
- * Schedules a record for the occurrences due since `dueAt` and computes the next one. Returns null on success, or an
- * error after which the call must be retried.
+ * Fires a recurring schedule. Stores a scheduled record for the occurrences that have become due since `dueAt`, and
+ * computes the next occurrence. Returns null on success. If it returns an error, the call must be retried.
  */
 export async function fireCron(
   host: Pick<ScheduledDeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,

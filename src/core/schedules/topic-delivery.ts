@@ -12,8 +12,8 @@ import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './ta
 /** Maximum number of records taken from the timing wheel at a time. */
 const DUE_RECORDS_PER_STEP = 1_000
 /**
- * Maximum number of records queued for healthy partitions, because millions may be due after downtime. The rest stay on
- * the wheel.
+ * Maximum number of due records queued for healthy partitions. The limit is needed because millions of records may be
+ * due after downtime. The others stay in the timing wheel.
  */
 const QUEUED_MAX = 5_000
 const RETRY_INTERVAL_MS = 100
@@ -26,7 +26,7 @@ const CLOCK_CHECK_INTERVAL_MS = 10_000
 export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryListener {
   readonly #host: ScheduledDeliveryHost
   readonly #topic: TopicScheduledRecords
-  /** The delivery of each target partition. */
+  /** For each target partition, the object that delivers records to it. */
   readonly #targets = new Map<number, ScheduledPartitionDelivery>()
   /** Log positions of due records that could not be routed to a partition because the topic was deleted. */
   readonly #unrouted: number[] = []
@@ -99,8 +99,8 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
   }
 
   /**
-   * Removes stale entries from the wheel. They would accumulate if most records are cancelled, as is typical for
-   * timeouts.
+   * Removes the entries of records that are no longer pending from the timing wheel. They would accumulate if most
+   * records are cancelled, which is typical for records that implement timeouts.
    */
   async #sweep(): Promise<void> {
     const topic = this.#topic
@@ -127,7 +127,7 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
     if (this.#timer !== null) timers.cancel(this.#timer)
     this.#timer = null
     const { nextMs } = this.#topic.due
-    // No timer is needed, because new records or a drained partition wake this delivery.
+    // No timer is needed. Delivery resumes when a record is scheduled or a partition's queue drains.
     if (nextMs === Number.POSITIVE_INFINITY || this.#queuedCount >= QUEUED_MAX) return
     const afterMs = Math.min(Math.max(0, nextMs - clock.now()), CLOCK_CHECK_INTERVAL_MS)
     this.#timer = timers.at(timers.nowMs() + afterMs, this)

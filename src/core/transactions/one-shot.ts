@@ -18,8 +18,8 @@ import type {
 import type { TransactionService } from './transactions.ts'
 
 /**
- * A transaction handle for produce sessions that are opened before the transaction begins. They append nothing until it
- * is filled in.
+ * A placeholder transaction handle, which allows produce sessions to be opened before the transaction begins. The
+ * sessions append nothing until `begun` has supplied the real handle.
  */
 export class DeferredTransactionHandle implements TransactionHandle {
   coordinator = -1
@@ -48,13 +48,13 @@ export interface OneShotTransaction<ExtraRefusal = never> {
   /** Builds the result that is stored and returned for retries of the request. */
   readonly resultOf: (outcomes: readonly ProduceOutcome[]) => string
   /**
-   * Called after the group offsets were added to the transaction, unless the request is a retry. Returns produce
-   * sessions for topics that are auto-created at this point, or an error that aborts the transaction.
+   * Called after the group offsets were added to the transaction, unless the request is a retry. It auto-creates any
+   * missing topics and returns their produce sessions. If it returns an error, the transaction is aborted.
    */
   readonly more?: () => Promise<readonly ProduceSession[] | Refused<ExtraRefusal>>
   /**
-   * Extra work that runs after all appends and may run again if the commit is lost. Resolves to an error, or to null on
-   * success.
+   * Extra work that runs after all appends. It may run a second time if the commit is lost. Resolves to null on
+   * success, or to an error.
    */
   readonly additionalStep?: () => Promise<ExtraRefusal | null>
 }
@@ -139,8 +139,8 @@ async function append<ExtraRefusal>(
 }
 
 /**
- * Repeats a coordinator call whose outcome is unknown, for as long as the transaction may be open. The client has
- * stopped waiting, but an open transaction would still block consumers and the client's retries.
+ * Retries a coordinator call whose outcome is unknown. Retries continue for as long as the transaction may be open,
+ * even though the client has stopped waiting. An open transaction would block consumers and the client's retries.
  */
 async function retryUntilOutcomeKnown(
   { timers }: TransactionService,

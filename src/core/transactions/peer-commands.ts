@@ -52,7 +52,7 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
       request: nullable(strictObject({ keyHash: isString, digest: isString })),
       // Sent only at feature levels at which transactions have owners.
       owner: optional(isString),
-      // Sent only at feature levels at which one-shot transactions identify the broker that runs them.
+      // Sent only if the cluster's feature level supports recording which broker runs a one-shot transaction.
       runner: optional(strictObject({ nodeId: isCount, epoch: isCount, attempt: optional(isCount) })),
     },
     'join-transaction': {

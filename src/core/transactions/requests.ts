@@ -14,7 +14,10 @@ export interface TransactionOffsetsRefusal {
 
 export interface BeginTransactionRequest {
   readonly name: string | null
-  /** The calling principal, if principals are distinguished. Transaction names are scoped to their principal. */
+  /**
+   * The calling principal. Absent if the cluster does not distinguish between clients. Transaction names are scoped to
+   * their principal.
+   */
   readonly owner?: string | undefined
   /** Set if this broker runs the transaction from begin to end. */
   readonly runner?: TransactionOwnerBroker | undefined
@@ -59,7 +62,10 @@ export interface TransactionOffsetsRequest {
   readonly group: string
   readonly member: string | null
   readonly generation: number | null
-  /** The calling principal, if principals are distinguished. Only the principal that joined a member may act for it. */
+  /**
+   * The calling principal. Absent if the cluster does not distinguish between clients. Only the principal that added a
+   * member to the group may act for that member.
+   */
   readonly by?: string
   readonly offsets: readonly OffsetCommit[]
 }

@@ -11,7 +11,10 @@ export class ReadBuffer {
   onReturned: ((bytes: Uint8Array) => void) | null = null
   #bytes = new Uint8Array(0)
 
-  /** Returns a view of the buffer to fill. It must be lent before the next read. */
+  /**
+   * Returns a view of the buffer for the caller to fill. The caller must pass it to its callback before the next read
+   * overwrites it.
+   */
   take(bytes: number): Uint8Array {
     if (bytes > this.#bytes.length) {
       let capacity = Math.max(BYTES_MIN, this.#bytes.length)

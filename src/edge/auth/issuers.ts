@@ -18,7 +18,7 @@ import { KeySet } from './key-set.ts'
 export interface JwtIssuer {
   /** The required value of the `iss` claim. */
   readonly issuer: string
-  /** The accepted audiences. The claim `audienceClaim` must contain one of them. */
+  /** The accepted audiences. The claim named by `audienceClaim` must contain one of them. */
   readonly audience: readonly string[]
   /** The claim that contains the audience: `aud`, or for example `client_id` in Amazon Cognito access tokens. */
   readonly audienceClaim: string

@@ -16,7 +16,7 @@ const RESPONSE_BYTES_MAX = 1 << 20
 export interface KeySetListener {
   /** Called after a fetch has added or removed keys. */
   onChanged(): void
-  /** Called if a fetch fails for another reason than the previous fetch. */
+  /** Called when a fetch fails, unless the previous fetch failed for the same reason. */
   onFetchFailed(why: string): void
 }
 
@@ -100,10 +100,11 @@ export class RemoteKeySet {
 async function fetchJson(url: URL): Promise<unknown> {
   const response = await fetch(url, {
     headers: { accept: 'application/json, application/jwk-set+json' },
-    // A redirect could lead to plain HTTP.
+    // Do not follow redirects, because a redirect could point to a plain HTTP URL.
     redirect: 'manual',
     signal: AbortSignal.timeout(FETCH_TIMEOUT_MS),
-    // Plain HTTP is allowed only on loopback, and a proxy would carry it over the network.
+    // Plain HTTP is allowed only on loopback. Bypass any proxy, because it would send the request unencrypted over the
+    // network.
     ...(url.protocol === 'http:' && { proxy: false }),
   })
   if (response.status !== 200) {

@@ -24,7 +24,8 @@ export class TrustedProxies {
       headers.get('forwarded')?.split(',').map(parseForwardedElement),
       headers.get('x-forwarded-for')?.split(','),
     ].flatMap((hops) => (hops === undefined ? [] : [this.#findClient(peer, hops)]))
-    // Most proxies write only one of the headers and pass on the other. If they disagree, the client has forged one.
+    // Most proxies write only one of the two headers and forward the other unchanged. If the headers disagree, the
+    // client has forged one of them.
     return new Set(clients).size === 1 ? clients[0] : peer
   }
 

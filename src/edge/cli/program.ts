@@ -112,7 +112,7 @@ function printError(error: unknown): void {
   else warn(isOwn ? escapeControlCharsPerLine(message) : escapeControlChars(message))
 }
 
-/** Adds the command-line remedy to a broker error that describes only the HTTP one. */
+/** Returns a hint for CLI users if the broker's error message explains only how to fix the problem over HTTP. */
 function hintFor({ code }: BrokerResponseError): string {
   return code === 'token-missing' ? ' To send an API key from the CLI, pass --key-file or set NARU_KEY_FILE.' : ''
 }

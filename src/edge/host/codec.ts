@@ -17,7 +17,10 @@ import {
 import type { Codec } from '../../core/ports/index.ts'
 import { isCompleteZstdFrame } from './zstd-frame.ts'
 
-/** Batches are small and often decompressed. Levels above 6 for gzip and 3 for zstd cost more time for little gain. */
+/**
+ * Batches are small and are decompressed frequently. Compression levels above 6 for gzip and 3 for zstd take more time
+ * and save little space.
+ */
 const GZIP = { level: 6 }
 const gzipAsync = promisify<Uint8Array, { level: number }, Buffer>(gzip)
 const gunzipAsync = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(gunzip)

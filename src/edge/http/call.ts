@@ -49,7 +49,10 @@ export interface PushUpgradeHandler {
 
 export interface HttpRequestContext {
   readonly request: Request
-  /** The authenticated caller. It has no permissions on open routes, or until a new credential has been verified. */
+  /**
+   * The authenticated caller. It has no permissions on routes that require no authentication. It also has none while a
+   * new credential is being verified.
+   */
   caller: AuthenticatedCaller
   readonly headers: RequestHeaderMap
   /** The request path, not percent-decoded. */

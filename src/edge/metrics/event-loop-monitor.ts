@@ -9,7 +9,7 @@ import type { Clock, Codec, Histogram, Meter } from '../../core/ports/index.ts'
 
 const TIMER_INTERVAL_MS = 100
 const STALL_THRESHOLD_MS = 50
-/** The task kind that applies after each timer tick, until a task sets its own. */
+/** The default task kind. It applies after each timer tick, until a task calls `beginTask`. */
 const UNLABELLED_TASK_KIND = 'other'
 
 export class EventLoopMonitor {

@@ -7,8 +7,8 @@ import type { StatsHistory } from './stats/stats.ts'
 
 const SYNC_WINDOW_MS = 120_000
 /**
- * Minimum number of two-second samples with an fsync that are needed to report a latency, so that one spike does not
- * mark the disk as slow.
+ * The fsync latency is reported only if at least this many two-second samples contain an fsync. This prevents a single
+ * spike from marking the disk as slow.
  */
 const SYNC_SAMPLES_MIN = 20
 

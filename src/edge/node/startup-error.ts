@@ -7,7 +7,10 @@ import { StorageRefusal } from '../../core/volume/index.ts'
 /** The exit code for a configuration error, from sysexits.h. Supervisors can be configured not to restart after it. */
 const EX_CONFIG = 78
 
-/** Options for a `StartupError` that a retry cannot fix, because a setting or the resource that it names is invalid. */
+/**
+ * Options for a `StartupError` that a retry cannot fix. Use them if a setting is invalid or refers to an invalid
+ * resource.
+ */
 export const NON_RETRYABLE_STARTUP_ERROR_OPTIONS = { mayPass: false }
 
 /** Thrown if the broker cannot start. The message is shown to the user unchanged. */

@@ -20,12 +20,12 @@ export interface HttpPushSenderOptions extends AddressPolicyOptions {
   readonly codec: Codec
 }
 
-/** How long the allowed addresses of a URL are used before its host is resolved again. */
+/** How long the allowed addresses of a URL are cached. After this time its host name is resolved again. */
 const ADDRESS_CACHE_MS = 5_000
 const CACHED_URLS_MAX = 10_000
 /** Maximum wait for name resolution when a queue is configured. */
 const CHECK_TIMEOUT_MS = 3_000
-/** Maximum time to connect to an address if the host has further addresses to try. */
+/** Connection timeout for one address. Applies only if the host has more addresses to try. */
 const FALLBACK_TIMEOUT_MS = 2_000
 
 /** A parsed URL and the decision of the address policy. Concurrent requests share one name resolution. */
@@ -52,7 +52,10 @@ export class HttpPushSender implements PushSender {
     this.#encoder = new PushRequestEncoder(options.codec)
   }
 
-  /** A host that cannot be resolved yet passes this check. Its addresses are checked before each request. */
+  /**
+   * Checks a URL against the address policy. A host name that cannot be resolved yet is accepted, because its addresses
+   * are checked before each request.
+   */
   async check(url: string, brokerUrls: readonly string[]): Promise<string | null> {
     const decision = await this.#within(CHECK_TIMEOUT_MS, this.#policy.decide(hostAndPortOf(new URL(url)), brokerUrls))
     return decision.kind === 'denied' ? decision.reason : null

@@ -5,8 +5,8 @@ export interface PeerCloseReason {
   readonly code: number
   readonly reason: string
   /**
-   * True if the peer that sent this close reason has proved that it has the cluster secret. Otherwise the close code
-   * may be forged.
+   * True if the peer that sent this close reason has proved that it knows the cluster secret. If it is not true, the
+   * close code may be forged.
    */
   readonly isProven?: boolean
   /** True if this broker closed the socket because the peer belongs to another cluster. This field is never sent. */

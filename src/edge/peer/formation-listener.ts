@@ -1,6 +1,6 @@
-// Accepts peer handshakes while this broker has an empty data directory and no cluster. Other empty brokers learn that
-// this one is empty too. Members of an existing cluster that connect are recorded, so that this broker does not form a
-// second cluster.
+// Accepts peer handshakes while this broker has an empty data directory and belongs to no cluster. The handshake lets
+// other new brokers detect that this one has no data either. If a member of an existing cluster connects, it is
+// recorded, so that this broker does not form a second cluster.
 
 import { type PeerDialDeps, generateNonce } from './dial.ts'
 import { PendingHandshakes } from './pending-sockets.ts'
@@ -27,7 +27,9 @@ export class ClusterFormationListener implements PeerSocketOwner {
     this.#self = self
   }
 
-  /** The advertised addresses of the cluster members that connected and proved the secret. */
+  /**
+   * The advertised addresses of the cluster members that have connected and proved that they know the cluster secret.
+   */
   get callers(): readonly string[] {
     return [...this.#callers]
   }

@@ -16,7 +16,10 @@ export class PeerLink {
   /** Id of the peer's process, or null if the peer's version does not send one. */
   readonly processId: string | null
   readonly #channels = new Map<PeerChannelName, PeerSocket>()
-  /** Time of the first connection from each recent process that claims the same data directory, keyed by process id. */
+  /**
+   * Recent processes that claim the same data directory as the peer. Maps each process id to the time at which that
+   * process first connected.
+   */
   readonly #competingProcesses = new Map<string, number>()
 
   constructor(peer: Peer, processId: string | null) {

@@ -56,8 +56,8 @@ const POSSIBLE_DUPLICATE_REASON =
 const CHANNELS: readonly PeerChannelName[] = ['control', 'bulk']
 const LIVENESS_CHECK_INTERVAL_MS = 500
 /**
- * If the liveness timer is later than this, the process was stalled, and sockets may appear silent only because they
- * were not read.
+ * If the liveness timer fires late by more than this, the process was stalled. Sockets may then appear idle only
+ * because the process did not read from them.
  */
 const TIMER_LATENESS_MS_MAX = 1_000
 
@@ -66,7 +66,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   readonly #self: PeerIdentity
   readonly #links = new Map<number, PeerLink>()
   readonly #listeners = new Map<PeerMessageSubject, PeerListener>()
-  /** Maps each open socket to its link, or to null if it is not an established channel. */
+  /** Maps each open socket to its peer link. The value is null if the socket is not an established channel. */
   readonly #sockets = new Map<PeerSocket, PeerLink | null>()
   readonly #retries: PeerRetryScheduler
   readonly #dialing = new Map<PeerSocket, number>()
@@ -211,8 +211,8 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   }
 
   /**
-   * Rejects a second process that runs on a copy of a connected peer's data directory. Two such processes would
-   * overwrite each other's connections, registration and votes. Returns null if the peer is acceptable.
+   * Rejects a process that runs on a copy of a connected peer's data directory. The two processes would overwrite each
+   * other's connections, registration and votes. Returns null if the peer is acceptable.
    */
   #checkDuplicateProcess({ nodeId, directoryId, processId, address }: PeerIdentity): PeerCloseReason | null {
     const link = this.#links.get(nodeId)
@@ -300,7 +300,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     const from = this.#accepted.get(socket)
     this.#pending.delete(socket)
     this.#accepted.delete(socket)
-    // A broker that finds itself in its seed list is not a failed handshake.
+    // A broker connects to itself if its own address is in the seed list. Do not count that as a failed handshake.
     if (from !== undefined && !this.#isClosed && refused.code !== PeerCloseCode.self)
       this.#handshakeFailures.add(from, refused)
     if (wanted !== undefined && link === null) this.#logConnectionFailure(`node ${wanted}`, refused)

@@ -33,7 +33,8 @@ export interface PeerSocketOwner {
 }
 
 /**
- * Send buffer limit. A message of maximum size still fits if the buffer is half full. The server's own limit is higher.
+ * Maximum number of bytes in the send buffer. A message of maximum size still fits if the buffer is half full. The
+ * WebSocket server's own limit is higher.
  */
 const BUFFERED_BYTES_MAX = 6 << 20
 const HANDSHAKE_CHARS_MAX = 256 * 1024

@@ -26,7 +26,7 @@ export interface PushContext {
   readonly slow: SlowConsumerTracker
   readonly flushes: SocketFlushScheduler
   readonly heartbeatMs: number
-  /** How long a client may read none of the data sent to it before its connection is closed. */
+  /** A connection is closed if its client reads no data for this long while data is waiting. */
   readonly slowMs: number
   readonly monotonicMs: () => number
   /** Yields to the event loop, so that other connections can be served. */

@@ -1,5 +1,5 @@
-// Delivers one subscription as Server-Sent Events. The id of each event is the cursor, so a browser's EventSource
-// automatically resumes at the right record after a lost connection, a broker restart or a system sleep.
+// Delivers one subscription as Server-Sent Events. The id of each event is the cursor. A browser's EventSource
+// therefore resumes at the right record after a lost connection, a broker restart or a system sleep.
 
 import type { PrincipalQuota } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
@@ -47,8 +47,8 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   }
 
   /**
-   * Sends the start position and a reset for each requested offset that no longer exists, then starts delivering
-   * records.
+   * Sends the start position, then a reset event for each requested offset that no longer exists. Then starts
+   * delivering records.
    */
   start(subscription: Subscription, cursor: string, resets: readonly ChunkOffsetReset[]): void {
     if (this.#hasEnded) return subscription.close()

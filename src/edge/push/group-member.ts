@@ -194,9 +194,9 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /**
-   * The time by which the broker must poll on the client's behalf to keep it in the group. Infinity if the client
-   * cannot receive records or has uncommitted ones. In those cases, the client itself must show progress to stay in the
-   * group.
+   * The deadline for the broker's next poll on behalf of the client, which keeps the client in the group. Infinity if
+   * the client cannot receive records or has uncommitted records. In those cases, the client itself must make progress
+   * to stay in the group.
    */
   get #nextPollAtMs(): number {
     return this.#canSend && !this.#assigned.hasUncommittedRecords
@@ -323,8 +323,8 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /**
-   * Notifies the client of revoked partitions and waits until it releases them or the member is removed after
-   * `rebalanceMs`. The new owners of those partitions wait for this.
+   * Notifies the client that partitions are revoked, and waits for it to release them. If the client takes longer than
+   * `rebalanceMs`, the member is removed from the group. The new owners cannot read those partitions until then.
    */
   async #revokeAndAwaitRelease({ member }: Membership): Promise<void> {
     const partitions = this.#assigned.revoke(member.revoke)
@@ -368,7 +368,7 @@ export class PushGroupMember implements ActiveSubscription {
       const refusal = await this.#commitOnce(positions)
       if (refusal === null) return null
       if (!router.isFailover(refusal) && !(router.isEnabled && refusal.kind === 'unknown-outcome')) return refusal
-      // A retry must not follow a later commit that is still in flight, because it would lower the committed offset.
+      // Do not retry while a newer commit is in flight. The retry could arrive after it and lower the committed offset.
       do {
         await router.pause()
         if (this.#isClosed || monotonicMs() >= deadlineMs) return { kind: 'unknown-outcome' }
@@ -424,8 +424,8 @@ export class PushGroupMember implements ActiveSubscription {
       case 'coordinator-loading':
       case 'unknown-outcome':
       case 'no-space':
-      // With at-most-once delivery, the chunk was already committed or belongs to another member. The next poll
-      // resolves this.
+      // With at-most-once delivery, the chunk was already committed or its partition now belongs to another member. The
+      // next poll handles both cases.
       case 'fenced':
       case 'not-held':
         return this.#context.sleep(COORDINATOR_RETRY_INTERVAL_MS)

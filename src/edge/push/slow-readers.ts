@@ -1,5 +1,5 @@
 // Tracks connections whose clients are not reading the data sent to them, and limits the total memory buffered for
-// them. If the limit is exceeded, the connection that has been slow the longest is closed, without waiting for its
+// those connections. If the limit is exceeded, it closes the connection that became slow first, without waiting for the
 // `slowMs` timeout.
 
 export interface SlowConsumerConnection {
@@ -11,7 +11,10 @@ export interface SlowConsumerConnection {
 
 export class SlowConsumerTracker {
   readonly #bytesMax: number
-  /** Bytes buffered for each reader at the time it became slow, oldest first. */
+  /**
+   * The number of bytes that were buffered for each reader when it became slow. Readers are in the order in which they
+   * became slow.
+   */
   readonly #bufferedBytes = new Map<SlowConsumerConnection, number>()
   #bytes = 0
 

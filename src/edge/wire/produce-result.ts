@@ -61,8 +61,9 @@ export interface FirstUnacceptedRecord {
 }
 
 /**
- * Adds the records stored before a failure to its problem. `storedCount` counts only records stored by this request, so
- * duplicates from an earlier attempt do not make the outcome partial.
+ * Extends the error response of a produce request with the records that were stored before the failure. `storedCount`
+ * counts only the records that this request stored. Duplicates from an earlier attempt therefore do not make the
+ * outcome `partial`.
  */
 export function partialProduceProblem(
   broker: Broker,

@@ -1,5 +1,6 @@
-// Security headers for every response except console pages, which have their own policy. Browsers must not sniff the
-// content type, cache the response, or embed it in another site's page, which could use that to probe for topics.
+// Security headers for every response except console pages, which have their own policy. They stop browsers from
+// sniffing the content type, caching the response, or embedding it in another site's page. Embedding would let that
+// site probe which topics exist.
 
 export const COMMON_RESPONSE_HEADERS = {
   'x-content-type-options': 'nosniff',

@@ -17,13 +17,14 @@ export interface AccessImage {
 export const OPEN_ACCESS_IMAGE: AccessImage = { mode: null, anonymous: [], keys: PersistentMap.empty() }
 
 /**
- * The principal of the admin key file that a broker was started with. That key is not stored in the metadata log, so an
- * operator can always regain access with it.
+ * The principal of the admin key, which a broker reads from a file at startup. That key is not stored in the metadata
+ * log, so an operator can always use it to regain access.
  */
 export const ADMIN_PRINCIPAL = 'key:admin-file'
 export const ANONYMOUS_PRINCIPAL = 'anonymous'
 /**
- * Prefix of principals that the receiving broker authenticated with a token. The metadata stores nothing about them.
+ * Prefix of the principals that authenticated with a JWT. The broker that received the request verified the token. The
+ * metadata stores nothing about these principals.
  */
 export const TOKEN_PRINCIPAL_PREFIX = 'jwt:'
 

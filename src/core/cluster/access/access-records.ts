@@ -1,5 +1,5 @@
-// Access control records of the metadata log (feature level 3). Each record replaces the entire state of its key or of
-// the access mode.
+// The access control records of the metadata log (feature level 3). Each record replaces the entire state of one API
+// key, or the access mode.
 
 import { type Infer, type InferByKind, schema, type Validator } from '../../base/index.ts'
 import { isGrantList, isQuota } from '../../access/index.ts'
@@ -23,7 +23,7 @@ const PRINCIPAL = /^[A-Za-z0-9._:/@+-]{1,256}$/
 const KEY_ID = /^[a-z0-9]{12}$/
 const HASH = /^[0-9a-f]{64}$/
 const NAME_CHARS_MAX = 256
-/** A key has at most its current secret and one rotated secret. */
+/** An API key has at most two secrets: the current one, and the previous one after a rotation. */
 const SECRETS_MAX = 2
 
 export const isKeyId = stringMatching(KEY_ID)
@@ -38,8 +38,8 @@ const SECRET_SCHEMA = {
   /** The time at which a rotated secret expires. Null for the current secret. */
   until: nullable(isCount),
   /**
-   * A random value from which the key's ownership proofs are derived. Unlike the hash, the key's holder cannot compute
-   * it. Absent if the secret was issued below feature level 6.
+   * A random value from which the key's ownership proofs are derived. The key's holder can compute the hash of the
+   * secret, but cannot compute this value. Absent if the secret was issued below feature level 6.
    */
   proofKey: optional(isKeyHash),
 }

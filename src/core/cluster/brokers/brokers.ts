@@ -29,7 +29,7 @@ export const BROKER_SESSION_TIMEOUT_MS = 3_000
 const EPOCH_MAX = 0xffff_ffff
 /**
  * Maximum amount by which a registering broker may advance the cluster's epoch counter. A broker's logs can contain
- * epochs that the metadata lacks, but a larger gap indicates a corrupt value.
+ * epochs that are higher than any in the metadata. A difference above this limit indicates a corrupt value.
  */
 const EPOCH_JUMP_MAX = 1_000_000
 
@@ -62,8 +62,8 @@ export function decideRegisterBroker(image: ClusterImage, command: RegisterBroke
     return { records: [], reply: { kind: 'epoch-out-of-bounds', epochAtLeast: command.epochAtLeast, epochMax } }
   }
   const lost = unsyncedReplicas(image, command)
-  // The `replicas-lost` record, if any, uses the next epoch for its leader elections, so the registration takes a later
-  // one.
+  // If a `replicas-lost` record is written, its leader elections use the next epoch. The registration therefore takes
+  // the epoch after that.
   const brokerEpoch = Math.max(image.nextEpoch + lost.length, command.epochAtLeast)
   const isFenced = !isCaughtUp
   const previous =
@@ -128,7 +128,10 @@ function unsyncedReplicas(
   return partitions.length === 0 ? [] : [{ kind: 'replicas-lost', nodeId, epoch: image.nextEpoch, partitions }]
 }
 
-/** Returns one record that marks as lost all of the broker's corrupt replicas that are still in sync or eligible. */
+/**
+ * Finds the broker's corrupt replicas that are still in the ISR or ELR. Returns one metadata record that marks all of
+ * them as lost.
+ */
 function lostReplicas(image: ClusterImage, { nodeId, damaged = [] }: BrokerHeartbeat): readonly ClusterRecord[] {
   if (image.featureLevel < REPLICATION_FEATURE_LEVEL) return []
   const partitions = damaged.flatMap(({ topicId, partition, keepIfLast }) => {

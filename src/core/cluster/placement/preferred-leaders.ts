@@ -1,17 +1,17 @@
-// Makes a broker that receives new replicas the preferred leader of a fair share of those partitions. The preferred
-// leader is the first entry in a partition's replica list. If new replicas were always appended to that list, a new or
-// replacement broker would never lead a partition.
+// Makes a broker the preferred leader for a fair share of the partitions in which it receives a new replica. The
+// preferred leader is the first entry in a partition's replica list. If new replicas were always appended to that list,
+// a new or replacement broker would never lead a partition.
 
 import type { ClusterImage } from '../image.ts'
 
 export class PreferredLeaders {
   /** The brokers that may lead. */
   readonly #candidates: ReadonlySet<number>
-  /** Preferred leaderships per broker, over all partitions. */
+  /** For each broker, the number of partitions for which it is the preferred leader. */
   readonly #totals = new Map<number, number>()
   /**
-   * Preferred leaderships per broker, counting only the partitions visited so far. Balancing this count also spreads
-   * the leaders within each topic.
+   * Like `#totals`, but counts only the partitions visited so far. Balancing this count also spreads the leaders within
+   * each topic.
    */
   readonly #visited = new Map<number, number>()
   readonly #fairShare: number
@@ -35,7 +35,10 @@ export class PreferredLeaders {
     add(this.#visited, replicas[0], 1)
   }
 
-  /** Returns `replicas`, with one of the `added` brokers first if that evens out the preferred leaderships. */
+  /**
+   * Returns the replica list in its new order. One of the `added` brokers moves to the front if that distributes the
+   * preferred leaders more evenly.
+   */
   order(replicas: readonly number[], added: readonly number[]): readonly number[] {
     const [current] = replicas
     const total = count(this.#totals, current)

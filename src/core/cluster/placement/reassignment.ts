@@ -31,10 +31,13 @@ import {
 } from './in-sync.ts'
 
 const REPLICAS_MAX = 7
-/** Maximum number of partitions changed by one decision, which must fit in one batch. */
+/** Maximum number of partitions that one decision may change. The records of a decision must fit in one batch. */
 const MOVES_PER_STEP = 1_000
 const BALANCE_INTERVAL_MS = 5 * 60_000
-/** Automatic balancing runs only if more than this fraction of partitions can return to their preferred leader. */
+/**
+ * Automatic balancing runs only if the fraction of partitions that can return to their preferred leader exceeds this
+ * value.
+ */
 const IMBALANCE_MIN = 0.1
 
 export type OperatorDecision = StateMachineDecision<ClusterRecord, OperatorReply, ClusterCommand>
@@ -137,7 +140,7 @@ export function decideRecoverPartition(
   if (!known.replicas.includes(nodeId)) return refuseOperation('unknown-broker', { nodeIds: [nodeId] })
   if (image.broker(nodeId)?.isFenced !== false) return refuseOperation('fenced-broker', { nodeIds: [nodeId] })
   const election = buildElectionContext(image, topic, known)
-  // Records that only other replicas have are discarded, so those replicas are no longer eligible.
+  // The other replicas will discard any records that the new leader lacks, so they are no longer eligible to lead.
   const alone = { ...withIsr(known, [nodeId], election), elr: [], lastKnownLeader: null, ...accepted }
   return partitionChangeDecision(topic, known, withNewLeader(image, alone, nodeId))
 }
@@ -159,8 +162,8 @@ export function decideResignLeaderships(image: ClusterImage, { nodeId }: ResignL
 }
 
 /**
- * Changes the leaders of as many partitions as fit in one decision. `moved` returns the new partition state, or its
- * argument to leave it unchanged.
+ * Changes the leaders of as many partitions as fit in one decision. The callback `moved` returns a partition's new
+ * state. If it returns its argument, the partition is left unchanged.
  */
 function decideLeaderMoves(
   image: ClusterImage,

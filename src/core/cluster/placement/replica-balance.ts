@@ -11,7 +11,7 @@ import { REPLICATION_FEATURE_LEVEL } from './in-sync.ts'
 import { type BrokerLocation, hostOfBroker } from './placement.ts'
 import { startReassignment, type OperatorDecision, refuseOperation } from './reassignment.ts'
 
-/** Maximum number of partitions changed by one decision, which must fit in one batch. */
+/** Maximum number of partitions that one decision may change. The records of a decision must fit in one batch. */
 const MOVES_PER_STEP = 1_000
 
 export function decideBalanceReplicas(image: ClusterImage, { isDryRun }: BalanceReplicasCommand): OperatorDecision {

@@ -47,7 +47,8 @@ export function decideRetirePartition(
 }
 
 /**
- * Runs on the removal timer. Removes the partition if its removal time has passed, and otherwise restarts the timer.
+ * Runs when the removal timer fires. Removes the partition if its removal time has passed, and otherwise restarts the
+ * timer.
  */
 export function decideRemovePartition(
   image: ClusterImage,

@@ -215,7 +215,7 @@ export function topicImageFromRecord(record: TopicCreatedRecord): TopicImage {
   return withAddedPartitions(topic, record.partitionCount)
 }
 
-/** Adds unassigned partitions up to the partition number `end` (exclusive). */
+/** Adds partitions until the next partition number is `end`. The new partitions have no replicas assigned yet. */
 export function withAddedPartitions(topic: TopicImage, end: number): TopicImage {
   const partitions = [...topic.partitions]
   for (let next = topic.nextPartition; next < end; next++) partitions.push(createPartitionWithoutReplicas(next))
@@ -260,9 +260,9 @@ function placePartitions(
 }
 
 /**
- * Assigns the partitions from `first` on to registered brokers, including fenced ones, which receive the data when they
- * return. Preferred leaders are assigned round-robin by partition. If one is fenced, another replica leads in the
- * meantime. Returns null if every broker is fenced.
+ * Assigns replicas to the partitions numbered `first` and above. Any registered broker can be chosen. A fenced broker
+ * receives the data when it returns. Preferred leaders are assigned round-robin by partition. While a preferred leader
+ * is fenced, another replica leads. Returns null if every broker is fenced.
  */
 function assignPartitions(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssignedRecord | null {
   const accepting = [...image.brokers()].filter(acceptsReplicas)
@@ -328,7 +328,8 @@ function validateWriterHeader({ featureLevel }: ClusterImage, given: TopicConfig
 }
 
 /**
- * Validates archive settings. `given` is the requested change, and `patch` contains the topic's own settings after it.
+ * Validates archive settings. `given` is the requested change. `patch` contains the settings that the topic will
+ * override once the change is applied.
  */
 function validateArchiveChange(
   { featureLevel }: ClusterImage,

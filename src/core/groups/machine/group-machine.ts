@@ -35,11 +35,14 @@ export interface GroupMachineOptions {
   topics: GroupTopicLookup
   /** Returns the number of groups across all state machines of this broker. */
   groupCount: () => number
-  /** How long offsets are retained after the last member left and the last commit was made. */
+  /**
+   * How long a group's offsets are retained. The time counts from the last member's departure or the last commit,
+   * whichever is later.
+   */
   offsetsRetentionMs: number
-  /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
+  /** Whether the cluster's feature level allows group records to store the group's start time (`begunAt`). */
   canStoreStartTime: () => boolean
-  /** Simulator only: a lower size limit for drafts. */
+  /** Lowers the maximum size of the records that one decision may change. Used only by the simulator. */
   draftBytesMax?: number
 }
 
@@ -59,7 +62,10 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
     return this.#groups.size
   }
 
-  /** Yields the applied offsets of every group. They may not be replicated yet, which is acceptable for metrics. */
+  /**
+   * Yields the offsets of every group as applied locally. They may not be replicated yet, which is acceptable for
+   * metrics.
+   */
   *committed(): Iterable<{ readonly group: string; readonly offsets: Iterable<CommittedOffset> }> {
     for (const { name, offsets } of this.#groups.values()) {
       if (offsets.count > 0) yield { group: name, offsets: offsets.all() }

@@ -1,5 +1,5 @@
-// Decides rebalances that follow a topic change, continue a partially applied decision, apply the group leader's plan,
-// or replace a plan that timed out.
+// Decides group rebalances. A rebalance runs after a topic change, to continue a partially applied decision, to apply
+// the group leader's assignment plan, or if that plan does not arrive in time.
 
 import type { GroupCommand, GroupReply, SubmitAssignmentPlanCommand } from './commands.ts'
 import { tombstonesForDeletedTopics } from './commands/committing.ts'
@@ -22,7 +22,7 @@ export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDeci
   const removed = tombstonesForDeletedTopics(group, context)
   const reply = { kind: 'refreshed' } as const
   if (removed.length > 0) {
-    // The tombstones alone may fill a batch, so the rebalance follows in the next decision.
+    // The tombstones may fill an entire batch, so leave the rebalance to the next decision.
     return { records: removed, reply, timers: [scheduleGroupRefresh(group.name)] }
   }
   const draft = createGroupChangeSet(group, context)

@@ -35,7 +35,8 @@ export type GroupStateName =
   /** The group has no members. */
   | 'empty'
   /**
-   * The target assignments of the current epoch are not complete yet, for example while the leader's plan is awaited.
+   * The target assignments of the current epoch are not complete yet. For example, the coordinator may be waiting for
+   * the group leader to submit an assignment plan.
    */
   | 'assigning'
   /** Some members still have to release or receive partitions. */
@@ -45,7 +46,7 @@ export type GroupStateName =
 export type MemberStateName =
   /** The member must release revoked partitions before it receives new ones. */
   | 'revoking'
-  /** The member is waiting for other members to release partitions of its target. */
+  /** The member is waiting for other members to release partitions that are in its target assignment. */
   | 'waiting'
   | 'stable'
   /** A static member has left, and its partitions are reserved for its return. */
@@ -53,14 +54,17 @@ export type MemberStateName =
 
 export interface MemberView {
   readonly member: string
-  /** Changes with the assignment and when another process takes over. A generation is never reused within a group. */
+  /**
+   * The member's generation. It changes when the assignment changes or another process takes over the member id. A
+   * generation is never reused within a group.
+   */
   readonly generation: number
   /** The first generation of this membership. It changes when another process joins under the same member id. */
   readonly joinedGeneration: number
   readonly state: MemberStateName
   /** The partitions that the member owns and that are not being revoked. */
   readonly assignment: Assignment
-  /** The partitions that the member must release. It may commit in them until it has done so. */
+  /** The partitions that the member must release. It may commit offsets for them until it releases them. */
   readonly revoke: Assignment
   /** The partitions that the member will own when the rebalance completes. */
   readonly target: Assignment

@@ -117,7 +117,7 @@ export class Compaction {
   readonly #sieve = new BatchRecordFilter()
   readonly #throttle: CompactionThrottle
   #latest: KeyOffsetMap
-  /** End offset of the current pass. Every key below it is either in `#latest` or unique. */
+  /** End offset of the current pass. Every key below this offset is either in `#latest` or occurs only once. */
   #to: number
   #nextHorizon = NO_DELETE_HORIZON
   /** The delete horizon to write into the current batch, or null if it needs no new one. */
@@ -239,7 +239,8 @@ export class Compaction {
     const { folder } = this.#log
     const first = group[0].segment
     const oldBytes = group.reduce((bytes, { segment }) => bytes + segment.bytes, 0)
-    // Require twice the size of the old segments: half for the compacted copy, and half for concurrent appends.
+    // Require free space of twice the size of the old segments. Half of it is for the compacted copy, and half is for
+    // concurrent appends.
     if (disk.space().freeBytes < oldBytes * 2) throw new CompactionAborted('no-space')
     const fresh = new Segment(disk, codec, folder, first.base, 0)
     fresh.setPath(compactionTempFilePath(folder, first.base))
@@ -298,8 +299,8 @@ export class Compaction {
       const horizon = sieve.deleteHorizon
       const isSet = horizon !== null && !isDeleteHorizonTooFarInFuture(horizon, nowMs, deleteRetentionMs)
       if (!isSet) this.#horizonToSet = newHorizon
-      // A transaction marker can be past its delete horizon and still not be removable until newer batches are
-      // appended. Do not schedule a compaction for it, because those appends will trigger one.
+      // A transaction marker may have to be kept after its delete horizon, until newer batches are appended. Do not
+      // schedule a compaction for such a marker, because those appends will trigger one.
       const isWaiting = !isRemovable && isSet && horizon <= nowMs
       if (!isWaiting) this.#nextHorizon = Math.min(this.#nextHorizon, isSet ? horizon : newHorizon)
     }

@@ -1,6 +1,7 @@
 // Computes which segments retention may delete, without deleting them. A sealed segment is eligible if its last batch
-// has expired, or if the log still reaches the size limit without it. The active segment is eligible once all of its
-// records have expired. The result never exceeds `limit`, the synced end of the log.
+// has expired. It is also eligible if the remaining segments are at least as large as the size limit. The active
+// segment is eligible once all of its records have expired. The resulting start offset never exceeds `limit`, the
+// synced end of the log.
 
 import type { LogConfig } from '../log-config.ts'
 

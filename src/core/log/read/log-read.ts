@@ -10,8 +10,8 @@ export type LogReadResult =
   { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly nextOffset: number } | LogReadFailure
 
 /**
- * The result of a borrowed read. `lent` means that the callback received batches, and `nothing` that none are available
- * yet.
+ * The result of a read that passes borrowed bytes to a callback. `lent` means that the callback received batches.
+ * `nothing` means that no batches are available yet.
  */
 export type BorrowedLogReadResult = { readonly kind: 'lent' } | { readonly kind: 'nothing' } | LogReadFailure
 

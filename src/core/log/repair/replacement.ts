@@ -21,8 +21,8 @@ import {
 import type { CorruptRange } from './segment-scan.ts'
 
 /**
- * Maximum number of bytes to repair in one step. A larger corrupt range takes several steps, which is possible only in
- * a log that was never compacted.
+ * Maximum number of bytes to repair in one step. A larger corrupt range is repaired in several steps. That works only
+ * if the log was never compacted.
  */
 const STEP_BYTES = 8 * 1024 * 1024
 /** Positions in the sparse index are 32 bits. */
@@ -43,13 +43,13 @@ export interface RepairSourceBatches {
   readonly anchorEpoch: number
 }
 
-/** The facts about the local log that a replacement is checked against. */
+/** The properties of the local log that are used to validate replacement batches. */
 export interface LocalLogRepairConstraints {
   readonly range: CorruptRange
   readonly isCompacted: boolean
   /**
-   * Whether the repair may write past the end of the file, which restores a truncated or deleted file. True if the
-   * corrupt range is at the end of a sealed segment.
+   * Whether the repair may write past the end of the file, as needed to restore a truncated or deleted file. True if
+   * the corrupt range is at the end of a sealed segment.
    */
   readonly mayExtend: boolean
   /**
@@ -87,9 +87,9 @@ export async function fetchReplacementBatches(
         return null
       const epoch = leaderEpochOf(bytes, at)
       if (epoch !== target.epochAt(offset)) return null
-      // The local epoch cache can lack epochs that begin inside the corrupt range, if it was rebuilt after the
-      // corruption. So also require that either this batch or the source's batch at `anchorOffset` has the local epoch
-      // at that offset. Two logs with the same epoch at an offset are identical up to that offset.
+      // If the local epoch cache was rebuilt after the corruption, it can lack epochs that begin inside the corrupt
+      // range. So also check the local epoch at `anchorOffset`. It must equal the epoch of this batch, or the source's
+      // epoch at `anchorOffset`. Two logs with the same epoch at an offset are identical up to that offset.
       if (epoch !== anchorEpoch && fetched.anchorEpoch !== anchorEpoch) return null
       isOriginal &&= recordCountOf(bytes, at) === lastOffsetDeltaOf(bytes, at) + 1
       offset = lastOffsetOf(bytes, at) + 1

@@ -1,7 +1,11 @@
-// The aborted transactions whose records may still be in the log, indexed by producer id and epoch. Each takes about 16
-// bytes, because a producer id is reused with the next epoch. Readers look up every transactional batch here.
+// Tracks aborted transactions whose records may still be in the log, indexed by producer id and epoch. Each transaction
+// takes only about 16 bytes, because successive transactions reuse a producer id with the next epoch. Readers look up
+// every transactional batch in this index.
 
-/** The aborted epochs of one producer in ascending order, in the first `count` elements of each array. */
+/**
+ * The aborted transactions of one producer, in ascending epoch order. Only the first `count` elements of each array are
+ * in use.
+ */
 interface Epochs {
   epochs: Uint32Array
   /** The offsets of the abort markers. */

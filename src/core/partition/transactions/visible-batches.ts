@@ -1,5 +1,5 @@
-// Prepares stored batches for readers. Hidden batches are replaced by empty batches with the same offsets, like those
-// that compaction leaves, so local and remote readers skip them without knowing about transactions.
+// Prepares stored batches for readers. Each hidden batch is replaced by an empty batch with the same offsets, as
+// compaction would leave it. Local and remote readers then skip it without any knowledge of transactions.
 
 import type { Codec } from '../../ports/index.ts'
 import {
@@ -27,8 +27,8 @@ interface HiddenRun {
 }
 
 /**
- * Returns `bytes` if no batch is hidden. Otherwise returns a masked copy, which is never longer, in a buffer from
- * `allocate`.
+ * Replaces hidden batches with empty ones. Returns `bytes` unchanged if no batch is hidden. Otherwise writes the result
+ * to a buffer from `allocate`. The result is never longer than `bytes`.
  */
 export function maskHiddenBatches(
   bytes: Uint8Array,

@@ -60,7 +60,10 @@ export interface LeaseRecordsCommand extends QueueId {
   readonly redeliveries: readonly number[]
   /** Offsets of previously read records that can no longer be delivered. Leased records are left as they are. */
   readonly gone: readonly number[]
-  /** The partition's log start offset. Unprocessed records below it that this command removes count as lost. */
+  /**
+   * The partition's log start offset. If this command removes an unprocessed record below this offset, the record
+   * counts as lost.
+   */
   readonly logStartOffset: number
   /**
    * The offsets in `redeliveries` and `next` whose TTL has expired. These records become dead instead of being
@@ -75,8 +78,8 @@ export interface NextDeliverableRecords {
   /** The queue's position at the time the records were read. */
   readonly from: number
   /**
-   * The position after the read. Lower offsets that are not in `offsets` are skipped, because they hold no record or
-   * match none of the queue's tags.
+   * The queue's position after the read. The queue skips lower offsets that are not listed in `offsets`. Such an offset
+   * has no record, or its record matches none of the queue's tags.
    */
   readonly nextOffset: number
   readonly offsets: readonly number[]
@@ -129,11 +132,14 @@ export interface SettleDeadRecordsCommand extends QueueId {
   readonly until: ReadonlyMap<number, number> | null
   /** If set, only the dead records at these offsets per partition are selected. */
   readonly only?: ReadonlyMap<number, ReadonlySet<number>> | undefined
-  /** Offsets per partition of records that can no longer be delivered. They are removed and not counted. */
+  /**
+   * The offsets of records that can no longer be delivered, by partition. These records are removed and are not
+   * counted.
+   */
   readonly gone: ReadonlyMap<number, ReadonlySet<number>>
 }
 
-/** Records that dead-letter copying has finished for these records. */
+/** Reports that the attempt to copy these records to the dead-letter topic has finished. */
 export interface DeadLetterCopiedCommand extends QueueId {
   readonly kind: 'dead-copied'
   readonly receipts: readonly DeliveryReceipt[]
@@ -180,7 +186,9 @@ export interface QueuePartitionPosition {
 export interface QueueView extends QueueId {
   readonly settings: QueueSettings
   readonly createdAt: number
-  /** Null if nothing has been counted, because the queue has not been used at a feature level that stores totals. */
+  /**
+   * The queue's cumulative record counts. Null if the queue has not yet been used at a feature level that stores them.
+   */
   readonly totals: QueueTotals | null
   readonly places: readonly QueuePartitionPosition[]
 }
@@ -212,8 +220,8 @@ export type QueueReply =
   /** `previousExpiresAt` is the time until which the old secret signs requests, or null if it no longer does. */
   | { readonly kind: 'push-secret-rotated'; readonly previousExpiresAt: number | null }
   /**
-   * The records were leased. `nextOffset` is the queue's new position, and `lostCount` is the number of offsets that
-   * were found to be deleted before they were processed.
+   * The records were leased. `nextOffset` is the queue's new position. `lostCount` is the number of offsets that were
+   * deleted from the log before the queue processed them.
    */
   | {
       readonly kind: 'taken'
@@ -224,13 +232,13 @@ export type QueueReply =
   /** Nothing was leased, because the queue's position or its limits changed after the records were read. */
   | { readonly kind: 'moved' }
   /**
-   * The first `count` receipts were processed, and the rest must be resubmitted. `lost` lists the indexes of receipts
-   * whose lease no longer holds the record.
+   * The first `count` receipts were processed, and the rest must be resubmitted. `lost` lists the indexes of the
+   * receipts that are no longer valid because their lease has ended.
    */
   | { readonly kind: 'settled'; readonly count: number; readonly lost: readonly number[] }
   /**
-   * `count` dead records were settled, and `uncopied` must first be copied to the dead-letter topic. `isMore` is set if
-   * further dead records remain.
+   * `count` dead records were redriven or discarded. Another `uncopied` records must first be copied to the dead-letter
+   * topic. `isMore` is set if more dead records remain.
    */
   | { readonly kind: 'dead-settled'; readonly count: number; readonly uncopied: number; readonly isMore: boolean }
   | { readonly kind: 'deleted' }

@@ -1,5 +1,6 @@
-// A lease name consists of a random secret and a hash of the queue, the partition and that secret. The hash identifies
-// a receipt from another queue even after the record was acknowledged and its state removed.
+// A lease name consists of a random secret followed by a hash. The hash covers the queue, the partition and the secret.
+// It lets the broker detect a receipt from another queue, even after the record was acknowledged and its state was
+// removed.
 
 import { toBase32Letters } from '../../base/index.ts'
 import { hashOfKey } from '../../record/index.ts'

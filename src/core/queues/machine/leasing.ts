@@ -31,7 +31,8 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
   let lostCount = taking.lostCount
   if (nextOffset !== from) {
     records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()]))
-    // A queue that was created without totals has no stored start, so the log may have started later from the outset.
+    // A queue that was created without totals did not store its start offset. Records below the log start offset may
+    // then have been deleted before the queue was created, so they do not count as lost.
     const isStartKnown = (known?.nextOffset ?? null) !== null || queue.totals !== null
     const firstFound = take.next?.offsets[0] ?? nextOffset
     if (isStartKnown) lostCount += Math.max(0, Math.min(take.logStartOffset, firstFound) - from)
@@ -46,7 +47,8 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
 }
 
 /**
- * Makes the next records of a deferred key ready. The key stops being deferred when it reaches the queue's position.
+ * Marks the next records of a deferred key as ready for delivery. The key is no longer deferred once its records have
+ * been read up to the queue's position.
  */
 export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision {
   const { partition, keyHash, from, nextOffset, offsets, logStartOffset } = resume
@@ -104,7 +106,10 @@ class LeaseBuilder {
    */
   readonly #keys = new Map<number, number>()
   readonly #expired: ReadonlySet<number> | null
-  /** How many more expired records may be retained as dead. Limited only if the queue has no dead-letter topic. */
+  /**
+   * Number of additional expired records that the partition may keep as dead records. There is no limit if the queue
+   * has a dead-letter topic.
+   */
   #expiredMax = Infinity
 
   constructor(queue: QueueState, take: LeaseRecordsCommand, mayDefer: boolean) {
@@ -146,8 +151,8 @@ class LeaseBuilder {
   }
 
   /**
-   * Processes unread records and returns the queue's new position. `capacity` is the number of additional
-   * unacknowledged records that the partition may hold.
+   * Processes records that the queue has not read before, and returns the queue's new position. `capacity` is the
+   * number of additional unacknowledged records that the partition may hold.
    */
   leaseUnread({ offsets, keyHashes, nextOffset }: NextDeliverableRecords, capacity: number): number {
     const { partition, recordsMax } = this.#take
@@ -170,7 +175,10 @@ class LeaseBuilder {
     return nextOffset
   }
 
-  /** Passes over a record if its key is deferred or has too many tracked records. Returns false otherwise. */
+  /**
+   * Skips a record for now if its key is already deferred or has too many tracked records. Returns true if the record
+   * was skipped.
+   */
   #tryDefer(offset: number, keyHash: number): boolean {
     const key = this.deferred.get(keyHash)
     if (key === undefined) {

@@ -1,6 +1,6 @@
-// The in-memory state of one queue: its settings, its position in each partition, and its unacknowledged records. A
-// record below `nextOffset` without state is acknowledged, unless its key is deferred. Memory use therefore depends on
-// the number of unacknowledged records, not on how old the oldest one is.
+// The in-memory state of one queue: its settings, its position in each partition, and its unacknowledged records. If a
+// record is below `nextOffset` and has no stored state, it counts as acknowledged, unless its key is deferred. Memory
+// use therefore depends on the number of unacknowledged records, not on the age of the oldest one.
 
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { TimerChange } from '../../machine/index.ts'
@@ -30,7 +30,10 @@ export class QueueState {
   readonly partitions = new Map<number, QueuePartition>()
   /** Null until the queue has read a keyed record with key order enabled. */
   keyOrder: KeyOrderIndex | null = null
-  /** Maps each timer to the offset blocks with a lease or retry backoff that ends when the timer fires. */
+  /**
+   * Maps each timer to the offset blocks that depend on it. These blocks contain records whose lease or retry backoff
+   * ends when the timer fires.
+   */
   readonly timers = new Map<string, Set<UnacknowledgedOffsetBlock>>()
 
   constructor({ topicId, queue }: QueueId) {
@@ -89,7 +92,8 @@ export class QueueState {
   }
 
   /**
-   * Registers a block with a timer. Only the first block starts the timer, so rewriting a block does not restart it.
+   * Registers a block with a timer. The timer starts only when its first block is registered, so rewriting a block does
+   * not restart it.
    */
   #attachTimer(timer: string, afterMs: number, block: UnacknowledgedOffsetBlock, changes: Change[]): void {
     const blocks = this.timers.get(timer)
@@ -105,12 +109,15 @@ export class QueueState {
     changes.push({ timer: this.timerName(timer), afterMs: null })
   }
 
-  /** Qualifies a timer name with the queue, because all queues of a state machine share one namespace. */
+  /**
+   * Prefixes a timer name with the topic id and queue name, because all queues of a state machine share one namespace
+   * for timers.
+   */
   timerName(timer: string): string {
     return `${this.name.topicId}/${this.name.queue}/${timer}`
   }
 
-  /** Fires a timer again immediately, for a decision that could not process everything that was due. */
+  /** Makes a timer fire again immediately. Used if one decision could not process all records that were due. */
   refireTimer(timer: string): Change {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
@@ -188,14 +195,14 @@ export interface DeadLetterGroup {
 }
 
 /**
- * Suffix of the lease name of records that were marked as dead together. It applies to all such records, not only to
- * expired ones. The value is part of the stored format and must not change.
+ * When records are marked as dead together, their lease name ends with this suffix. Despite its value, it is not used
+ * only for expired records. The value is part of the stored format and must not change.
  */
 const SHARED_LEASE_SUFFIX = '.expired'
 
 /**
- * Returns the lease name stored for records that died in one decision. `name` must be unique to that decision. The
- * records are copied together, so there must be few of them.
+ * Returns the lease name for a group of records that one decision marks as dead. `name` must be unique to that
+ * decision. The group must be small, because its records are copied to the dead-letter topic together.
  */
 export function deadLetterGroupLeaseId(name: string): string {
   return name + SHARED_LEASE_SUFFIX
@@ -227,7 +234,7 @@ export class QueuePartition {
   readonly partition: number
   /** The first unread offset, or null if the queue has read nothing and starts at the first record. */
   nextOffset: number | null = null
-  /** The keys that have undelivered records below `nextOffset` without state. */
+  /** The deferred keys. Each has records below `nextOffset` that have not been delivered and have no stored state. */
   deferred: readonly DeferredKey[] = []
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   readonly unacknowledgedCounts: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }

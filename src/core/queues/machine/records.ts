@@ -26,11 +26,12 @@ const UNACKNOWLEDGED_SCHEMA = {
   /** Number of counted delivery attempts, including the current one. */
   attempts: isCount,
   /**
-   * The lease of the current delivery. A record whose lease expired keeps the name until its next delivery, so that a
-   * late acknowledgement is accepted. A dead record keeps a lease name until it is copied to the dead-letter topic.
+   * The name of the current delivery's lease. If the lease expires, the record keeps this name until its next delivery,
+   * so that a late acknowledgement is accepted. A dead record keeps a lease name until it is copied to the dead-letter
+   * topic.
    */
   lease: nullable(isString),
-  /** The timer that ends the lease or the backoff, `timerMs` after it was started. */
+  /** The name of the timer that ends the lease or the backoff. The timer fires `timerMs` after it was started. */
   timer: nullable(isString),
   timerMs: isCount,
   /** The reason for the last failed delivery, if one was given. */
@@ -85,19 +86,25 @@ export interface QueueSettingsRecord extends QueueId {
   readonly kind: 'queue'
   readonly settings: QueueSettings
   readonly createdAt: number
-  /** Present if and only if `settings.push` is not null. Fetches omit such a record (fetch/push-credentials.ts). */
+  /**
+   * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
+   * (see fetch/push-credentials.ts).
+   */
   readonly pushCredentials?: PushCredentials
 }
 
 const DEFERRED_KEY_SCHEMA = {
   keyHash: isCount,
-  /** The key's records from this offset up to the queue's position are undelivered, although they have no state. */
+  /**
+   * The offset from which the key's records must be read again. Its records between this offset and the queue's
+   * position have not been delivered, although the queue stores no state for them.
+   */
   offset: isCount,
-  /** Number of those records at the time they were passed over. */
+  /** Number of skipped records of this key, counted when they were skipped. */
   count: isCount,
 }
 
-/** A key with a long backlog, whose records the queue passed over and reads again when their turn comes. */
+/** A key with a long backlog. The queue skips its records for now and reads them again when they can be delivered. */
 export type DeferredKey = Infer<typeof DEFERRED_KEY_SCHEMA>
 
 const POSITION_SCHEMA = { nextOffset: isCount, deferred: optional(listOf(strictObject(DEFERRED_KEY_SCHEMA))) }

@@ -1,6 +1,7 @@
-// Decides the outcome of delivered records: acknowledged, retried, dead, released or extended. A receipt is valid while
-// its record is held by the lease that it names. Both a `nack` and an expired lease count as a failed attempt. After
-// its lease has expired, a receipt can still acknowledge the record until the record is redelivered or dead.
+// Decides what happens to delivered records. A record can be acknowledged, retried, marked as dead or released, or its
+// lease can be extended. A receipt names a lease and is valid while that lease holds the record. Both a `nack` and an
+// expired lease count as a failed attempt. After the lease has expired, the receipt can still acknowledge the record
+// until it is redelivered or marked as dead.
 
 import { isBugInjected } from '../../base/index.ts'
 import type {
@@ -80,7 +81,7 @@ interface Failure {
   /** The retry delay, or null to use the queue's backoff. */
   readonly delayMs: number | null
   readonly reason: string | null
-  /** A unique name that, together with the delay, forms the name of the backoff timer. */
+  /** A unique name. It is combined with the delay to form the name of the backoff timer. */
   readonly timer: string
   /** A name for the group of records that this decision marks as dead. It must be unique to the decision. */
   readonly death: string
@@ -99,7 +100,10 @@ function failDelivery(
   return { ...unacknowledged, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
 }
 
-/** Marks a record as dead. Records that share a lease and die in one decision are copied together. */
+/**
+ * Marks a record as dead. If one decision marks several records of the same lease as dead, they are copied to the
+ * dead-letter topic together.
+ */
 function markDeadInGroup(
   unacknowledged: UnacknowledgedRecord,
   reason: string | null,
@@ -108,7 +112,10 @@ function markDeadInGroup(
   return { ...dead(unacknowledged, reason), lease: deadLetterGroupLeaseId(`${unacknowledged.lease}.${death}`) }
 }
 
-/** Sets the dead state. The lease name is retained to identify the record until it is copied. */
+/**
+ * Returns the record's state changed to `dead`. The lease name is kept, because it identifies the record until it is
+ * copied to the dead-letter topic.
+ */
 function dead(unacknowledged: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
   return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, reason }
 }
@@ -117,7 +124,10 @@ function ready(unacknowledged: UnacknowledgedRecord, attempts: number, reason: s
   return { ...unacknowledged, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
 }
 
-/** Handles an expired timer. Its leases count as failed deliveries, and its waiting records become ready. */
+/**
+ * Handles an expired timer. Records that were leased under this timer count as failed deliveries. Records whose backoff
+ * it ends become ready.
+ */
 export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueDecision {
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)

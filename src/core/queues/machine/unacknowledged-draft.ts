@@ -14,8 +14,8 @@ import {
 } from './records.ts'
 
 /**
- * Size limit for the JSON records of one decision. The runtime accepts twice as much, which allows the last block to
- * exceed it.
+ * Size limit for the JSON records of one decision. The last block that is added may exceed this limit, which is safe
+ * because the state machine runtime accepts twice this size.
  */
 const DRAFT_BYTES_MAX = 512 * 1024
 /** Estimated JSON size of one range of offsets with the same state, excluding its failure reason. */

@@ -28,21 +28,27 @@ export interface VoteState {
 export interface RaftStorage {
   /** Returns the last saved term and vote, or term 0 and no vote for a new folder. */
   vote(): VoteState
-  /** Returns the newest intact snapshot. The log starts at or before the index that follows it. */
+  /** Returns the newest intact snapshot. There is no gap between the end of this snapshot and the start of the log. */
   snapshot(): RaftSnapshotMetadata | null
   /** Returns the first index in the log, or `lastIndex() + 1` if the log is empty. */
   firstIndex(): number
-  /** Returns the last index of the log, or of the snapshot if no entry follows it. Returns 0 for a new folder. */
+  /**
+   * Returns the last index of the log. If no entry follows the snapshot, returns the snapshot's last index. Returns 0
+   * for a new folder.
+   */
   lastIndex(): number
-  /** Returns the term at `index`, or null if that index is neither in the log nor the snapshot's last. */
+  /**
+   * Returns the term of the entry at `index`. Returns null unless the index is in the log or is the last index of the
+   * snapshot.
+   */
   term(index: number): number | null
   /** Returns the voter sets in the log after the snapshot, in order. */
   memberships(): readonly RaftMembership[]
   /** Returns the first index of the entry that contains `index`, which must be in the log. */
   startOf(index: number): number
   /**
-   * Returns complete entries from index `from` through at most `upTo`, limited to `bytesMax` but at least one. Returns
-   * null if they are not available synchronously, and Raft retries later.
+   * Returns complete entries from index `from` up to at most `upTo`. Their total size is limited to `bytesMax`, but at
+   * least one entry is returned. Returns null if they cannot be read synchronously. Raft then retries later.
    */
   entries(from: number, upTo: number, bytesMax: number): readonly RaftEntry[] | null
 }

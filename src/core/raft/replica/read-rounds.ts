@@ -1,7 +1,8 @@
-// Implements linearizable reads without a clock (ReadIndex). A read records the commit index and waits until a majority
-// acknowledges a heartbeat round that started after the read arrived, which proves that no newer leader existed then.
-// Round numbers are never reused within a leadership, so a late response cannot confirm a later read. Acknowledging a
-// round also acknowledges all earlier ones. Pending reads are dropped when leadership ends.
+// Implements linearizable reads without a clock (ReadIndex). A read records the commit index. It then waits for a
+// majority to acknowledge a heartbeat round that started after the read arrived. This proves that no newer leader
+// existed when the read arrived. A leader never reuses a round number during its term, so a late response cannot
+// confirm a later read. Acknowledging a round also acknowledges all earlier ones. Pending reads are dropped when
+// leadership ends.
 
 interface PendingRead {
   readonly id: number
@@ -36,7 +37,10 @@ export class ReadIndexQueue {
     return true
   }
 
-  /** Removes and returns the reads that `round` confirms and whose read index has been applied. */
+  /**
+   * Removes and returns the reads that can be served. A read can be served if `round` confirms it and its read index
+   * has been applied.
+   */
   take(round: number, applied: number): readonly number[] {
     const ready: number[] = []
     this.#pending = this.#pending.filter((read) => {

@@ -188,7 +188,7 @@ export function skipJsonString(bytes: Uint8Array, at: number, end: number, words
   return skipStringRest(bytes, at, end, words)
 }
 
-/** Skips the rest of a string. `at` is either `end` or the position of a byte that is not plain text. */
+/** Skips the rest of a string. `at` must be `end`, or the position of a quote, backslash or control character. */
 function skipStringRest(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   for (;;) {
     if (at >= end) return -1 - end
@@ -229,8 +229,8 @@ export function skipUnescapedJsonText(
 }
 
 /**
- * Sets the high bit of the first byte in `word` that is a control character, a quote (0x20 with bit 1 flipped) or a
- * backslash.
+ * Finds the first control character, quote or backslash in `word`, and sets the high bit of that byte in the result. A
+ * quote is detected as 0x20 with bit 1 flipped.
  */
 function stopBits(word: number): number {
   return (((word ^ 0x02020202) - 0x21212121) | ((word ^ 0x5c5c5c5c) - 0x01010101)) & ~word & 0x80808080

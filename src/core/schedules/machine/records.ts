@@ -43,7 +43,8 @@ export interface DeliveryPartitionId {
 }
 
 /**
- * Records that were scheduled together. Each is a separate log record, at consecutive positions starting from `place`.
+ * Records that were scheduled together. Each is stored as a separate log record. Their log positions are consecutive
+ * and start at `place`.
  */
 export interface ScheduledRecordsAdded {
   readonly kind: 'scheduled'
@@ -58,8 +59,8 @@ const OUTCOME_SCHEMA = {
   endedAt: isCount,
   isCancelled: isBoolean,
   /**
-   * The partition that received the record, or null if it was cancelled. `offset` is also null if it is no longer
-   * known.
+   * The partition to which the record was delivered, or null if the record was cancelled. `offset` is null in that case
+   * too, and also if the offset is no longer known.
    */
   partition: nullable(isCount),
   offset: nullable(isCount),
@@ -93,7 +94,7 @@ const CRON_RULE_SCHEMA = {
   cron: nullable(isString),
   everyMs: nullable(isCount),
   timeZone: isString,
-  /** Inclusive start of the period in which the schedule is active. `until` is its exclusive end. */
+  /** The inclusive start of the period in which the schedule is active. `until` is the exclusive end of that period. */
   from: nullable(isCount),
   until: nullable(isCount),
 }

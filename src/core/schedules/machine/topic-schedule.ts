@@ -8,13 +8,19 @@ import type { DeliveryPartitionRecord } from './records.ts'
 
 export class TopicScheduledRecords {
   readonly topicId: TopicId
-  /** The due times, including stale entries for records that are no longer pending. See `ScheduleMachine.isWaiting`. */
+  /**
+   * The due times of the records. May include stale entries for records that are no longer pending. See
+   * `ScheduleMachine.isWaiting`.
+   */
   readonly due: DueTimeWheel
-  /** Positions by id, including ended records whose outcome is still retained. */
+  /**
+   * Maps each client-assigned id to the log position of its record. Includes delivered and cancelled records while
+   * their outcome is retained.
+   */
   readonly ids = new ScheduledIdIndex()
   /** Approximate number of entries in `due` whose records were cancelled or replaced. */
   staleCount = 0
-  /** The delivery state of each target partition. */
+  /** The delivery state of each partition that receives scheduled records. */
   readonly targets = new Map<number, DeliveryPartitionRecord>()
 
   constructor(topicId: TopicId, nowMs: number, isWanted: (position: number) => boolean) {

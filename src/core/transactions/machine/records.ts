@@ -13,8 +13,8 @@ import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../..
 const { isCount, isResourceName, isString, isTopicIdField, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /**
- * In `committing` and `aborting`, the outcome is decided and participants are being notified. In `committed` and
- * `aborted`, all have confirmed it.
+ * The state of a transaction. In `committing` and `aborting`, the outcome is decided and the participants are being
+ * notified. In `committed` and `aborted`, all participants have confirmed the outcome.
  */
 export type TransactionState = TransactionStateRecord['state']
 
@@ -29,9 +29,9 @@ const OWNER_BROKER_SCHEMA = {
 }
 
 /**
- * Identifies the broker that runs a one-shot (single-request) transaction. `epoch` is the next metadata epoch at the
- * time the transaction began. No other broker can commit the transaction, so it is aborted if this broker is fenced or
- * restarts in `epoch` or later.
+ * Identifies the broker that runs a one-shot (single-request) transaction. No other broker can commit the transaction.
+ * It is therefore aborted if this broker is fenced or restarts at a metadata epoch of `epoch` or higher. `epoch` is the
+ * metadata's next epoch at the time the transaction began.
  */
 export type TransactionOwnerBroker = Infer<typeof OWNER_BROKER_SCHEMA>
 
@@ -45,7 +45,7 @@ const TRANSACTION_SCHEMA = {
   /** The secret from which the transaction tokens are derived. */
   secret: isString,
   name: nullable(isResourceName),
-  /** The principal that began a named transaction, if principals are distinguished. */
+  /** The principal that began a named transaction. Absent if the cluster does not distinguish between clients. */
   owner: optional(isString),
   /** The broker that runs a one-shot transaction. Absent if a client ends the transaction. */
   runner: optional(strictObject(OWNER_BROKER_SCHEMA)),

@@ -159,8 +159,8 @@ export class WriteAheadJournal {
   }
 
   /**
-   * Appends an entry and resolves when it is durable. An entry without items only advances `oldestSequence` and may use
-   * the half's last block.
+   * Appends an entry and resolves when it is durable. If `items` is empty, the entry only advances `oldestSequence`.
+   * Such an entry may use the reserved last block of the active half of the journal.
    */
   async append(
     items: readonly JournalItem[],

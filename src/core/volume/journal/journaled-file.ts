@@ -49,7 +49,7 @@ export class JournaledFileState {
 
   get pending(): PendingFileChanges {
     if (!this.isPending) return NO_CHANGES
-    // A write that failed partway is shorter than its recorded range.
+    // If a write failed partway, fewer bytes were written than its recorded range indicates.
     this.#clip(this.file.size())
     return { ranges: this.#ranges, truncatedTo: this.#truncatedTo }
   }
@@ -60,7 +60,7 @@ export class JournaledFileState {
     return bytes
   }
 
-  /** Clears the pending changes, which a sync has taken over. Later changes belong to the next sync. */
+  /** Clears the pending changes when a sync starts to write them. Later changes are left for the next sync. */
   clearPending(): void {
     this.#ranges = []
     this.#truncatedTo = NO_TRUNCATION_POSITION

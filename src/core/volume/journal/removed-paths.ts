@@ -1,5 +1,6 @@
-// Deleted files that still have journal entries, grouped by the folder whose sync makes the deletion durable. They keep
-// their disk space until the deletion is journaled, because a replay after a crash may need them.
+// Tracks deleted files that still have journal entries. They are grouped by folder, because syncing the folder makes a
+// deletion durable. The files keep their disk space until the deletion is journaled, because a replay after a crash may
+// need them.
 
 export class PendingJournaledDeletions {
   readonly #byFolder = new Map<string, Set<string>>()

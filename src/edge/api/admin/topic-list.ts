@@ -140,7 +140,8 @@ async function collectLocalStats(
 ): Promise<Map<string, TopicStatsView>> {
   const stats = new Map<string, TopicStatsView>()
   await broker.inSlices(topics, (topic) => stats.set(topic.name, topicStatsView(topic, broker.statsOf(topic))))
-  // Count the smallest topics first, so that the budget covers as many as possible.
+  // Counting records has a limited budget. Start with the smallest topics, so that as many topics as possible are
+  // counted.
   const statsOf = ({ name }: TopicImage): TopicStatsView => stats.get(name)!
   const filled = topics
     .filter((topic) => statsOf(topic).records > 0)

@@ -5,7 +5,10 @@ import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { ControlPathDeps } from '../../http/index.ts'
 import { type QueueView, queueView } from './schemas.ts'
 
-/** `secret` is the signing secret. It is given only for the response that enabled push. */
+/**
+ * Builds the API view of a queue. Pass the signing secret in `secret` only when responding to the request that enabled
+ * push delivery.
+ */
 export function buildQueueView(
   broker: ControlPathDeps['broker'],
   caller: AuthenticatedCaller,

@@ -92,7 +92,8 @@ async function storeDelivery(
   const id = identifyDelivery(broker, topic, delivery)
   if (id instanceof Problem) return id
   const isGitHub = delivery.settings.verify?.scheme === 'github'
-  // A redelivery by GitHub repeats the delivery id. The same signed body under another id is a conflict.
+  // When GitHub redelivers an event, it reuses the delivery id. The same signed body with a different id is therefore
+  // treated as a conflict.
   const meaning = isGitHub ? (delivery.headers['x-github-delivery'] ?? '') : ''
   const session = await broker.openProduce({
     topic,
@@ -111,7 +112,8 @@ async function storeDelivery(
   try {
     error = readDeliveryRecord(delivery, session, broker.codec)
   } finally {
-    // Abandon the session on an exception too, because retries of this delivery wait for it to end.
+    // Abandon the produce session if an exception is thrown too, because retries of this delivery wait for the session
+    // to end.
     if (error !== null) session.abandon()
   }
   if (error !== null) return bodyErrorToProblem(error)
@@ -141,7 +143,8 @@ function identifyDelivery(
   const verified = SIGNATURE_VERIFIERS[verify.scheme](verify.secret, headers, body)
   if (verified instanceof Problem) return verified
   if (verified.signedAtMs === null) return verified.id
-  // A signature must expire before the topic forgets the delivery, or a replay could store it again.
+  // The signature must expire before the topic's deduplication window ends. Otherwise a replayed request could store
+  // the delivery again.
   const route = broker.routeOf(topic)
   const toleranceMs = Math.min(TIMESTAMP_TOLERANCE_MS, 'kind' in route ? Infinity : route.config.idempotencyMs / 2)
   const skewMs = Math.abs(broker.nowMs() - verified.signedAtMs)

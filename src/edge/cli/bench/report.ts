@@ -20,7 +20,7 @@ export interface BenchReport {
   /** Number of acknowledged records that never arrived. Set only by the `e2e` and `queue` benchmarks. */
   readonly lost?: number
   readonly doubled?: number
-  /** Number of failed requests by problem code or connection error. */
+  /** Number of failed requests, grouped by problem code or connection error. */
   readonly failures: Readonly<Record<string, number>>
   readonly clientCpu: number
 }

@@ -64,8 +64,8 @@ async function fetchHealthReport(remote: ApiClient, options: HealthOptions): Pro
 }
 
 /**
- * Prints the report whenever the status or the set of findings changes. A change in a finding's numbers alone does not
- * count.
+ * Prints the report whenever the status or the set of findings changes. It is not printed again if only the numbers
+ * within a finding change.
  */
 async function watch(remote: ApiClient, options: HealthOptions): Promise<never> {
   for (let before = ''; ; await Bun.sleep(POLL_INTERVAL_MS)) {

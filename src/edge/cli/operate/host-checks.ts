@@ -111,7 +111,7 @@ function timeChecks(): DoctorCheck[] {
 }
 
 /**
- * Checks the data directory. Directories created for the check are removed afterwards, because a broker that runs as
+ * Checks the data directory. Afterwards it removes any directories that it created, because a broker that runs as
  * another user could not use them.
  */
 export function runDataDirectoryChecks(folder: string): DoctorCheck[] {
@@ -204,7 +204,9 @@ function writeCheck(folder: string): DoctorCheck {
   }
 }
 
-/** Measures the latency of writing and syncing 4 KiB, which every acknowledged write must wait for. */
+/**
+ * Measures the latency of writing and syncing 4 KiB. Every write must wait for such a sync before it is acknowledged.
+ */
 function syncCheck(folder: string): DoctorCheck {
   const times: number[] = []
   withTempFile(folder, (file) => {

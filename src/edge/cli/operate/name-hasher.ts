@@ -5,7 +5,9 @@
 // unless its field is on an allowlist. The hash key is generated for one bundle and never stored. Equal strings
 // therefore have equal hashes within a bundle, but a recipient cannot recover a name by guessing.
 
-/** JSON fields that are not hashed, because their values are fixed terms of the broker or host check results. */
+/**
+ * JSON fields that are not hashed. Their values are either constants defined by the broker or results of host checks.
+ */
 const UNHASHED_FIELDS = new Set(
   'check clusterStatus code drains event found health level scope severity state status version want'.split(' '),
 )

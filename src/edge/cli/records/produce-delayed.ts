@@ -51,7 +51,8 @@ export async function produceDelayed(
 /** Splits the input into request bodies of complete lines. */
 async function* splitIntoRequests(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array<ArrayBuffer>> {
   let buffered = new Uint8Array(0)
-  // Only the first request would contain the byte order mark, so UTF-16 is converted before it is split.
+  // Convert UTF-16 input before splitting it. After the split, only the first request would contain the byte order
+  // mark.
   const transcoder = new Utf8Transcoder(null)
   const toUtf8 = (chunk: Uint8Array, isLast: boolean): Uint8Array => {
     const bytes = transcoder.convert(chunk, isLast)

@@ -54,10 +54,10 @@ export class BodyMemoryBudget {
   }
 
   /**
-   * Reserves memory for a request body. Requests are served in arrival order, but a body that already holds memory and
-   * needs more goes first. Returns false if the wait times out, or if another such body is already waiting. The caller
-   * must then release its reservation. A body larger than the entire budget is admitted when no other body holds
-   * memory.
+   * Reserves memory for a request body. Requests are served in arrival order, except that a body that needs to grow its
+   * existing reservation goes first. Returns false if the wait times out, or if another body is already waiting to
+   * grow. The caller must then release its reservation. A body larger than the entire budget is admitted when no other
+   * body holds memory.
    */
   acquire(budget: WeightedSemaphore, acquired: number, bytes: number): boolean | Promise<boolean> {
     if (acquired > 0 ? budget.tryGrow(acquired, bytes) : budget.tryTake(bytes)) return true

@@ -1,6 +1,6 @@
-// Deadlines for request bodies. Every request with a body sets one and almost none expire, so they are kept in a linked
-// list with cheap insertion and removal, and share one timer set for the earliest. A deadline may fire slightly late,
-// and a body that arrives before it fires is accepted.
+// Deadlines for reading request bodies. Every request with a body sets a deadline, but almost none expire. They are
+// therefore kept in a linked list, which makes insertion and removal cheap. A single timer is set for the earliest
+// deadline. It may fire slightly late, and a body that arrives before it fires is still accepted.
 
 export abstract class Deadline {
   atMs: number

@@ -60,12 +60,15 @@ export function parseQueryValues<Definition extends QueryDefinition>(
   return values as QueryValues<Definition>
 }
 
-/** Defines an optional text parameter. `shape` only documents a format: the handler must validate the text. */
+/** Defines an optional text parameter. `schema` only documents the format, so the handler must validate the text. */
 export function textParameter(about: string, schema: z.ZodType = z.string()): ParameterDefinition<string | undefined> {
   return { about, shape: schema, parse: (query, name) => query.get(name) }
 }
 
-/** Defines a text parameter that must be present and not empty. `shape` is used as in `textParameter`. */
+/**
+ * Defines a text parameter that must be present and not empty. `schema` only documents the format, as in
+ * `textParameter`.
+ */
 export function requiredTextParameter(about: string, schema: z.ZodType): ParameterDefinition<string> {
   return {
     about,
@@ -81,7 +84,7 @@ export function flagParameter(about: string): ParameterDefinition<boolean> {
   return { about, shape: z.boolean(), parse: (query, name) => query.flag(name) }
 }
 
-/** Defines a non-negative integer parameter with the bounds of `shape`. */
+/** Defines a non-negative integer parameter whose minimum and maximum come from `schema`. */
 export function integerParameter<Default extends number | undefined = undefined>(
   about: string,
   schema: z.ZodNumber,

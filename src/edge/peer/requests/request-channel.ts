@@ -1,5 +1,5 @@
-// Forwards client requests between brokers over the encrypted peer link if a direct HTTP connection would be
-// unencrypted on the network. Loopback and TLS addresses use ordinary HTTP, which is simpler.
+// Forwards client requests between brokers. It uses the encrypted peer link if plain HTTP would send the request
+// unencrypted over the network. For loopback and TLS addresses it uses ordinary HTTP, which is simpler.
 
 import type { Peer, PeerListener } from '../../../core/ports/index.ts'
 import { isTlsOrLoopback } from '../trust/hello.ts'

@@ -85,7 +85,10 @@ export class RoutedGroups implements MemberPollDependencies {
   }
 }
 
-/** Ends the wait of a poll when a coordinator on another broker reports a change, or can no longer report one. */
+/**
+ * Watches a group membership whose coordinator is on another broker. Wakes the waiting poll when the coordinator
+ * reports a change or is no longer able to report changes.
+ */
 class RemoteMembershipWatcher {
   readonly waitList = new FetchWaitList()
   isChanged = false

@@ -56,7 +56,7 @@ export interface ChunkOffsetReset extends OffsetResetView {
 }
 
 /**
- * The result that ends a subscription's reading. Either the topic was deleted, or an offset is unreadable and the
+ * Reports that a subscription cannot continue reading. Either the topic was deleted, or an offset is unreadable and the
  * reader is not allowed to skip it.
  */
 export interface ChunkReadFailure {
@@ -437,9 +437,9 @@ function payloadBytes({ out, headBytes, sections }: ChunkDraft): number {
 }
 
 /**
- * Returns true if the other reader has the same offset as `mine` in the same partition. `theirs` is the other reader's
- * position at the same list index. It is checked first, because both readers list their partitions in the same order
- * unless partitions were added.
+ * Returns true if another reader has the same offset as `mine` in the same partition. `theirs` is the other reader's
+ * position at the same list index, and is checked first. It is usually the right partition, because both readers list
+ * their partitions in the same order unless partitions were added.
  */
 function isSamePosition(mine: FetchPosition, theirs: FetchPosition, all: readonly FetchPosition[]): boolean {
   const same = isSamePartition(mine.reader, theirs.reader)
@@ -454,8 +454,8 @@ function isSamePartition(mine: PartitionReader, theirs: PartitionReader): boolea
 }
 
 /**
- * Returns true if this read position can skip over the offset range of a cached chunk that another fetch session has
- * read.
+ * Checks whether this fetch position can reuse a cached chunk that another fetch session has read. Returns true if the
+ * position can advance past the chunk's offset range.
  */
 function canApplyAdvance({ place: moved, from, to }: ChunkOffsetRange, position: FetchPosition | undefined): boolean {
   if (position === undefined || position.offset !== from || position.problem !== null) return false

@@ -1,5 +1,5 @@
-// Maps group member names to their sockets. A socket that joins under a name in use replaces the previous socket. Later
-// actions of the previous socket, including leaving, do not affect the group.
+// Maps group member names to their sockets. If a socket joins under a name that is already in use, it replaces the
+// previous socket. After that, nothing that the previous socket does affects the group, even if it leaves.
 
 /** The part of a group member that the registry needs. */
 export interface RegisteredMember {
@@ -30,7 +30,9 @@ export class PushMemberRegistry {
     return earlier
   }
 
-  /** Undoes `add` after a failed join, and restores the previous holder if it is still open. */
+  /**
+   * Undoes `add` after a failed join. Restores the member that previously had the name, if its socket is still open.
+   */
   restorePrevious(member: RegisteredMember, earlier: RegisteredMember | null): void {
     if (this.delete(member) && earlier?.isOpen === true) this.#byName.set(memberKey(earlier), earlier)
   }

@@ -73,7 +73,10 @@ export class PushQueueReceiver implements ActiveSubscription {
    * the queue's latest response, which is at most `RECEIVE_WAIT_MS` old.
    */
   #fullPartitions: readonly number[] = []
-  /** Whether the receiver must settle all its records before it gets more, because one has to be processed alone. */
+  /**
+   * True if the receiver must settle all its records before it gets more. This applies if a record must be the only one
+   * that its receiver is processing.
+   */
   #isDraining = false
   #isRunning = false
   #isClosed = false
@@ -96,8 +99,8 @@ export class PushQueueReceiver implements ActiveSubscription {
   }
 
   /**
-   * An error that names the queue's coordinator if the cluster's feature level requires receivers to connect to it, and
-   * it is another broker. Otherwise null.
+   * An error that directs the receiver to the queue's coordinator, or null. It is set if another broker is the
+   * coordinator and the cluster's feature level requires receivers to connect to the coordinator directly.
    */
   get remoteCoordinatorError(): Problem | null {
     const other = this.#queues.unreachableCoordinator(this.#op)

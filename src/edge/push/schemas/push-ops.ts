@@ -180,8 +180,9 @@ const documentedProduceFields = {
 }
 
 /**
- * The documented schemas of the client operations, keyed by message name. An operation with mutually exclusive fields
- * has one message per variant, so that the broker accepts every combination that the documentation allows.
+ * The documented schemas of the client operations, keyed by message name. If an operation has mutually exclusive
+ * fields, each variant is documented as a separate message. The documentation then allows only combinations of fields
+ * that the broker accepts.
  */
 export const clientOpSchemas = {
   hello: HelloOp,
@@ -313,8 +314,8 @@ const CLOSE_OBJECT = 0x7d
 
 /** Parses and validates one frame. Returns null if it is not a JSON object. */
 export function parseClientOp(text: string): ClientOp | InvalidClientOp | null {
-  // Check cheaply whether the frame may be a `produce` operation. If `"produce"` only occurs inside a value, the only
-  // cost is an unnecessary scan.
+  // This is a cheap test for a possible `produce` operation. A false positive, such as `"produce"` inside a value,
+  // costs only an unnecessary scan.
   const split = text.includes('"produce"') ? splitRecordsFromFrame(text) : null
   const head = split?.head ?? text
   const tooLarge = checkJsonSize(head)
@@ -400,7 +401,10 @@ function splitRecordsFromFrame(text: string): SplitFrame | null {
   const end = bytes.length
   let records: Uint8Array | null = null
   const others: string[] = []
-  /** `from` and `to` delimit the current run of fields other than `records`, which is decoded as one string. */
+  /**
+   * `from` and `to` delimit the current group of adjacent fields, excluding `records`. Each such group is decoded as
+   * one string.
+   */
   let from = -1
   let to = -1
   let at = skipJsonSpace(bytes, 0, end)

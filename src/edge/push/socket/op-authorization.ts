@@ -14,9 +14,9 @@ type OpAuthorizer<Name extends ClientOp['op']> = (
 const alwaysAllow = (): null => null
 
 /**
- * The authorization check for each operation. Commits, releases and acknowledgements refer to a subscription that was
- * authorized when it was created. A commit can also name topics, which requires `describe` because the response reveals
- * whether they exist.
+ * The authorization check for each operation. Commits, releases and acknowledgements refer to an existing subscription,
+ * which was authorized when it was created. A commit can also name topics. That requires the `describe` permission,
+ * because the response reveals whether the topics exist.
  */
 const authorizers: { readonly [Name in ClientOp['op']]: OpAuthorizer<Name> } = {
   hello: alwaysAllow,

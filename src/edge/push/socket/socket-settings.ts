@@ -9,8 +9,8 @@ import { limits } from '../../../core/base/index.ts'
 const BUFFER_BYTES_MAX = 4 * limits.SOCKET_FRAME_BYTES_MAX
 
 /**
- * Returns the WebSocket settings. A socket that receives nothing, not even a pong, for `idleS` seconds is closed. Bun
- * requires at least 8.
+ * Returns the WebSocket settings. A socket is closed if it receives no data or pong for `idleS` seconds. Bun requires
+ * `idleS` to be at least 8.
  */
 export function createWebSocketSettings(idleS: number) {
   return {

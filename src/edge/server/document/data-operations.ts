@@ -1,5 +1,5 @@
-// OpenAPI definitions of the record routes. For speed, their handlers parse the query and headers manually, so these
-// definitions are maintained separately. The conformance suite checks that every parameter accepted by a handler is
+// OpenAPI definitions of the record routes. Their handlers parse the query and headers manually for speed, so these
+// definitions are maintained separately. The conformance suite checks that every parameter that a handler accepts is
 // documented.
 
 import { z } from '@hono/zod-openapi'

@@ -1,6 +1,6 @@
-// Relays the body of a leader's response to the client in chunks, with backpressure. If this broker stops, a stream
-// ends at a line or event boundary, and an event stream client receives a `drain` event so that it reconnects to
-// another broker.
+// Relays the body of a leader's response to the client in chunks, with backpressure. If this broker shuts down, it ends
+// a streamed response after a complete line or event. An event stream client also receives a `drain` event, so that it
+// reconnects to another broker.
 
 export interface ResponseRelayListener {
   /** Called when the relay starts waiting for the next chunk. */
@@ -19,7 +19,8 @@ export class ResponseRelay {
   readonly #reader: { read(): Promise<{ done: boolean; value?: Uint8Array | undefined }> }
   readonly #listener: ResponseRelayListener
   /**
-   * Number of line feeds that terminate a line (1) or an event (2). 0 for any other body, which is relayed to its end.
+   * Number of consecutive line feeds that mark a boundary in the body: 1 for lines and 2 for events. It is 0 for any
+   * other kind of body, which is always relayed completely.
    */
   readonly #terminatorLineFeeds: number
   #controller!: ReadableStreamDefaultController<Uint8Array>

@@ -150,8 +150,8 @@ export class RequestForwarder {
   }
 
   /**
-   * Forwards a request to its coordinator, the leader of one partition of an internal topic. Resolves to the call if it
-   * must be handled locally. The first PUT request of a feature also creates that feature's internal topic.
+   * Forwards a request to its coordinator, which is the leader of one partition of an internal topic. Resolves to the
+   * original call if this broker must handle it. If the internal topic does not exist yet, a PUT request creates it.
    */
   async #forwardToCoordinator<Refusal>(
     { method }: Route,
@@ -179,7 +179,7 @@ export class RequestForwarder {
     const headers = request.headers.toJSON() as RequestHeaderMap
     // The forwarding signature identifies the caller, so the other broker does not need the ticket.
     const queryText = removeTicketParam(search.slice(1))
-    // The handler needs the other broker's response body even if the client asked only for headers.
+    // The handler needs the body of the other broker's response, even if the client sent a HEAD request.
     if (request.method === 'HEAD')
       request = new Request(request.url, { headers: request.headers, signal: request.signal })
     const call = { request, caller, headers, path: pathname, queryText, connection: null, span: null }
@@ -187,8 +187,8 @@ export class RequestForwarder {
   }
 
   /**
-   * Prepares for shutdown. In-flight reads are rejected, writes get a short grace period, and streams end like local
-   * streams.
+   * Prepares for shutdown. Forwarded reads that are in flight are rejected, and writes get a short grace period.
+   * Forwarded streams end in the same way as local streams.
    */
   stop(drainMs: number): void {
     for (const forwarded of this.#inFlight) forwarded.stop(drainMs)

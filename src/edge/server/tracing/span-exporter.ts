@@ -155,7 +155,10 @@ export class SpanExporter {
   }
 }
 
-/** Reads a successful response. Returns the spans that it rejects, which must not be sent again, or null if there are none. */
+/**
+ * Reads a successful response from the collector. If the collector rejected some spans, returns a failure with their
+ * number. Otherwise returns null. Rejected spans must not be sent again.
+ */
 async function readPartialSuccess({ body }: Response, spanCount: number): Promise<ExportFailure | null> {
   const chunks: Uint8Array[] = []
   let bytes = 0

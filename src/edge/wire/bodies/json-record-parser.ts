@@ -29,7 +29,7 @@ const QUOTE = 0x22
 const ZERO = 0x30
 /** Integers with up to this many digits are represented exactly. */
 const DIGITS_MAX = 15
-/** Bit masks of fields. Almost all records match one of the first two. */
+/** Bit masks for sets of fields. Almost all records have the fields of `VALUE_ONLY` or `KEY_AND_VALUE`. */
 const VALUE_ONLY = 1 << RecordField.value
 const KEY_AND_VALUE = VALUE_ONLY | (1 << RecordField.key)
 const KEYS = (1 << RecordField.key) | (1 << RecordField.keyBase64)

@@ -1,5 +1,5 @@
-// Parses a JSON body that is the sender's own data (`format=value`). The body becomes one record value, or each element
-// of one of its arrays does.
+// Parses a JSON body that contains application data without a record envelope (`format=value`). Either the entire body
+// becomes one record value, or one array in the body is split into a record per element.
 
 import type { Codec } from '../../../core/ports/index.ts'
 import { createInt32ViewForJsonScan, skipJsonSpace } from '../../../core/record/index.ts'

@@ -19,12 +19,13 @@ const QUOTE = 0x22
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 /**
- * Up to this many headers, duplicate names are detected by pairwise comparison. Beyond it, `JSON.parse` resolves them.
+ * Maximum number of headers for which duplicate names are detected by pairwise comparison. With more headers,
+ * `JSON.parse` resolves duplicates.
  */
 const COMPARED_MAX = 8
 /**
- * Maximum size of the JSON text to parse. An escape takes six bytes per stored byte, and the rest allows for
- * whitespace.
+ * Maximum size of the JSON text to parse, as a multiple of the stored size. An escaped byte takes up to six bytes of
+ * JSON, and the remaining margin is for whitespace.
  */
 const JSON_BYTES_MAX = 8 * limits.RECORD_HEADERS_BYTES_MAX
 const encoder = new TextEncoder()

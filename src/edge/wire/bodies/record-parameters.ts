@@ -1,5 +1,5 @@
-// The key, tags, timestamp and headers that a request's query and headers set for all records of a body that contains
-// only values. They are validated once and then copied into each record.
+// Record fields for a request body that contains only values. The query and the request headers supply the key, tags,
+// timestamp and record headers. These fields are validated once and then copied into each record.
 
 import { limits } from '../../../core/base/index.ts'
 import {

@@ -20,8 +20,8 @@ export class DecodingError extends Error {
 }
 
 /**
- * Applies `decoders` in order. A decoder whose output exceeds `freeBytes` fails if it has enlarged its input by more
- * than `BODY_EXPANSION_RATIO_MAX`.
+ * Applies `decoders` in order. Each decoder may output up to `freeBytes` without restriction. Beyond that, it fails if
+ * the ratio of its output to its input exceeds `BODY_EXPANSION_RATIO_MAX`.
  */
 export function decodeChunks(
   chunks: AsyncIterable<Uint8Array>,

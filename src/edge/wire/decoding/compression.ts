@@ -53,8 +53,9 @@ export function createDecompressor(coding: ContentCoding): ChunkDecoder {
 }
 
 /**
- * Returns true if a zstd decoder has read a complete frame. node:zlib does not report truncated zstd input, so this
- * writes one more frame, which the decoder reads as such only at a frame boundary.
+ * Returns true if a zstd decoder is at the end of a frame. node:zlib does not report truncated zstd input, so this
+ * function writes an extra probe frame. The decoder decodes the probe correctly only if the previous frame was
+ * complete.
  */
 async function isAtFrameEnd(pump: ZlibPump, probeFrame: Uint8Array): Promise<boolean> {
   const outputs = pump.write(probeFrame)

@@ -91,8 +91,8 @@ export function skipPlainAscii(bytes: Uint8Array, at: number, end: number, words
 }
 
 /**
- * Sets the high bit of the first byte that needs an escape or is not ASCII. This extends the technique in
- * core/record/json.ts to bytes from 0x80.
+ * Finds the first byte in `word` that needs an escape or is not ASCII, and sets its high bit in the result. It uses the
+ * same technique as core/record/json.ts, but also detects bytes of 0x80 and above.
  */
 function stopBits(word: number): number {
   return (((word ^ 0x02020202) - 0x21212121) | ((word ^ 0x5c5c5c5c) - 0x01010101) | word) & HIGH_BITS

@@ -54,8 +54,8 @@ function fillRemedyPlaceholders(subject: HealthFindingView['subject'], doNext: s
 }
 
 /**
- * Sorts the findings, groups them by cause and derives the status. Findings that fail `isVisible` are left out of the
- * lists, but still count towards the status.
+ * Sorts the findings, groups them by cause and derives the status. If `isVisible` returns false for a finding, it is
+ * omitted from the lists but still affects the status.
  */
 export function healthReport(
   findings: readonly HealthFindingView[],

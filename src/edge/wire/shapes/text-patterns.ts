@@ -5,7 +5,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 
-/** Matches an integer of up to fifteen digits, which a number represents exactly. */
+/** Matches an integer of up to fifteen digits. A JavaScript number represents all such integers exactly. */
 const SAFE = '(0|[1-9][0-9]{0,14})'
 const NAME = '[A-Za-z0-9._-]{1,249}'
 const MINUTE_MS = 60_000
@@ -35,8 +35,8 @@ function integerRangePattern(min: number, max: number): string {
     branches.push(`[1-9][0-9]{${digitsAfterFirst},${digits.length - 2}}`)
   }
   if (digits.length === 2 && digitsAfterFirst === 0) branches.push('[1-9]')
-  // Match numbers of the same length as `max` that share a prefix with it and have a smaller digit at the next
-  // position.
+  // Match the numbers below `max` that have the same number of digits. Each alternative is a prefix of `max` followed
+  // by a smaller digit.
   for (let at = 0; at < digits.length; at++) {
     const least = at === 0 && (digits.length > 1 || min > 0) ? 1 : 0
     const below = Number(digits[at]) - 1

@@ -96,9 +96,9 @@ export class GroupChangeSet {
   }
 
   /**
-   * Computes every member's target assignment with the group's assignor. With the `leader` assignor, a group member
-   * computes the assignment instead. Until it submits that plan, members keep those of their partitions that are still
-   * valid.
+   * Computes every member's target assignment with the group's assignor. With the `leader` assignor, the group leader
+   * computes the assignment instead. Until it submits its plan, members keep their current partitions, except those
+   * that are no longer valid.
    */
   computeTargets(): void {
     if (this.group.settings.assignor === 'leader') this.#prune()
@@ -110,7 +110,10 @@ export class GroupChangeSet {
     return stickyAssignment(this.#input())
   }
 
-  /** Sets the target assignments of this epoch for as many members as fit in the draft. */
+  /**
+   * Sets the target assignments for this epoch. If the changes exceed the size limit of one decision, only some of the
+   * members are updated.
+   */
   target(targets: ReadonlyMap<string, Assignment>): void {
     const { epoch } = this.group
     let isComplete = true
@@ -123,7 +126,10 @@ export class GroupChangeSet {
     else this.#areTargetsIncomplete = true
   }
 
-  /** Revokes partitions that are outside a member's target, and assigns target partitions that have no owner. */
+  /**
+   * Revokes partitions that are not in a member's target assignment. Assigns unowned partitions to the members whose
+   * targets contain them.
+   */
   reconcile(): void {
     this.#setIncomplete(this.#areTargetsIncomplete)
     const owned = new PartitionSet()
@@ -176,8 +182,8 @@ export class GroupChangeSet {
   }
 
   /**
-   * Reduces each target to the partitions that still exist and are still subscribed. Used until the leader's plan
-   * arrives.
+   * Removes partitions from each member's target assignment if they no longer exist or the member no longer subscribes
+   * to their topic. Used while waiting for the group leader's assignment plan.
    */
   #prune(): void {
     if (this.members.size === 0) this.group = { ...this.group, plannedEpoch: this.group.epoch }
@@ -217,7 +223,7 @@ export class GroupChangeSet {
     return true
   }
 
-  /** Assigns to a member the partitions of its target that no other member owns. */
+  /** Assigns unowned partitions to a member if they are in its target assignment. */
   #assignFreePartitions(member: MemberStateRecord, owned: PartitionSet): void {
     if (member.isAway) return
     const own = OwnedPartitions.of(member.holding)
@@ -261,7 +267,10 @@ export class GroupChangeSet {
     if (this.group.isCut !== isIncomplete) this.group = { ...this.group, isCut: isIncomplete }
   }
 
-  /** Stores a member record if it fits in the draft. Returns false if the change must be deferred to a refresh. */
+  /**
+   * Stores a member record if it fits within the size limit of this decision. Returns false if the change must wait for
+   * a later refresh.
+   */
   #putIfItFits(member: MemberStateRecord): boolean {
     const before = this.#changed.get(member.member) ?? 0
     const isAlone = this.#bytes === before

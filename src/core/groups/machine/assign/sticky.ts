@@ -109,8 +109,9 @@ class StickyAssignor {
       const byLoad = this.#members.map((_, member) => member).sort((a, b) => this.#loads[b] - this.#loads[a])
       const least = this.#loads[byLoad.at(-1)!] ?? 0
       const visited = new Uint8Array(this.#members.length)
-      // Try to move partitions away from each member, most loaded first. Members visited by a failed search are
-      // skipped: they have no higher load and can reach no other members, so their search would fail too.
+      // Try to move partitions away from each member, starting with the most loaded. If a search fails, skip the
+      // members that it visited. Their load is no higher and they can reach no additional members, so a search from
+      // them would fail too.
       if (!byLoad.some((member) => visited[member] === 0 && this.#relieve(member, least, visited))) return
     }
   }
@@ -142,9 +143,9 @@ class StickyAssignor {
   }
 
   /**
-   * Moves partitions away from the member `from` to the least loaded member that it can reach. A partition can move
-   * between two subscribers of its topic, and the shortest chain of such moves is used. Returns false if no move
-   * improves the balance.
+   * Moves partitions from the member `from` to the least loaded member that is reachable from it. A partition can move
+   * between any two subscribers of its topic. A member is reachable if a chain of such moves leads to it, and the
+   * shortest chain is used. Returns false if no move improves the balance.
    */
   #relieve(from: number, least: number, visited: Uint8Array): boolean {
     const topicCount = this.#topics.length

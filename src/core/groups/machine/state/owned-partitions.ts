@@ -1,5 +1,6 @@
-// The partitions that a member owns, each with the generation since which it has owned it continuously. The generation
-// distinguishes a current commit from a late one sent during an earlier period of ownership.
+// The partitions that a member owns. Each is stored with the generation at which the member most recently acquired it.
+// That generation distinguishes a current commit from a late one that was sent while the member owned the partition
+// before.
 
 import type { TopicId } from '../../../base/index.ts'
 import type { AssignedPartitions } from './records.ts'

@@ -19,8 +19,8 @@ export function renewSessionTimers(record: MemberStateRecord, waitMs: number, is
 }
 
 /**
- * Returns the timer changes for a new member record. A change caused by other members does not extend this member's
- * session.
+ * Returns the timer changes to apply when a member's record is written. The member's session is not extended if other
+ * members caused the change.
  */
 export function memberTimerChanges(before: MemberStateRecord | null, now: MemberStateRecord): Change[] {
   const changes: Change[] = []

@@ -105,7 +105,10 @@ function GroupStatus({ group }: { group: Group }) {
   )
 }
 
-/** Formats the total lag. The prefix `~` marks an upper bound, and `at least` a total that lacks some partitions. */
+/**
+ * Formats the total lag. The prefix `~` means that the total is an upper bound. The prefix `at least` means that some
+ * partitions are missing from the total.
+ */
 function formatLag(partitions: readonly GroupPartition[]): string {
   const unknown = partitions.filter(({ lag }) => lag === null)
   if (unknown.length === partitions.length) return 'unknown'

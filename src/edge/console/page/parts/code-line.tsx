@@ -17,8 +17,8 @@ export function CodeSnippet({ text, label }: { text: string; label: string }) {
 }
 
 /**
- * A button that copies text. Browsers allow clipboard writes only over HTTPS or from localhost, so it otherwise selects
- * the text.
+ * A button that copies text to the clipboard. Browsers allow this only over HTTPS or from localhost. On other pages,
+ * the button selects the text instead.
  */
 export function CopyButton({ text, what }: { text: string; what: string }) {
   const [isCopied, setCopied] = useState(false)

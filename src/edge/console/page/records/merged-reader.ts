@@ -32,7 +32,10 @@ const PARTITION_READ_AHEAD_MIN = 10
 /** Factor by which the scan window grows if a filter matches nothing in it. */
 const WINDOW_GROWTH_FACTOR = 4
 const WINDOW_MAX = 10_000
-/** After this time a partial page is returned, so that a rare tag does not keep the user waiting. */
+/**
+ * Time limit for filling a page. After it expires, a partial page is returned, so that filtering by a rare tag does not
+ * keep the user waiting.
+ */
 const PAGE_TIMEOUT_MS = 3_000
 
 /** Fetches one record with its full value. Returns null if there is no record at `offset`. */

@@ -15,7 +15,10 @@ const EXPORT_FORMATS = {
   csv: { type: 'text/csv', head: CSV_HEADER, lineOf: formatCsvLine },
 } as const
 
-/** Maximum combined size of the long values, because the file is built in memory. */
+/**
+ * Maximum total size of the long values that are fetched again for an export. The limit is needed because the file is
+ * built in memory.
+ */
 const EXPORT_BYTES_MAX = 256 * 1024 * 1024
 /** Delay before the download's object URL is revoked, by which time the browser has read the file. */
 const OBJECT_URL_LIFETIME_MS = 60_000
