@@ -142,7 +142,7 @@ describe('layers', () => {
     expect(checkTree(tree)).toEqual([])
   })
 
-  test('rejects a module that lists a module in the same layer or a higher one', () => {
+  test('the layer check rejects a module that declares a dependency on a module in the same or a higher layer', () => {
     const violation = 'b lists a, which is not in a lower layer'
     expect(checkLayers([{ a: { imports: [] }, b: { imports: ['a'] } }])).toEqual([violation])
     expect(checkLayers([{ b: { imports: ['a'] } }, { a: { imports: [] } }])).toEqual([violation])
@@ -175,7 +175,7 @@ describe('layers', () => {
     ['core/queues/machine/a.ts', "import { a } from '../../machine/index.ts'"],
     ['edge/node/a.ts', "import { a } from '../config.ts'"],
     ['main.ts', "import { a } from './edge/cli/index.ts'"],
-  ])('accepts %s containing "%s"', (path, source) => {
+  ])('the import check accepts the file %s if it contains "%s"', (path, source) => {
     expect(checkImports(path, source)).toEqual([])
   })
 
@@ -194,7 +194,7 @@ describe('layers', () => {
     expect(checkTree(treeWith(imports))).toContainEqual(expect.stringContaining('import cycle between'))
   })
 
-  test('accepts a folder that imports one file of its parent and is imported by another', () => {
+  test('the cycle check allows a subfolder to import one file of its parent folder while another file of the parent imports the subfolder', () => {
     expect(findCycles(treeWith({ 'a.ts': './x/a.ts', 'x/a.ts': '../b.ts', 'b.ts': 'p' }))).toEqual([])
   })
 
@@ -244,7 +244,7 @@ describe('documents', () => {
     expect(broken).toEqual([])
   })
 
-  test('reports a link that has the wrong number of parent segments', () => {
+  test('the link check reports a relative link with the wrong number of "../" segments', () => {
     const text = '[a](../docs/README.md#x) [b](../docs/) [c](docs/README.md) [d](../../docs/README.md) [e](https://x)'
     expect(findBrokenLinks('src/README.md', text)).toEqual(['docs/README.md', '../../docs/README.md'])
   })

@@ -26,7 +26,7 @@ test('creates, changes, lists and deletes a topic', async () => {
   expect(await failureOf(admin.getTopic('orders'))).toMatchObject({ name: 'NaruError', code: 'unknown-topic' })
 })
 
-test('configures, pauses and lists queues, and redrives or discards chosen dead records', async () => {
+test('the admin client configures, pauses and lists queues, and redrives or discards individual dead records', async () => {
   expect(await admin.putQueue('mail', 'send', { ratePerS: 500 })).toMatchObject({ ratePerS: 500 })
   expect(await admin.pauseQueue('mail', 'send')).toMatchObject({ paused: true })
   expect(await admin.resumeQueue('mail', 'send')).toMatchObject({ paused: false })
@@ -62,7 +62,7 @@ test('creates, pauses, runs and deletes a schedule', async () => {
   expect(await admin.listSchedules()).toEqual([])
 })
 
-test('repeats an idempotent call after a lost response, but not a call that could be applied twice', async () => {
+test('the admin client retries an idempotent call after a lost response, but does not retry a non-idempotent call', async () => {
   const proxy = new FaultyProxy(() => fixture.url)
   const viaProxy = new Admin({ brokers: proxy.url })
   proxy.fault = (_, nth) => (nth === 0 ? { kind: 'lose-answer' } : null)
@@ -74,7 +74,7 @@ test('repeats an idempotent call after a lost response, but not a call that coul
   await proxy.end()
 })
 
-test('fails over from an unavailable broker, times out without one, and rejects calls after close', async () => {
+test('the admin client fails over if a broker is unavailable, times out if no broker is available, and rejects calls after close', async () => {
   const down = new FaultyProxy(() => fixture.url)
   down.fault = () => ({ kind: 'refuse', response: badGatewayResponse() })
   await admin.createTopic('failover')

@@ -88,7 +88,7 @@ async function billCount(): Promise<number> {
   return (await fixture.stored('bills')).length
 }
 
-test('an order-to-bill pipeline writes exactly one bill per order although its consumers and the broker are killed repeatedly', async () => {
+test('a pipeline that turns orders into bills writes exactly one bill per order, although its consumers and the broker are killed repeatedly', async () => {
   await fixture.broker.call('PUT', '/v1/topics/orders', { partitions: 4 })
   const producer = new Producer({ brokers: fixture.url })
   let orders = 0

@@ -143,7 +143,7 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     expect((await fetchGroupPartitions(given.group)).map(({ member }) => member)).toEqual([null, null, null, null])
   }, 30_000)
 
-  test('close finishes and commits the current record but does not commit prefetched records', async () => {
+  test('close() waits for the current record to be processed and commits it, but does not commit prefetched records', async () => {
     const given = await newTopic(1)
     await produceNumbers(given.topic, 0, 100)
     const ann = new RecordingConsumer(given, { transports }, async (n) => {
@@ -337,7 +337,7 @@ test.each([
   ['websocket', 'poll'],
   ['poll', 'websocket'],
 ] as const)(
-  'a disconnected consumer on the %s transport does not take its member name back from a replacement on the %s transport',
+  'a disconnected consumer on the %s transport does not reclaim its member name from the consumer that replaced it on the %s transport',
   async (before, after) => {
     const given = await newTopic(1)
     const broker = Number(new URL(fixture.url).port)

@@ -261,7 +261,7 @@ describe('producer under request failures', () => {
     expect(await fixture.stored(topic)).toHaveLength(2)
   })
 
-  test('while the broker disk is full, the producer limits its buffer size and reports an error, and it sends again once space is free', async () => {
+  test('while the broker disk is full, the producer limits its buffer and reports an error, and it resumes sending once space is free', async () => {
     const topic = await newTopic()
     await withProducer({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
       proxy.fault = (request) => (isBatchesRequest(request) ? { kind: 'refuse', response: diskLowResponse() } : null)
@@ -281,7 +281,7 @@ describe('producer under request failures', () => {
     expect((await fixture.stored(topic)).at(-1)!.value).toBe('space again')
   })
 
-  test('producer.add yields to the event loop, so a tight loop of calls receives acknowledgements before the send buffer fills', async () => {
+  test('producer.add yields to the event loop, so that acknowledgements arrive before a tight loop of calls fills the send buffer', async () => {
     const topic = await newTopic()
     const bufferBytes = 64 << 20
     await withProducer({ brokers: fixture.url, batchBytes: 1_000, bufferBytes }, async (producer) => {

@@ -55,7 +55,7 @@ test('a producer rejects an asynchronous schema', () => {
 })
 
 test.each(['websocket', 'poll'] as const)(
-  'a group consumer skips, reports and commits invalid records (%s)',
+  'a group consumer skips and reports records that fail schema validation, and commits their offsets (%s)',
   async (transport) => {
     const topic = `mixed-${transport}`
     await produce(topic, 'bad', { count: 1, extra: true }, { count: 'bad' })

@@ -242,7 +242,7 @@ test('consumer.transact continues with the remaining input topics if one is dele
   expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
 }, 30_000)
 
-test('a second transactional consumer with the same member name fences the first and commits each input once', async () => {
+test('a second transactional consumer with the same member name fences the first, and each input record is committed once', async () => {
   const [from, to] = await createInputAndOutput(20, 1)
   let seen = 0
   const late = createFaultyProducer((nth) => (seen++, nth === 0 ? { kind: 'delay', ms: 300 } : null))

@@ -211,7 +211,7 @@ const listRecords = async ({ topic }: { topic: string }, state: string): Promise
 const untilAborted = (signal: AbortSignal): Promise<unknown> =>
   new Promise((resolve) => signal.addEventListener('abort', () => resolve(signal.reason)))
 
-test('close releases the jobs of a receive response that is in flight', async () => {
+test('close releases the jobs that arrive in a receive response still in flight', async () => {
   const queue = await createQueueWithJobs(3, { attemptsMax: 1 })
   const proxy = new FaultyProxy(() => fixture.url)
   const forward = Promise.withResolvers<void>()
@@ -228,7 +228,7 @@ test('close releases the jobs of a receive response that is in flight', async ()
   await proxy.end()
 })
 
-test('two handlers can await close, and their jobs are acknowledged', async () => {
+test('two job handlers can both await worker.close(), and their jobs are still acknowledged', async () => {
   const queue = await createQueueWithJobs(2)
   const worker = new Worker({ ...queue, concurrency: 2 })
   await worker.run(async () => {
@@ -238,7 +238,7 @@ test('two handlers can await close, and their jobs are acknowledged', async () =
   expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, ready: 0, leased: 0, waiting: 0 })
 })
 
-test('the deadline of close releases running jobs, whether their handlers return or hang', async () => {
+test('when worker.close() times out, it releases the running jobs, whether their handlers return or hang', async () => {
   const queue = await createQueueWithJobs(2, { attemptsMax: 1 })
   const worker = new Worker({ ...queue, concurrency: 2 })
   let started = 0
@@ -248,7 +248,7 @@ test('the deadline of close releases running jobs, whether their handlers return
   expect(await listRecords(queue, 'ready')).toMatchObject([{ attempts: 0 }, { attempts: 0 }])
 })
 
-test('timeoutMs aborts the signal and fails the attempt even if the handler then returns', async () => {
+test("when timeoutMs elapses, the worker aborts the job's signal and fails the attempt, even if the handler returns afterwards", async () => {
   const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
   const worker = new Worker({ ...queue, timeoutMs: 20, onFailed: () => void worker.close() })
   let reason: unknown
@@ -257,7 +257,7 @@ test('timeoutMs aborts the signal and fails the attempt even if the handler then
   expect(await fetchDeadLetterReason(queue)).toBe('the job timed out after 20 ms')
 })
 
-test('handler errors and the schema decide between completed, dead and delayed, and callbacks report each job', async () => {
+test('a job is completed, marked dead or delayed depending on the handler result and schema validation, and callbacks report each outcome', async () => {
   const queue = await createQueueWithJobs(4)
   const events: string[] = []
   const record = (event: string): void => {
@@ -291,7 +291,7 @@ test('handler errors and the schema decide between completed, dead and delayed, 
   expect(Math.round((Number(until) - Date.now()) / 3_600_000)).toBe(24)
 })
 
-test('StopWorkerError releases the job and rejects run', async () => {
+test('if a handler throws StopWorkerError, the worker releases the job and run() rejects', async () => {
   const queue = await createQueueWithJobs(5, { attemptsMax: 1 })
   const error = new StopWorkerError('wrong password')
   expect(await new Worker(queue).run(() => Promise.reject(error)).catch((thrown: unknown) => thrown)).toBe(error)
@@ -389,7 +389,7 @@ test.each([
   await proxy.end()
 })
 
-test('a job whose earlier worker vanished waits for the running jobs and runs alone', async () => {
+test('if the lease of a job expired on another worker, the worker runs that job only while it runs no other job', async () => {
   const queue = await createQueueWithJobs(2, { backoffMs: [0] })
   const path = `/v1/topics/${queue.topic}`
   const worker = new Worker({ ...queue, concurrency: 5 })

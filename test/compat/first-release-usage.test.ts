@@ -86,7 +86,7 @@ test('a broker with authentication disabled still rejects an unknown API key', a
   expect(await status(open, '/v1/topics', { authorization })).toBe(401)
 })
 
-test('a broker without authentication accepts a Host header that has no dots or is its own host name, and any Host for health checks', async () => {
+test('without authentication, a broker accepts its own host name or a name without dots as Host, and any Host for health checks', async () => {
   for (const host of ['naru:7070', hostname()]) expect(await status(open, '/v1/topics', { host })).toBe(200)
   for (const path of ['/healthz', '/readyz']) expect(await status(open, path, { host: 'naru.example' })).toBe(200)
   for (const host of ['naru.example', 'example.']) expect(await status(open, '/v1/topics', { host })).toBe(403)
@@ -125,7 +125,7 @@ test.each(['open', 'closed'])(
   },
 )
 
-test('a produce that uses the producer id of an open transaction with a higher epoch does not block read-committed consumers', async () => {
+test("read-committed consumers are not blocked if a produce request uses an open transaction's producer id with a higher epoch", async () => {
   await open.call('PUT', '/v1/topics/mixed', { partitions: 1 })
   const { transaction, producerId, producerEpoch } = await open.call<Record<string, string>>('POST', '/v1/transactions')
   await open.call('POST', `/v1/topics/mixed/records?transaction=${transaction}`, { value: 'inside' })

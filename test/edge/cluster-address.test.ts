@@ -24,7 +24,7 @@ test('seed addresses are normalised, so that equal lists compare equal', () => {
   expect(() => seedAddresses({ ...NO_CLUSTER, seeds: ['a:port'] })).toThrow('--seeds: "a:port" is not host:port')
 })
 
-test('a broker on all interfaces advertises the seed that has its host name and port', () => {
+test('a broker that listens on all interfaces advertises the seed address that matches its host name and port', () => {
   const config = { ...NO_CLUSTER, seeds: ['naru-0.naru:7070', 'naru-1.naru:7070', 'naru-1.naru:7071'] }
   expect(advertisedAddress(config, 'http://0.0.0.0:7070', 'naru-1')).toBe('http://naru-1.naru:7070')
   expect(() => advertisedAddress(config, 'http://0.0.0.0:7070', 'naru-3')).toThrow('--advertise')

@@ -144,7 +144,7 @@ test(
 )
 
 test(
-  'stall, latency and resource alerts trigger if a broker is paused or runs low on memory budget or descriptors',
+  'the stall, latency and resource alerts fire if a broker is paused or runs low on memory budget or file descriptors',
   async () => {
     await expectAlertsTriggered(['loop-stalls'], async () => {
       await pauseBroker(2, 180)
@@ -176,7 +176,7 @@ test(
 )
 
 test(
-  'partition-hot triggers if one partition receives all writes',
+  'the partition-hot alert fires if one partition receives all writes',
   async () => {
     const records = Array.from({ length: 100 }, (_, value) => ({ value }))
     await call('PUT', '/v1/topics/skewed', { partitions: 3 })
@@ -189,7 +189,7 @@ test(
 )
 
 test(
-  'overdue-work, jit-off and corruption alerts trigger after a restart with a later clock and a corrupt record',
+  'the overdue-work, jit-off and corruption alerts fire after a broker restarts with its clock set forward and a corrupt record',
   async () => {
     await call('PUT', '/v1/groups/billing/offsets', { offsets: [{ topic: 'orders', partition: 0, nextOffset: 0 }] })
     const { transaction } = await call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 15 * 60_000 })
@@ -218,7 +218,7 @@ test(
 )
 
 test(
-  'disk-low, disk-full-soon and disk-refusing trigger as a disk fills',
+  'the disk-low, disk-full-soon and disk-refusing alerts fire as a disk fills',
   async () => {
     volume.fill(20 << 20)
     await expectAlertsTriggered(['disk-low', 'disk-full-soon'])
@@ -283,7 +283,7 @@ test(
 )
 
 test(
-  'sync-slow triggers if fdatasync is delayed',
+  'the sync-slow alert fires if fdatasync is delayed',
   async () => {
     await replaceCluster([])
     const delay = ['-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_exit=300ms']
@@ -299,7 +299,7 @@ test(
 )
 
 test(
-  'mixed-versions triggers after a partial upgrade, and two-controllers if an empty broker forms its own cluster',
+  'the mixed-versions alert fires after a partial upgrade, and the two-controllers alert fires if an empty broker forms its own cluster',
   async () => {
     const newer = await buildBinaryWithVersion('99.0.0', join(scratch.folder, 'newer'))
     expect(await findActiveAlerts(['mixed-versions'])).toEqual([])
@@ -314,7 +314,7 @@ test(
 )
 
 test(
-  'archive-stuck triggers if the archive stays unwritable for several minutes',
+  'the archive-stuck alert fires if the archive stays unwritable for several minutes',
   async () => {
     const clock = new AdvanceableProcessClock(join(scratch.folder, 'clock'))
     const noFolder = join(scratch.folder, 'no-folder')
@@ -338,7 +338,7 @@ test(
 )
 
 test(
-  'certificate-expires triggers shortly before a certificate expires, and certificate-expired afterwards',
+  'the certificate-expires alert fires shortly before a certificate expires, and the certificate-expired alert fires afterwards',
   async () => {
     const authority = await TestCertificateAuthority.make(scratch.folder, 'authority')
     const sign = async (leftMs: number): Promise<string[]> => {

@@ -60,7 +60,7 @@ function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[values.length >> 1]
 }
 
-test('produce keeps at least 0.7 of its throughput during a backup', async () => {
+test('produce throughput during a backup is at least 70 percent of normal throughput', async () => {
   await withBroker('data', async (broker) => {
     await fill(broker, 2 * GB)
     const location = join(scratch.folder, 'backup')

@@ -37,7 +37,7 @@ async function newPage(): Promise<Page> {
 const rowsOf = (page: Page) => page.locator('tbody tr[data-key]')
 
 test(
-  'the live view keeps up with 2,000 records per second with bounded memory and no task over 100 ms',
+  "the console's live view keeps up with 2,000 records per second, with bounded memory and no browser task longer than 100 ms",
   async () => {
     await broker.call('PUT', '/v1/topics/busy', {})
     const page = await newPage()

@@ -16,7 +16,7 @@ const readUnit = (name: string): string => readFileSync(join(ROOT, 'scripts/depl
 test.each([
   ['naru.service', 'naru.service'],
   ['naru@.service', 'naru@1.service'],
-])('systemd accepts %s and rates its exposure at 1.5 or less', async (file, unit) => {
+])('systemd accepts the unit %s and gives it a security exposure score of 1.5 or less', async (file, unit) => {
   // `verify` requires that the executable exists.
   writeFileSync(join(scratch.folder, file), readUnit(file).replace('/usr/bin/naru', binaryPath()))
   const path = join(scratch.folder, unit)
@@ -70,7 +70,7 @@ test('helm lints the chart, and rejects a missing image and a misspelled value',
   )
 })
 
-test('Compose accepts the file, and every broker is a seed with a read-only root and its own volume', async () => {
+test('Docker Compose accepts the example file, in which every broker is a seed and has a read-only root file system and its own volume', async () => {
   const { services } = (await $`docker-compose -f scripts/deploy/docker/compose.yaml config --format json`
     .cwd(ROOT)
     .json()) as {

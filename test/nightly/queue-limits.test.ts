@@ -20,7 +20,7 @@ async function killCoordinator(cluster: ClusterProcesses): Promise<number> {
   return coordinator
 }
 
-test('ten workers stay within 10% of the rate and below the in-flight limit, and a pause holds, across failovers', async () => {
+test("across failovers, ten workers stay within 10% of the queue's rate limit, respect its in-flight limit and stop while it is paused", async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const call = <Answer>(method: string, path: string, body?: unknown): Promise<Answer> =>
       cluster.broker(cluster.up[0]).call<Answer>(method, path, body)

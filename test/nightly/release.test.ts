@@ -52,7 +52,7 @@ test('SHA256SUMS lists every file with its checksum', async () => {
 })
 
 test.each([...PLATFORMS])(
-  'the archive for %s has an executable for it, the licence and completions',
+  'the release archive for %s contains the executable for that platform, the licence and shell completions',
   async (platform) => {
     const name = `naru-${version}-${platform}`
     const isWindows = platform === 'windows-x64'
@@ -69,46 +69,49 @@ test.each([...PLATFORMS])(
   },
 )
 
-test.each(['x64', 'arm64'])('the %s image serves as its user on a read-only root and stops on SIGTERM', async (cpu) => {
-  const folder = join(scratch.folder, `image-${cpu}`)
-  mkdirSync(join(folder, 'layout'), { recursive: true })
-  await $`tar -xf ${RELEASE}/naru-${version}-linux-${cpu}.oci.tar -C layout`.cwd(folder)
-  const isRoot = process.getuid?.() === 0
-  await $`umoci unpack ${isRoot ? [] : ['--rootless']} --image layout:${version} bundle`.cwd(folder).quiet()
-  chmodSync(join(folder, 'bundle'), 0o755)
-  const { process: spec } = (await Bun.file(join(folder, 'bundle/config.json')).json()) as {
-    process: { args: string[]; env: string[]; user: { uid: number } }
-  }
-  const root = join(folder, 'bundle/rootfs')
-  expect(spec.user.uid).toBe(65532)
-  expect(readdirSync(join(root, 'usr/bin'))).toEqual(['naru'])
-  const emulator = cpu === process.arch ? [] : ['/qemu']
-  if (emulator.length > 0)
-    await $`cp -L ${Bun.which(`qemu-${cpu === 'x64' ? 'x86_64' : 'aarch64'}-static`)} ${root}/qemu`
-  // A container engine initializes a new volume with the owner and mode of the image's directory.
-  const volume = join(folder, 'volume')
-  await $`cp -a ${root}/var/lib/naru ${volume}`
-  const run = (...flags: string[]): Container =>
-    new Container({
-      root,
-      command: [...emulator, ...spec.args, '--port', '0', ...flags],
-      environment: Object.fromEntries(spec.env.map((entry) => entry.split('=', 2))) as Record<string, string>,
-      hostname: 'naru',
-      uid: spec.user.uid,
-      mounts: [{ source: volume, target: '/var/lib/naru', isReadOnly: false }],
-    })
-  const broker = run('--host', '127.0.0.1')
-  try {
-    const findUrl = (): string | undefined => /"listening".*?"(http:[^"]+)"/.exec(broker.output)?.[1]
-    await pollUntilTrue(Date.now() + 300_000, async () => !broker.isRunning || findUrl() !== undefined)
-    expect(broker.isRunning, broker.output).toBe(true)
-    await expectWorkingBroker(findUrl()!)
-    expect(await broker.stop(), broker.output).toBe(0)
-    expect(broker.output).not.toContain('"level":"error"')
-  } finally {
-    await broker.kill()
-  }
-})
+test.each(['x64', 'arm64'])(
+  'the %s container image runs as a non-root user on a read-only root file system and stops on SIGTERM',
+  async (cpu) => {
+    const folder = join(scratch.folder, `image-${cpu}`)
+    mkdirSync(join(folder, 'layout'), { recursive: true })
+    await $`tar -xf ${RELEASE}/naru-${version}-linux-${cpu}.oci.tar -C layout`.cwd(folder)
+    const isRoot = process.getuid?.() === 0
+    await $`umoci unpack ${isRoot ? [] : ['--rootless']} --image layout:${version} bundle`.cwd(folder).quiet()
+    chmodSync(join(folder, 'bundle'), 0o755)
+    const { process: spec } = (await Bun.file(join(folder, 'bundle/config.json')).json()) as {
+      process: { args: string[]; env: string[]; user: { uid: number } }
+    }
+    const root = join(folder, 'bundle/rootfs')
+    expect(spec.user.uid).toBe(65532)
+    expect(readdirSync(join(root, 'usr/bin'))).toEqual(['naru'])
+    const emulator = cpu === process.arch ? [] : ['/qemu']
+    if (emulator.length > 0)
+      await $`cp -L ${Bun.which(`qemu-${cpu === 'x64' ? 'x86_64' : 'aarch64'}-static`)} ${root}/qemu`
+    // A container engine initializes a new volume with the owner and mode of the image's directory.
+    const volume = join(folder, 'volume')
+    await $`cp -a ${root}/var/lib/naru ${volume}`
+    const run = (...flags: string[]): Container =>
+      new Container({
+        root,
+        command: [...emulator, ...spec.args, '--port', '0', ...flags],
+        environment: Object.fromEntries(spec.env.map((entry) => entry.split('=', 2))) as Record<string, string>,
+        hostname: 'naru',
+        uid: spec.user.uid,
+        mounts: [{ source: volume, target: '/var/lib/naru', isReadOnly: false }],
+      })
+    const broker = run('--host', '127.0.0.1')
+    try {
+      const findUrl = (): string | undefined => /"listening".*?"(http:[^"]+)"/.exec(broker.output)?.[1]
+      await pollUntilTrue(Date.now() + 300_000, async () => !broker.isRunning || findUrl() !== undefined)
+      expect(broker.isRunning, broker.output).toBe(true)
+      await expectWorkingBroker(findUrl()!)
+      expect(await broker.stop(), broker.output).toBe(0)
+      expect(broker.output).not.toContain('"level":"error"')
+    } finally {
+      await broker.kill()
+    }
+  },
+)
 
 test.each(['amd64', 'arm64'])('lintian accepts the %s Debian package', async (architecture) => {
   const { stdout, exitCode } = await $`lintian --fail-on error,warning naru_${version}_${architecture}.deb`

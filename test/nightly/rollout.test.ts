@@ -95,7 +95,7 @@ test('a rolling restart that follows the readiness probe loses no records', asyn
   })
 })
 
-test('a pod that lost its volume stays alive but not ready until it is replaced and has copied its replicas', async () => {
+test('a pod that lost its volume passes the liveness probe, but is not ready until its broker is replaced and has copied its replicas', async () => {
   await underLoad(async () => {
     endpoints.delete(0)
     await pods.loseVolume(0)

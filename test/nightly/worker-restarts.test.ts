@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { restartWorkers } from '../e2e/queues/worker-restarts.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
-test('200 worker restarts on a busy queue with attemptsMax 1 leave no dead job and run none twice', async () => {
+test('restarting a worker 200 times on a busy queue with attemptsMax 1 marks no job dead and runs no job twice', async () => {
   const { folder, remove } = createScratchFolder('worker-restarts')
   const broker = await BrokerProcess.start({ data: `${folder}/data` })
   try {

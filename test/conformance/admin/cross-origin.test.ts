@@ -105,7 +105,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('the broker rejects cross-site browser embeds and writes that have no Origin header, whether or not the resource exists', async () => {
+  test('the broker rejects cross-site embeds and writes from a browser even without an Origin header, whether or not the resource exists', async () => {
     const topic = uniqueTopicName()
     await sendPost(target(), records(topic), 'mine')
     const embedded = { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors', 'sec-fetch-dest': 'image' }

@@ -53,7 +53,7 @@ afterAll(() => keyed.target.stop())
 
 const FEED = '/v1/topics/feed/records'
 
-test('a fetch returns only the records with one of the requested keys, and its cursor passes the others', async () => {
+test('a fetch with a key filter returns only matching records and advances its cursor past non-matching records', async () => {
   const first = await admin('GET', `${FEED}?key=ann&limit=1`)
   expect(valuesOf(first)).toEqual([1])
   expect(valuesOf(await admin('GET', `${FEED}?key=ann&cursor=${first.json['cursor'] as string}`))).toEqual([5])
@@ -65,7 +65,7 @@ test('a fetch returns only the records with one of the requested keys, and its c
   expectProblem(await admin('GET', `${FEED}?${'key=a&'.repeat(limits.FILTER_KEYS_MAX + 1)}`), 400, 'malformed')
 })
 
-test('a ticket reads only its keys and tags, and a request for others is rejected', async () => {
+test('a ticket can read only records with its keys and tags, and a request for other keys or tags is rejected', async () => {
   const ann = await ticketFor({ topics: ['feed'], keys: ['ann', 'anna'] })
   expect(valuesOf(await ann('GET', FEED))).toEqual([1, 3, 5])
   expect(valuesOf(await ann('GET', `${FEED}?key=anna`))).toEqual([3])
@@ -99,7 +99,7 @@ test('the error for a ticket in the Authorization header names the query paramet
   }
 })
 
-test('a scoped ticket is rejected on every route that does not enforce its keys', async () => {
+test('a ticket that is limited to certain record keys is rejected on every route that does not enforce that limit', async () => {
   const ann = await ticketFor({ topics: ['feed'], keys: ['ann'], actions: ['read', 'write'] })
   const accepted: string[] = []
   for (const [route, needs] of Object.entries(EXPECTED_ROUTE_PERMISSIONS)) {
@@ -136,7 +136,7 @@ test('a ticket whose scope was edited or removed is rejected', async () => {
     expectProblem(await keyed.as(null, 'GET', `${FEED}?ticket=${forged}`), 401, 'token-invalid')
 })
 
-test('concurrent event streams with different keys each receive only their own old and new records', async () => {
+test('concurrent event streams with different key filters each receive only their matching records, both existing and new', async () => {
   const path = '/v1/topics/live/records'
   const produce = (text: string) =>
     admin('POST', path, { records: ['ann', 'bob'].map((key) => ({ key, value: `${key} ${text}` })) })
@@ -161,7 +161,7 @@ test('concurrent event streams with different keys each receive only their own o
   }
 })
 
-test('a ticket writes only its keys and tags, under its subject, and only while its issuer may write', async () => {
+test('a ticket can write only records with its keys and tags, is recorded as its subject, and works only while its issuer may write', async () => {
   const path = '/v1/topics/chat/records'
   await admin('PUT', '/v1/topics/chat', { config: { writerHeader: 'on' } })
   const request = { topics: ['chat'], actions: ['write'], keys: ['room'], tags: ['text'] }
@@ -272,7 +272,7 @@ test.each(Object.keys(producers))('the writer header names the caller for %s', a
   expect(await fetchWriters(target.path)).toEqual([ADMIN])
 })
 
-test('the writer header names the webhook for a delivery, and the broker for a dead letter', async () => {
+test('the writer header names the webhook on a record received by webhook, and the broker on a dead-lettered record', async () => {
   const hooked = await createSignedTopic()
   await keyed.as(null, 'POST', (await admin('PUT', `${hooked.path}/webhooks/shop`)).json['url'] as string, {})
   expect(await fetchWriters(hooked.path)).toEqual(['webhook:shop'])
@@ -285,7 +285,7 @@ test('the writer header names the webhook for a delivery, and the broker for a d
   expect(await fetchWriters(dead.path)).toEqual(['broker'])
 })
 
-test('a full binary batch that is split by the writer header is still stored once when it is retried', async () => {
+test('if adding the writer header splits a full binary batch, a retry of that batch still stores no duplicates', async () => {
   const { path } = await createSignedTopic()
   const { producerId, producerEpoch } = (await admin('POST', '/v1/producers')).json as {
     producerId: number

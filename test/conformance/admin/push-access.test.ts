@@ -39,7 +39,7 @@ test.each<[string, readonly Grant[], string | null]>([
   },
 )
 
-test('a key without the push permission can declare the queue, and sees only the origin of its URL', async () => {
+test('a key without the push permission can declare an existing push queue, but sees only the origin of the push URL', async () => {
   const [worker, pusher] = [await keyed.keyFor([WORKER]), await keyed.keyFor([WORKER, PUSH])]
   expect((await keyed.as(worker, 'PUT', QUEUE, {})).json['push']).toMatchObject({ url: ORIGIN })
   for (const path of [QUEUE, '/v1/topics/orders/queues', '/v1/queues']) {

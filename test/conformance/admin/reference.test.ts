@@ -147,7 +147,7 @@ function bodyExampleErrors(name: string, bodies: readonly Body[]): string[] {
 }
 
 describe('OpenAPI document', () => {
-  test('every operation has a summary that starts with a verb, a description and a declared tag', () => {
+  test('every operation has a description, a declared tag, and a summary that starts with a verb', () => {
     const errors = operations.flatMap((operation) => [
       ...textErrors(operation.operationId, operation),
       ...tagErrors(operation.operationId, operation.tags, http.tags),
@@ -204,7 +204,7 @@ describe('OpenAPI document', () => {
 })
 
 describe('AsyncAPI document', () => {
-  test('every operation and message has a summary that starts with a verb and a description', () => {
+  test('every operation and message has a description, and a summary that starts with a verb', () => {
     const errors = [
       ...[...Object.entries(push.operations), ...messages].flatMap(([name, one]) => textErrors(name, one)),
       ...Object.entries(push.operations).flatMap(([name, { tags }]) =>

@@ -14,7 +14,7 @@ import {
 import { forEachTarget } from '../target.ts'
 
 forEachTarget((target) => {
-  test('creating a topic returns 201, then 200 if the settings match, or 409 with the differences', async () => {
+  test('creating a topic returns 201, and repeating the request returns 200 if the settings match or 409 with the differences', async () => {
     const path = `/v1/topics/${uniqueTopicName()}`
     const given = { partitions: 2, config: { retentionMs: 60_000 } }
     expect((await sendJson(target(), 'PUT', path, given)).status).toBe(201)

@@ -50,7 +50,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('repeated requests to retry a record after a delay write one copy to the retry topic, and only after the delay', async () => {
+  test('if a delayed retry of a record is requested repeatedly, one copy is written to the retry topic, and only after the delay', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -77,7 +77,7 @@ forEachTarget((target) => {
     expect((await sendGet(target(), `/v1/topics/${retry}/records`)).json['records']).toHaveLength(1)
   })
 
-  test('a copy of a copy has only the latest retry headers, and the retry delay does not count against its TTL', async () => {
+  test('a record that is retried twice has only the headers of the latest retry, and the retry delay does not count against its TTL', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`
@@ -136,7 +136,7 @@ forEachTarget((target) => {
     expect(await waiting()).toMatchObject([{ id, value: 1 }])
   })
 
-  test('if the retry topic rejects a record, the error outcome is "unknown" when earlier records of the request were copied, and otherwise "none"', async () => {
+  test('if the retry topic rejects a record, the error has outcome "unknown" if earlier records of the request were copied, and "none" otherwise', async () => {
     const topic = uniqueTopicName()
     const group = `g-${topic}`
     const retry = `${group}.retry`

@@ -196,7 +196,7 @@ forEachTarget((target) => {
     expect(polled.records).toMatchObject([{ topic, partition: 1, offset: 0 }])
   })
 
-  test('a group member with from=latest starts at the end offset of its first assignment and rereads from there until it commits', async () => {
+  test('a group member with from=latest starts at the end offset as of its first assignment, and rereads from that offset until it commits', async () => {
     const { topic, group } = await grouped(1)
     await fillPartition(target(), topic, 0, 3)
     await group.join('me', { topics: [topic], from: 'latest' })
@@ -392,7 +392,7 @@ forEachTarget((target) => {
     expect((await group.poll('me')).records.length).toBe(1)
   })
 
-  test('the leader assignor applies the assignment plan submitted by the group leader', async () => {
+  test('with the "leader" assignor, the broker applies the assignment plan that the group leader submits', async () => {
     const { topic, group } = await grouped(3)
     const joined = await group.join('a', { topics: [topic], assignor: 'leader' })
     expect(joined.leader).toBe('a')

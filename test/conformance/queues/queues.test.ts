@@ -116,7 +116,7 @@ forEachTarget((target) => {
     ])
   })
 
-  test("dead-letters a record of maximum size or header count intact, even above the dead-letter topic's size limit", async () => {
+  test("dead-letters a record with the maximum size or header count unchanged, even if it exceeds the dead-letter topic's size limit", async () => {
     const queue = await new QueueCaller().put()
     const letters = `/v1/topics/${queue.topic}.q.dead`
     const small = await sendJson(target(), 'PUT', letters, { config: { recordBytesMax: 1_024 } })
@@ -224,7 +224,7 @@ forEachTarget((target) => {
     expect((await sendJson(target(), 'PUT', queue.path, { leaseMs: 5_000 })).json).toMatchObject({ order: 'key' })
   })
 
-  test('a queue delivers past an unacknowledged record until a partition reaches its limit of unacknowledged records, then reports that partition as full', async () => {
+  test('a queue delivers later records while one is unacknowledged, and reports the partition as full at the limit of unacknowledged records', async () => {
     const queue = await new QueueCaller().put({ leaseMs: 600_000 })
     const lines = `/v1/topics/${queue.topic}/records?split=lines`
     expect((await sendPost(target(), lines, 'x\n'.repeat(limits.QUEUE_HELD_MAX + 1_002))).status).toBe(200)
@@ -262,7 +262,7 @@ forEachTarget((target) => {
     expect((await sendGet(target(), `/v1/topics/${queue.topic}/records`)).json['records']).toHaveLength(1)
   })
 
-  test('a queue rejects receipts that are stale, too numerous or from another queue, and deleting the queue fails a waiting receive', async () => {
+  test('a queue rejects stale receipts, too many receipts and receipts from another queue, and a waiting receive fails if the queue is deleted', async () => {
     const [queue, other] = [await new QueueCaller().put(), await new QueueCaller().put()]
     for (const one of [queue, other]) await one.produce('[{"value":1},{"value":2}]')
     const [first, second] = await queue.receive()

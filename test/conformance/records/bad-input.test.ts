@@ -280,7 +280,7 @@ forEachTarget((target) => {
     expect([options.status, options.headers.get('allow')]).toEqual([204, 'GET, HEAD, OPTIONS'])
   })
 
-  test('HEAD returns the status and content type of GET on probes, pages and descriptions', async () => {
+  test('HEAD returns the same status and content type as GET for health checks, metrics, the console and API resources', async () => {
     for (const path of ['/readyz', '/healthz', '/metrics', '/', '/v1/topics', '/v1/groups', '/v1/topics/absent']) {
       const [head, get] = [await sendRequest(target(), 'HEAD', path), await sendGet(target(), path)]
       expect([path, head.status, head.headers.get('content-type')]).toEqual([
@@ -291,7 +291,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('rejects a non-JSON body on a JSON route and any body on a route that takes none', async () => {
+  test('rejects a non-JSON body on a JSON route, and any body on a route that accepts no body', async () => {
     const topic = uniqueTopicName()
     const form = { 'content-type': 'application/x-www-form-urlencoded' }
     expectProblem(

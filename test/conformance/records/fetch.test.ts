@@ -105,7 +105,7 @@ forEachTarget((target) => {
     expect(seen).toEqual(Array.from({ length: 25 }, (_, i) => i))
   })
 
-  test('a single-topic fetch accepts a plain partition.offset cursor and reads the partitions that it omits from the beginning', async () => {
+  test('a single-topic fetch accepts a plain partition.offset cursor, and reads partitions missing from the cursor from the beginning', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
     for (const partition of [0, 1]) {

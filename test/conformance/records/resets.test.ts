@@ -44,7 +44,7 @@ forEachTarget((target) => {
     return group
   }
 
-  test('a fetch with clamp=true reports the requested and the actual start offset for each partition whose requested records were deleted', async () => {
+  test('if the requested records of a partition were deleted, a fetch with clamp=true reports the requested and the actual start offset', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 2)
     for (const partition of [0, 1]) await fillPartition(target(), topic, partition, RECORDS)

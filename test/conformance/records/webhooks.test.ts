@@ -46,7 +46,7 @@ forEachTarget((target) => {
   })
 
   test.each(['application/json', 'application/x-www-form-urlencoded'])(
-    'stores a GitHub push and a ping sent as %s as JSON values',
+    'GitHub push and ping events with content type %s are stored as JSON values',
     async (contentType) => {
       const hook = await createWebhook(gitHubSettings)
       const push = { repository: { full_name: 'octo/app' }, message: 'a+b = 100% & café 🎉' }
@@ -97,7 +97,7 @@ forEachTarget((target) => {
     return { 'stripe-signature': `t=${seconds},v1=${hmacHex(SECRET, `${seconds}.${payload}`)}` }
   }
 
-  test('stores a Stripe event once, although each attempt has a new signature and may differ', async () => {
+  test('stores a Stripe event once, even if each delivery attempt has a new signature and a different body', async () => {
     const hook = await createWebhook({
       verify: { scheme: 'stripe', secret: SECRET },
       tagPointer: '/type',
@@ -148,7 +148,7 @@ forEachTarget((target) => {
     expectProblem(await hook.post('{}', standardHeaders('a', '{}', 2 * MINUTE_MS)), 401, 'signature-invalid')
   })
 
-  test('without a signature, deduplicates by idHeader and stores other bodies unchanged', async () => {
+  test('a webhook without signature verification deduplicates by idHeader and stores non-JSON bodies unchanged', async () => {
     const hook = await createWebhook({ idHeader: 'X-Event-Id' })
     const form = { 'content-type': 'application/x-www-form-urlencoded' }
     for (const id of ['1', '1', '2']) await hook.post('From=%2B1555', { ...form, 'x-event-id': id })
@@ -167,7 +167,7 @@ forEachTarget((target) => {
     }
   })
 
-  test('an update keeps the URL and the omitted settings, and no response repeats a secret', async () => {
+  test('updating a webhook keeps its URL and the settings that the request omits, and later responses contain no secret', async () => {
     const hook = await createWebhook({ verify: { scheme: 'stripe', secret: SECRET } })
     const updated = await send('PUT', hook.path, { keyPointer: '/id' })
     expect([updated.status, updated.json['verify']]).toEqual([200, { scheme: 'stripe' }])
@@ -184,7 +184,7 @@ forEachTarget((target) => {
     expect((await hook.post('{}')).status).toBe(200)
   })
 
-  test('rejects a URL after rotation, after deletion of the webhook and after deletion of its topic', async () => {
+  test('a webhook URL is rejected after it is rotated, after the webhook is deleted and after its topic is deleted', async () => {
     const hook = await createWebhook({})
     const rotate = async (body?: object) => (await send('POST', `${hook.path}/rotate`, body)).json['url'] as string
     const statuses = (...urls: string[]) => Promise.all(urls.map(async (url) => (await hook.post('1', {}, url)).status))

@@ -72,7 +72,7 @@ forEachTarget((target) => {
     expect(records).toMatchObject(due)
   }, 30_000)
 
-  test('delivers a scheduled record whose tag starts with a byte order mark unchanged and without blocking others', async () => {
+  test('a scheduled record is delivered unchanged and blocks no other record if its tag starts with a byte order mark', async () => {
     const due = ['\uFEFFtag', '\uFEFF', 'tag'].map((tag) => ({ value: 1, tags: [tag] }))
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)
@@ -152,7 +152,7 @@ forEachTarget((target) => {
     expect((await sendGet(target(), `${path}/scheduled`)).json['scheduled']).toHaveLength(3)
   })
 
-  test('paginates a list of large scheduled records by response size', async () => {
+  test('a list of large scheduled records is split into pages to limit the response size', async () => {
     const topic = uniqueTopicName()
     const path = `/v1/topics/${topic}`
     for (let n = 0; n < 4; n++) {
@@ -353,7 +353,7 @@ forEachTarget((target) => {
     expectProblem(await sendGet(target(), path), 404, 'unknown-schedule')
   })
 
-  test('a cron step may start at a number, as in 0/15', async () => {
+  test('accepts a cron step with a start value, such as 0/15', async () => {
     const topic = uniqueTopicName()
     const schedule = { cron: '0/15 * * * *', topic, record: { value: 1 } }
     const { json } = await sendJson(target(), 'PUT', `/v1/schedules/${topic}`, schedule)

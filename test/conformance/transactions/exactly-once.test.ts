@@ -21,7 +21,7 @@ forEachTarget((target) => {
     return sendJson(target(), 'POST', '/v1/records', { records: [{ topic: output, value }], offsets })
   }
 
-  test('after a transaction commits the offsets of a poll, a transaction that commits the same or an overlapping offset range is fenced', async () => {
+  test('after a transaction commits the offsets of a poll, another transaction is fenced if it commits the same or an overlapping range', async () => {
     const { input, output, group } = await reader(5)
     const [first, more] = [await group.poll('m', 'limit=2'), await group.poll('m', 'limit=4')]
     expectOk(await send(output, 'first', group, { cursor: first.cursor }))
@@ -38,7 +38,7 @@ forEachTarget((target) => {
     expect(await group.committed()).toEqual({ [`${input}/0`]: 5 })
   })
 
-  test('the cursor returned by a group poll is accepted by a fetch without a group and by a non-transactional commit', async () => {
+  test('the cursor from a group poll can also be used for a plain fetch and for a non-transactional commit', async () => {
     const { input, group } = await reader(3)
     const { cursor } = await group.poll('m', 'limit=2')
     const path = `/v1/topics/${input}/records?cursor=${cursor}`

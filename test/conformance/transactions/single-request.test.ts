@@ -75,7 +75,7 @@ forEachTarget((target) => {
       expect(await valuesIn(topic)).toEqual([1, 1, 1])
     })
 
-    test('a retried single-request transaction with the same Idempotency-Key gets the first response, even after one of its topics or partitions is removed', async () => {
+    test('a single-request transaction that is retried with the same Idempotency-Key gets the first response, even if one of its topics or partitions was removed', async () => {
       const [kept, deleted, retired] = [uniqueTopicName(), uniqueTopicName(), uniqueTopicName()]
       for (const topic of [kept, deleted, retired]) await createTopic(target(), topic, 2)
       const headers = { ...JSON_CONTENT_TYPE, 'idempotency-key': `one-shot-${names++}` }
@@ -109,7 +109,7 @@ forEachTarget((target) => {
       expect(expectOk(await send({ records: [some, { topic, value: 1 }] })).count).toBe(2)
     })
 
-    test('aborts a request that times out and stores none of its records', async () => {
+    test('aborts a single-request transaction that times out and stores none of its records', async () => {
       const topic = uniqueTopicName()
       await createTopic(target(), topic, 1)
       const kept: number[] = []

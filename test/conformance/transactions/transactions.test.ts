@@ -194,7 +194,7 @@ forEachTarget((target) => {
     })
   })
 
-  test('commit and abort are idempotent, and the opposite request is rejected', async () => {
+  test('commit and abort are idempotent, but an abort after a commit or a commit after an abort is rejected', async () => {
     const topic = uniqueTopicName()
     for (const [verb, other] of [
       ['commit', 'abort'],
@@ -278,7 +278,7 @@ forEachTarget((target) => {
       expect(await valuesIn(output)).toEqual(['commit'])
     })
 
-    test('while an open transaction has uncommitted group offsets, polls outside it fail and polls inside it continue after those offsets', async () => {
+    test('while a transaction has uncommitted group offsets, a poll outside the transaction fails and a poll inside it continues after those offsets', async () => {
       const input = uniqueTopicName()
       await createTopic(target(), input, 1)
       await fillPartition(target(), input, 0, 3)

@@ -39,7 +39,7 @@ test('deletes no unarchived segment while the archive storage is unavailable', (
   expect(rig.values('t')).toEqual(values)
 })
 
-test('loses no records if uploads go to the empty mount point of an unmounted archive disk', () => {
+test('loses no records if the archive disk is unmounted and uploads go to its empty mount point', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 3)
@@ -98,7 +98,7 @@ test('advancing the log start offset also removes archived records, and deleting
   expect(rig.values('kept')).toEqual(kept)
 })
 
-test('archive retention deletes an archived object only after its local segments are deleted, including after a broker restart', () => {
+test('archive retention deletes an archived object only after the local copies of its segments are deleted, even across a broker restart', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, { ...ARCHIVE_COPY_CONFIG, retentionBytes: -1, archiveRetentionBytes: 150_000 })
   const values = rig.fillSegments('t', 2)
@@ -349,7 +349,7 @@ test('retries the deletion of archived objects if the archive disk was unmounted
   expect(rig.archive.recordObjects).toEqual([])
 })
 
-test('deletes no local segment if the archive was emptied and then became unavailable', () => {
+test('deletes no local segment if the archive loses all its objects and then becomes unavailable', () => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, { ...ARCHIVE_COPY_CONFIG, retentionBytes: -1 })
   const values = rig.fillSegments('t', 3)
@@ -439,7 +439,7 @@ test('archive uploads are throttled even under light produce traffic, and large 
   expect(rig.values('t')).toEqual(values)
 })
 
-test('archive uploads made while the broker was idle do not count against the upload rate limit once produce traffic starts', () => {
+test('uploads that finish while the broker is idle do not count against the archive rate limit when produce traffic starts later', () => {
   const rig = new ArchiveRig().start()
   rig.create('live', 1, {})
   const early = ['a', 'b', 'c']

@@ -98,7 +98,7 @@ test('restores metadata objects that were written without checksums', () => {
   expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
-test('a restore with a corrupt or missing object requires acceptDataLoss and deletes no other object', () => {
+test('if an archive object is corrupt or missing, a restore requires acceptDataLoss and does not delete the other objects', () => {
   const { rig: lost, values } = createLostCluster()
   for (let round = 0; round < 2; round++) {
     values.push(...lost.fillSegments('t', 3, values.length))
@@ -178,7 +178,7 @@ test('restores a new topic and a new partition that were archived seconds before
   expect(rig.values('first')).toEqual([filled[0], more].flatMap((values) => values.slice(0, 2 * RECORDS_PER_SEGMENT)))
 })
 
-test('a restore recovers a topic whose archiving was enabled by cluster-wide defaults, even if the new cluster has different defaults', () => {
+test('a restore recovers a topic that was archived because of a cluster-wide default, even if the new cluster has different defaults', () => {
   const lost = new ArchiveRig(null, ARCHIVE_COPY_CONFIG).start().create('t')
   const values = lost.fillSegments('t', 3)
   lost.pass(2 * 60_000)
@@ -212,7 +212,7 @@ test('a restore requires the takeOver option if the archive does not record when
   expect(rig.values('t')).toEqual(values.slice(0, end))
 })
 
-test('restores group offsets from every page of the listing', () => {
+test('restores all group offsets if the archive listing spans several pages', () => {
   const { rig: lost, end } = createLostCluster()
   const rig = new ArchiveRig(lost.archive).start()
   rig.archive.objects.set('groups/-not-ours', new Uint8Array(1))

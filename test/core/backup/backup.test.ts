@@ -50,21 +50,24 @@ function produceRound(rig: BrokerRig, round: number): void {
 test.each([
   ['retention', { retentionBytes: 400 * 1024 }],
   ['compaction', { cleanup: 'compact' }],
-] as const)('%s keeps the records of a cut until the lease expires', (_, config) => {
-  const rig = new BrokerRig().start().create('t', 1, { ...SMALL_SEGMENTS, ...config })
-  produceRound(rig, 0)
-  const [expected] = rig.records('t')
-  const cut = takeCut(rig)
-  for (const round of [1, 2, 3]) produceRound(rig, round)
-  passWithLease(rig)
-  expect(decodeBatchRecords(readCut(rig, cut, 't'))).toEqual(expected)
+] as const)(
+  '%s does not delete the records that a running backup needs until the backup lease expires',
+  (_, config) => {
+    const rig = new BrokerRig().start().create('t', 1, { ...SMALL_SEGMENTS, ...config })
+    produceRound(rig, 0)
+    const [expected] = rig.records('t')
+    const cut = takeCut(rig)
+    for (const round of [1, 2, 3]) produceRound(rig, round)
+    passWithLease(rig)
+    expect(decodeBatchRecords(readCut(rig, cut, 't'))).toEqual(expected)
 
-  rig.pass(5 * limits.BACKUP_LEASE_MS)
-  expect(rig.values('t').filter((value) => value.startsWith('0 '))).toEqual([])
-  expect(() => readCut(rig, cut, 't')).toThrow('cut-expired')
-})
+    rig.pass(5 * limits.BACKUP_LEASE_MS)
+    expect(rig.values('t').filter((value) => value.startsWith('0 '))).toEqual([])
+    expect(() => readCut(rig, cut, 't')).toThrow('cut-expired')
+  },
+)
 
-test('deleteDone keeps the records of a cut until the backup has ended', () => {
+test('deleteDone does not delete the records that a running backup needs until the backup has ended', () => {
   const rig = new QueueRig().start().create('jobs').put({ deleteDone: true })
   rig.produce('jobs', ['a', 'b'])
   const cut = takeCut(rig)
@@ -76,7 +79,7 @@ test('deleteDone keeps the records of a cut until the backup has ended', () => {
   expect(rig.values('jobs')).toEqual([])
 })
 
-test('a pause delays a scheduled delivery, and ends by itself if the cut is abandoned', () => {
+test('pausing for a backup delays a scheduled delivery, and the pause times out if the backup is abandoned', () => {
   const rig = new BrokerRig().start().create('t')
   const { schedules, backups } = rig.broker
   const session = rig.run(schedules.open(buildProduceRequest('t')))
@@ -94,7 +97,7 @@ test('a pause delays a scheduled delivery, and ends by itself if the cut is aban
   expect(resumed).toMatchObject({ kind: 'backup-failed' })
 })
 
-test('a cut contains archived records, and a cluster without an archive keeps them locally', () => {
+test('a backup includes archived records, and a cluster without an archive restores them to local disk', () => {
   const rig = new ArchiveRig().start().create('t', 1, ARCHIVE_COPY_CONFIG)
   const values = rig.fillSegments('t', 4)
   rig.pass(5 * 60_000)
@@ -123,7 +126,7 @@ test('a cut contains archived records, and a cluster without an archive keeps th
   expect(target.values('t')).toEqual(values)
 })
 
-test('a restore rejects an inconsistent topic and metadata about brokers, and changes nothing', () => {
+test('a restore rejects an inconsistent topic definition or a broker metadata record, and changes nothing', () => {
   const rig = new BrokerRig().start()
   const topic = {
     ...{ id: 'a'.repeat(20), name: 't', partitionCount: 1, replicationFactor: 1, config: {}, createdAt: 0 },

@@ -55,7 +55,7 @@ describe('Budget', () => {
     expect(budget.used).toBe(0)
   })
 
-  test('a memory budget serves a request to enlarge a reservation before new reservations, and lets only one such request wait', async () => {
+  test('a memory budget serves a request to enlarge a reservation before it serves new reservations, and allows only one such request to wait', async () => {
     const budget = new WeightedSemaphore('bodies', 10)
     expect(budget.tryTake(4)).toBe(true)
     expect(budget.tryTake(4)).toBe(true)

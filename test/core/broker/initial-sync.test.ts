@@ -19,7 +19,7 @@ function trackBrokerTwo(corruptPartition: number | null = null): InitialSyncTrac
   return new InitialSyncTracker({ nodeId: 2, clock: new SimClock(), isCorrupt })
 }
 
-test('counts the replicas outside the ISR, including those that are being added', async () => {
+test("the initial sync check counts a broker's replicas that are outside the ISR, including those that are being added", async () => {
   const image = createImage([IN_SYNC, LAGGING, { ...LAGGING, adding: [2] }])
   expect(await trackBrokerTwo().check(image)).toEqual({ kind: 'out-of-sync', count: 2 })
 })
@@ -28,16 +28,16 @@ test('a fenced broker is not in sync, even if it has no partitions', async () =>
   expect(await trackBrokerTwo().check(createImage([], { isFenced: true }))).toEqual({ kind: 'fenced' })
 })
 
-test('ignores offline partitions, corrupt replicas and the partitions of other brokers', async () => {
+test('the initial sync check ignores offline partitions, corrupt replicas and the partitions of other brokers', async () => {
   const image = createImage([LAGGING, { ...LAGGING, leader: null }, { leader: 1, replicas: [1], isr: [1] }])
   expect(await trackBrokerTwo(0).check(image)).toBeNull()
 })
 
-test('ignores followers at a feature level without replication', async () => {
+test('the initial sync check ignores followers if the feature level does not support replication', async () => {
   expect(await trackBrokerTwo().check(createImage([LAGGING], { featureLevel: 1 }))).toBeNull()
 })
 
-test('a broker that has been in sync once still passes the check if it lags later', async () => {
+test('once a broker has passed the initial sync check, it keeps passing even if it lags later', async () => {
   const tracker = trackBrokerTwo()
   expect(await tracker.check(createImage([LAGGING]))).not.toBeNull()
   expect(await tracker.check(createImage([IN_SYNC]))).toBeNull()

@@ -140,7 +140,7 @@ function expectQueueCounts(rig: CountRig): void {
   expect([sum(drained.places.map(({ backlog }) => backlog)), drained.oldestAt]).toEqual([0, null])
 }
 
-test('at rest, the counts of a topic, a group and a queue equal the records that a client can read', () => {
+test('when no operation is in progress, the record counts of a topic, a group and a queue equal the number of records that a client can read', () => {
   const setup = fc.record({
     isCompacted: fc.boolean(),
     tags: fc.constantFrom<string[]>([], ['a'], ['a', 'b']),
@@ -174,7 +174,7 @@ test('at rest, the counts of a topic, a group and a queue equal the records that
   expect(compactedRuns).toBeGreaterThan(0)
 })
 
-test('a backlog that is too long to count is reported as an upper bound', () => {
+test('if a backlog is too long to count exactly, the broker reports an upper bound', () => {
   const rig = new CountRig()
     .start()
     .create(TOPIC)

@@ -72,7 +72,7 @@ test('only a key with the access permission can make authentication required', (
   }
 })
 
-test('the last API key with the "access" permission can be removed, downgraded or expired only with the admin key from the key file', () => {
+test('only the admin key from the key file can remove, downgrade or expire the last API key that has the "access" permission', () => {
   const bench = createBenchAtLevel3()
   bench.submit(createKeyCommand('a', ADMIN_GRANTS, ADMIN_PRINCIPAL))
   bench.submit({ kind: 'set-access', mode: 'required', by: ADMIN_PRINCIPAL })
@@ -106,7 +106,7 @@ test('rotate-key keeps the previous secret valid for overlapMs', () => {
   expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([{ hash: hash('c'), until: null }])
 })
 
-test('a proof key is rejected below feature level 6, and stays with its secret through rotations', () => {
+test('a key rotation that includes a proofKey is rejected below feature level 6, and each secret keeps its own proofKey across rotations', () => {
   const bench = createBenchAtLevel3()
   bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
   const rotate = (letter: string, proofKey: string) =>

@@ -34,7 +34,7 @@ function registration(nodeId: number, more: object = {}): Extract<ClusterCommand
 }
 
 group('broker registration', () => {
-  test('each broker registration gets a higher broker epoch, which is never below the minimum that the broker requests', () => {
+  test('each registration gets a higher broker epoch than the previous one, and at least the minimum epoch that the broker requests', () => {
     const bench = new ClusterMachineRig()
     const first = bench.join(2)
     const again = bench.join(2)

@@ -25,7 +25,7 @@ function settleVoters(brokers: ReturnType<typeof brokersOn>, initial: readonly n
   throw new Error('the voters keep changing')
 }
 
-test('the host of a broker ignores the scheme, port and letter case of its address', () => {
+test('the host that replica placement derives from a broker address ignores the scheme, port and letter case', () => {
   const addresses = ['http://A.example:7070', 'https://a.example', 'http://[::1]:7071', 'http://[::1]']
   const hosts = addresses.map((address) => hostOfBroker({ nodeId: 1, rack: null, address }))
   expect(hosts).toEqual(['a.example', 'a.example', '[::1]', '[::1]'])
@@ -39,7 +39,7 @@ test('the replicas of a partition span as many hosts as possible', () => {
   fc.assert(property, { seed: 1, numRuns: 500 })
 })
 
-test('with three or more hosts, the voters end up surviving the loss of any host, in whatever order brokers join', () => {
+test('with three or more hosts, the final voter set keeps a majority if any one host fails, regardless of the order in which brokers join', () => {
   const property = fc.property(hostLayouts, (hosts) => {
     const brokers = brokersOn(hosts)
     let voters = [1]
@@ -52,7 +52,7 @@ test('with three or more hosts, the voters end up surviving the loss of any host
   fc.assert(property, { seed: 1, numRuns: 500 })
 })
 
-test('voter changes end if racks contain several hosts', () => {
+test('automatic voter placement reaches a stable voter set if racks contain several hosts', () => {
   const property = fc.property(hostLayouts, (hosts) => {
     const brokers = brokersOn(hosts, (host) => `rack-${host % 3}`)
     expect(

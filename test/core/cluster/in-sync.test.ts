@@ -107,7 +107,7 @@ group('failover', () => {
     expect(partitionAt(bench).elr.length).toBe(1)
   })
 
-  test('if the ISR is empty, an ELR member that returns becomes the leader and the only ISR member', () => {
+  test('if the ISR is empty, an eligible leader replica that comes back online becomes the leader and the only ISR member', () => {
     const bench = createReplicatedCluster(1, { minInSyncReplicas: 2 }, [null, null, null, null])
     const [a, b, c] = partitionAt(bench).isr
     fence(bench, c)
@@ -257,7 +257,7 @@ group('corrupt replicas', () => {
       damaged: partitions.map((partition) => ({ topicId: bench.image.topicNamed('t')!.id, partition })),
     })
 
-  test('if all replicas of a partition report repairable corruption, the last one to report stays in the ISR as leader', () => {
+  test('if all replicas of a partition report repairable corruption, the replica that reports last stays in the ISR and leads', () => {
     const bench = createReplicatedCluster(2)
     const { replicas } = partitionAt(bench)
     const damaged = [{ topicId: bench.image.topicNamed('t')!.id, partition: 0, keepIfLast: true }]
@@ -317,7 +317,7 @@ group('unclean broker restart', () => {
       ...(uncleanFlush && { uncleanFlush }),
     })
 
-  test('an unclean restart removes a broker from the eligible leader replicas only for replicated topics that acknowledge before fsync', () => {
+  test('an unclean restart removes a broker from the eligible leader replicas only if the topic is replicated and acknowledges writes before fsync', () => {
     const bench = createReplicatedCluster()
     bench.submit({ kind: 'create-topic', name: 'os', replicationFactor: 3, config: { flush: 'os' } })
     bench.submit({ kind: 'create-topic', name: 'alone', replicationFactor: 1, config: { flush: 'os' } })

@@ -78,7 +78,7 @@ group('brokers drained of leaders', () => {
       expect([isr.toSorted((a, b) => a - b), leader]).toEqual([[1, 2, 3], 3])
   })
 
-  test('a broker drained of leaders receives added replicas without becoming the preferred leader', () => {
+  test('a broker that is excluded from leadership receives added replicas but does not become their preferred leader', () => {
     const bench = createCluster(1, 6)
     for (const nodeId of [2, 3]) {
       bench.join(nodeId)
@@ -118,7 +118,7 @@ group('leader restoration', () => {
     expect(countLeaders(bench, [2])).toEqual([2])
   })
 
-  test('spreads the leaders of every topic over brokers that join one after the other', () => {
+  test('the controller spreads the leaders of every topic evenly if brokers join one at a time', () => {
     const bench = createCluster(1, 12)
     bench.submit({ kind: 'create-topic', name: 'u', partitions: 12 })
     for (const nodeId of [2, 3]) {
@@ -152,7 +152,7 @@ group('replacing a broker', () => {
     expect(countLeaders(bench, [1, 2, 3, 4])).toEqual([2, 2, 2, 2])
   })
 
-  test('the empty replica on a replacement broker is never elected, even if the replica that it replaces was eligible for leadership', () => {
+  test('the empty replica on a replacement broker is never elected leader, even if the old replica was eligible', () => {
     const bench = createCluster(3, 3)
     for (const nodeId of [3, 2]) fence(bench, nodeId)
     bench.put({ kind: 'broker-fenced', nodeId: 1, epoch: bench.image.nextEpoch })
@@ -170,7 +170,7 @@ group('replacing a broker', () => {
     for (const { leader } of partitionsOf(bench)) expect([1, 3]).toContain(leader!)
   })
 
-  test('below feature level 6, replacing a broker removes it from the metadata, and the new broker still gets an equal share of partition leaders', () => {
+  test('below feature level 6, replacing a broker removes it from the metadata, and its replacement still leads an equal share of partitions', () => {
     const bench = createCluster(3, 12, RECOVERY_FEATURE_LEVEL - 1)
     fence(bench, 2)
     bench.submit(replace)

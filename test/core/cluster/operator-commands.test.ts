@@ -44,7 +44,7 @@ function findBrokerWithoutReplica(bench: ClusterMachineRig, partition = 0): numb
 }
 
 group('replication factor', () => {
-  test('lowering the replication factor removes out-of-sync replicas first and immediately', () => {
+  test('lowering the replication factor removes replicas immediately, starting with those that are out of sync', () => {
     const bench = createCluster()
     const [a, b, c] = partitionAt(bench).replicas
     reportIsr(bench, [a, c])
@@ -179,7 +179,7 @@ group('reassignment', () => {
     expect(serializeClusterImage(bench.image)).toBe(before)
   })
 
-  test('rejects a reassignment to a fenced broker without a replica, and any reassignment below feature level 2', () => {
+  test('rejects a reassignment that adds a replica on a fenced broker, and any reassignment below feature level 2', () => {
     const bench = createCluster()
     const d = findBrokerWithoutReplica(bench)
     fence(bench, d)
@@ -377,7 +377,7 @@ group('draining a broker', () => {
     expect(bench.timers.has('drain/4')).toBe(false)
   })
 
-  test('a drain starts no further moves while more than 16 manual reassignments are moving replicas off the broker', () => {
+  test('a drain starts no further moves while more than 16 replicas are being reassigned manually from that broker', () => {
     const bench = createCluster(40)
     const onBroker = allPartitions(bench).filter(({ replicas }) => replicas.includes(4))
     expect(onBroker.length).toBeGreaterThan(17)
@@ -401,7 +401,7 @@ group('draining a broker', () => {
     expect(bench.image.broker(2)!.drains).toBeUndefined()
   })
 
-  test('rejects a drain of the last live broker that is not drained', () => {
+  test('rejects draining a broker if all other live brokers are already drained', () => {
     const bench = createCluster(1, [null, null, null], 1)
     fence(bench, 3)
     expect(bench.submit({ kind: 'drain-broker', nodeId: 2, drains: 'leaders' })).toMatchObject({ kind: 'draining' })
@@ -429,7 +429,7 @@ group('draining a broker', () => {
 group('forgetting a broker', () => {
   const forget = { kind: 'forget-broker', nodeId: 3, isLost: true, acceptDataLoss: false } as const
 
-  test('removing a broker that still has replicas is rejected unless it is declared lost, in which case other brokers get new replicas', () => {
+  test('a broker that still has replicas can be removed only if it is declared lost, and its replicas are then recreated on other brokers', () => {
     const bench = createCluster(4)
     fence(bench, 3)
     const holds = allPartitions(bench).filter(({ replicas }) => replicas.includes(3)).length
@@ -458,7 +458,7 @@ group('forgetting a broker', () => {
     expect(partitionAt(bench).leader).toBe(partitionAt(bench).replicas[0])
   })
 
-  test('removing the destination broker of a reassignment from the cluster leaves the partition on its current replicas', () => {
+  test('if the destination broker of a reassignment is removed from the cluster, the partition stays on its current replicas', () => {
     const bench = createCluster(1, FOUR_BROKERS, 2)
     const [a, b] = partitionAt(bench).replicas
     const to = findBrokerWithoutReplica(bench)

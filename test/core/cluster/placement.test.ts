@@ -34,7 +34,7 @@ describe('replica placement', () => {
     )
   })
 
-  test('spreads replicas over as many racks as possible, and evenly over racks that have unused brokers', () => {
+  test('spreads replicas over as many racks as possible, and evenly across the racks that still have a broker without a replica', () => {
     fc.assert(
       fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
         const replicas = placeReplicas(interleaveByRack(all), wanted, turn)

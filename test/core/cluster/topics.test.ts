@@ -259,7 +259,7 @@ group('topic changes and producer id allocation', () => {
     expect(isKnown).toEqual([false, false, false, true, true, false])
   })
 
-  test('the controller allocates producer ids from a new id range if the current range is partly used or has too few ids left', () => {
+  test('the controller starts a new producer id range if the current range is partly used or has too few ids left', () => {
     const bench = new ClusterMachineRig()
     const start = 2 ** 40
     bench.put({ kind: 'producer-ids-allocated', nextProducerId: start + 7 })
@@ -357,7 +357,7 @@ const commandArbitrary: fc.Arbitrary<ClusterCommand> = fc.oneof(
   fc.record({ kind: fc.constant('allocate-producer-ids' as const), count: fc.integer({ min: 1, max: 9 }) }),
 )
 
-test('after random topic commands, metadata rebuilt from the log, a snapshot or deltas equals the live metadata, and earlier images are unchanged', () => {
+test('after random topic commands, rebuilding the metadata from the log, a snapshot or deltas gives the live metadata, and earlier images are unchanged', () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(commandArbitrary, fc.integer({ min: 0, max: 50_000 })), { maxLength: 40, size: 'max' }),

@@ -28,7 +28,7 @@ test('rejects webhooks and the writerHeader setting below feature level 6', () =
   expect(rig.submit({ kind: 'create-topic', name: 'u', config }).kind).toBe('invalid-topic')
 })
 
-test('a rotated URL is valid until its overlap ends, also after a snapshot and a repeated command', () => {
+test('after a webhook URL is rotated, the old URL stays valid for overlapMs, even if the command is repeated and a snapshot is loaded', () => {
   const rig = createRig(6)
   rig.submit(put(1))
   for (let i = 0; i < 2; i++)
@@ -39,7 +39,7 @@ test('a rotated URL is valid until its overlap ends, also after a snapshot and a
   expect([validAfter(9), validAfter(10)]).toEqual([[1, 2], [2]])
 })
 
-test('limits the webhooks of a topic, and deletes them with the topic', () => {
+test('limits the number of webhooks per topic, and deletes the webhooks when their topic is deleted', () => {
   const rig = createRig(6)
   for (let n = 0; n < limits.WEBHOOKS_PER_TOPIC_MAX; n++) rig.submit(put(n))
   expect(rig.submit(put(1_000))).toEqual({ kind: 'webhook-refused', why: 'too-many-webhooks' })

@@ -65,7 +65,7 @@ test('consumers that are catching up are served in round-robin order without pau
   expect(await traceReaderSteps(['a', 'b', 'c'], -Infinity)).toBe('a0.0 b0.6 c1.2 a1.8 b2.4 c3.0')
 })
 
-test('while records are being appended, consumers that are catching up pause for 1 ms after each 1 ms of combined read time', async () => {
+test('while records are being appended, lagging consumers pause for 1 ms after they have together spent 1 ms reading', async () => {
   expect(await traceReaderSteps(['a', 'b', 'c'], Infinity)).toBe('a1.0 b1.6 c3.2 a3.8 b5.4 c6.0')
 })
 

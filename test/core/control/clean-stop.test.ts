@@ -5,7 +5,7 @@ import { CleanShutdownMarker } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 
-test('a shutdown counts as unclean only if the process was killed and the operating system boot id changed or is unknown', () => {
+test('a shutdown counts as unclean only if the process was killed and the host may have rebooted (its boot id changed or is unknown)', () => {
   let disk = new SimDisk(new SimClock())
   const begin = (bootId: string | null): CleanShutdownMarker => {
     const started = new CleanShutdownMarker(disk, bootId)

@@ -82,7 +82,7 @@ test.each<[string, boolean[]]>([
   expect(watch.look(2).commands).toEqual([])
 })
 
-test('no liveness probe is sent to another broker by a non-controller or below feature level 2, and the controller never probes itself', () => {
+test('only the controller sends liveness probes, only at feature level 2 or higher, and never to itself', () => {
   const follower = new FailureDetectorRig()
   follower.isController = false
   follower.answers = [true, true]

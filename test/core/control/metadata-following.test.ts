@@ -12,7 +12,7 @@ import { SimRandom } from '../../sim/random.ts'
 const events = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
 
-test('metadata changes that arrive while an earlier change is being applied are batched, and a waiting caller resumes after the last one', () => {
+test('metadata changes are batched if they arrive while an earlier change is being applied, and a waiting caller resumes after the last one', () => {
   const clock = new SimClock()
   const disk = new SimDisk(clock)
   const halt = (why: string, error: unknown): void => {

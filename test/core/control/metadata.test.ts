@@ -140,7 +140,7 @@ describe('metadata snapshots', () => {
     expect(rig.restart().broker.image.names).toEqual(topicNames(60))
   })
 
-  test('refuses to start if all snapshots are corrupt and the log that they replaced is deleted', () => {
+  test('refuses to start if all snapshots are corrupt and the log segments that they cover have been deleted', () => {
     const rig = new BrokerRig(FREQUENT_SNAPSHOTS).start()
     for (const name of topicNames(40)) rig.create(name)
     rig.run(rig.broker.close())
@@ -208,7 +208,7 @@ describe('the Raft vote file', () => {
 })
 
 describe('metadata on a full disk', () => {
-  test('low disk space rejects new topics, partitions and records, but allows reads, alterations and deletions', () => {
+  test('if disk space is low, the broker rejects new topics, partitions and records, but allows reads, topic changes and deletions', () => {
     const rig = new BrokerRig().start().create('t').create('u')
     rig.produce('t', ['a'])
     rig.produce('u', ['x'.repeat(100_000)])
@@ -230,7 +230,7 @@ describe('metadata on a full disk', () => {
     expect(rig.halts).toEqual([])
   })
 
-  test('a completely full disk rejects alter-topic and leaves the metadata image unchanged', () => {
+  test('if the disk is completely full, alter-topic is rejected and the metadata image is unchanged', () => {
     const rig = new BrokerRig().start().create('t')
     rig.fill()
     expect(rig.submit({ kind: 'alter-topic', name: 't', config: { retentionMs: 9_000 } })).toBe('no-space')

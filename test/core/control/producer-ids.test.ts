@@ -22,7 +22,7 @@ function createProducerIds(
   return new ProducerIdAllocator({ metadata: { image }, forwarding: { submit } as never, isAlone: false })
 }
 
-test('a broker refreshes its metadata from the controller before it decides whether an unknown producer id was ever allocated', async () => {
+test('a broker refreshes its metadata from the controller before it rejects a producer id as never allocated', async () => {
   expect(createProducerIds([5], { kind: 'done' }).checkIssued(5)).toBe('granted')
   expect(await createProducerIds([], { kind: 'done' }, [5]).checkIssued(5)).toBe('granted')
   expect(await createProducerIds([], { kind: 'done' }).checkIssued(5)).toBe('not-granted')

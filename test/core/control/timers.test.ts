@@ -40,7 +40,7 @@ test('a timer fires once, within 1 ms of its deadline, unless it is cancelled', 
   fc.assert(property, { numRuns: 200, seed: 3 })
 })
 
-test('a response that is pending at the deadline is handled before its timeout', () => {
+test('if a response is ready when its deadline passes, it is handled before the timeout fires', () => {
   const clock = new SimClock()
   const timers = new Timers(clock)
   const told: string[] = []

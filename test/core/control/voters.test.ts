@@ -39,7 +39,7 @@ async function growVoters(quorum: VoterManager): Promise<readonly number[]> {
   return quorum.voters
 }
 
-test('a voter that an operator removed is not added again automatically until it restarts', async () => {
+test('if an operator removes a voter, the controller does not make that broker a voter again until it restarts', async () => {
   const registered = new Map([1, 2, 3, 4, 5].map((nodeId) => [nodeId, nodeId]))
   const quorum = createQuorum(registered)
   expect(await growVoters(quorum)).toEqual([1, 2, 3, 4, 5])
@@ -52,7 +52,7 @@ test('a voter that an operator removed is not added again automatically until it
   expect(await growVoters(quorum)).toEqual([1, 3, 4, 5, 2])
 })
 
-test('keeps a voter that an operator added until the number of brokers changes', async () => {
+test('if an operator adds a voter, the controller keeps it until the number of brokers changes', async () => {
   const registered = new Map([1, 2, 3, 4].map((nodeId) => [nodeId, nodeId]))
   const quorum = createQuorum(registered)
   expect(await growVoters(quorum)).toEqual([1, 2, 3])

@@ -94,7 +94,7 @@ test('a coordinator command times out if the followers are unavailable, also whi
   }
 })
 
-test('a coordinator that is waiting for records of the previous leader to commit can still shut down or lose leadership', () => {
+test('a coordinator can shut down or lose leadership while it waits for the records of the previous leader to commit', () => {
   for (const end of ['close', 'lead-ended'] as const) {
     const clock = new SimClock()
     const replica = new FakeReplica()

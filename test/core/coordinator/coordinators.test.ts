@@ -52,7 +52,7 @@ test('assigns a new partition to a group member only after the partition is open
   ])
 })
 
-test('a coordinator with a corrupt log rejects requests with coordinator-offline while other coordinators keep working', () => {
+test('a coordinator with a corrupt log rejects requests with coordinator-offline, and other coordinators keep working', () => {
   const rig = startRigWithOrders(1)
   for (const group of ['a', 'b']) {
     rig.joined(group, 'm', ['orders'])

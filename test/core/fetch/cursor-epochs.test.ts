@@ -45,7 +45,7 @@ function createDeposedLeader(): { old: PartitionRig; follower: PartitionRig } {
 }
 
 test.each(['old', 'follower'] as const)(
-  'a replica that has not learned of the new leader keeps the newer leader epoch in a fetch cursor (replica: %s)',
+  'a replica that has not yet learned of the new leader preserves the newer leader epoch of a fetch cursor (replica: %s)',
   (who) => {
     const { partition: live } = createDeposedLeader()[who]
     const place = who === 'old' ? new Replica(TOPIC, 0, live, CONTEXT) : new FollowerReplica(TOPIC, 0, live, CONTEXT)

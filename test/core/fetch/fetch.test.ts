@@ -52,7 +52,7 @@ describe('fetch start positions', () => {
     expect(fetchValues(createFilledRig(4), { start })).toEqual(values)
   })
 
-  test('given a timestamp between two records, a fetch from that time returns the later record and a fetch until that time returns the earlier ones', () => {
+  test('if a timestamp lies between two records, a fetch from that time starts at the later record, and a fetch until that time ends before it', () => {
     const rig = createFilledRig(2)
     rig.pass(1_000)
     const ms = rig.clock.now()
@@ -278,7 +278,7 @@ describe('waiting in a fetch session', () => {
     expect(rig.broker.status.waiters).toBe(0)
   })
 
-  test('an append wakes at most 10 fetches per event-loop tick if each waits on 400 partitions, and removes them from all wait lists', () => {
+  test('if each waiting fetch covers 400 partitions, an append wakes at most 10 per event-loop tick and removes them from all wait lists', () => {
     const rig = createFilledRig(0, 400)
     const wakes: string[] = []
     for (let i = 0; i < 100; i++)
@@ -314,7 +314,7 @@ describe('waiting in a fetch session', () => {
 })
 
 describe('fetching deleted records', () => {
-  test('if the log start offset of one partition passes the fetch position, the fetch reports below-start for it and reads the other partitions', () => {
+  test('if the log start offset of one partition passes the fetch position, the fetch reports below-start for that partition and reads the others', () => {
     const rig = createFilledRig(3, 2)
     const session = rig.fetch('t')
     rig.run(rig.broker.trim('t', 0, 2))

@@ -31,7 +31,7 @@ test('a compacted topic rejects a record with a TTL', () => {
   expect(rig.values('latest')).toEqual([])
 })
 
-test('after compaction is enabled on a topic, an expired record removes older records with the same key, and records without a key remain', () => {
+test('after a topic is switched to compaction, an expired record still supersedes older records with its key, and keyless records are kept', () => {
   const rig = new QueueRig().start().create('latest', 1, { segmentMs: MINUTE_MS, idempotencyMs: MINUTE_MS })
   rig.produce('latest', [{ key: 'k', value: 'old' }, 'no key', { key: 'l', value: 'live' }])
   rig.produce('latest', [{ key: 'k', value: 'new' }], { ttlMs: MINUTE_MS })
@@ -90,7 +90,7 @@ test('a queue with deadLetterExpired copies expired records to the dead-letter t
 })
 
 test.each([null, 'jobs.q.dead'])(
-  'a queue with deadLetterExpired delivers a live record after 21,000 expired ones (deadLetter: %p)',
+  'a queue with deadLetterExpired delivers an unexpired record that follows 21,000 expired ones (deadLetter: %p)',
   (deadLetter) => {
     const rig = startQueueRig().put({ deadLetterExpired: true, deadLetter })
     const batch = Array.from({ length: 1_000 }, (_, i) => String(i))

@@ -104,7 +104,7 @@ test('describing a group reports pending and committed offsets separately, even 
   ])
 })
 
-test('transactional offsets that reach a group after their transaction has ended block other offset commits for at most one second', () => {
+test('if transactional offsets reach a group after their transaction has ended, they block other commits for at most one second', () => {
   const rig = new GroupRig()
   rig.start().create('orders', 1)
   rig.produce('orders', ['a'], { partition: 0 })

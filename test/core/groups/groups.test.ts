@@ -356,7 +356,7 @@ describe('consumer group after a broker restart', () => {
     expect(rig.membersOf('g')).toEqual([])
   })
 
-  test('completes a parked heartbeat and rejects new joins when the broker shuts down', () => {
+  test('when the broker shuts down, it responds to a waiting heartbeat and rejects new joins', () => {
     const rig = startRigWithOrders(1)
     rig.joined('g', 'a', ['orders'])
     const deadlineMs = rig.broker.monotonicMs() + MINUTE_MS

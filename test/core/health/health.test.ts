@@ -65,7 +65,7 @@ test('the health check reports group-stuck only for a consumer group that has le
   ])
 })
 
-test('the group-stuck health finding names the topic on which the group has been stuck longest, and all stuck partitions of that topic', () => {
+test("the group-stuck health finding names the topic where the group has been stuck longest, and lists that topic's stuck partitions", () => {
   const { rig, found } = rigWithHealth()
   rig.create('orders', 3)
   rig.create('later', 1)

@@ -125,7 +125,7 @@ describe('log recovery after a flipped bit', () => {
       )
 })
 
-test('records lost to a bit flip in the write-ahead journal are still reported if the first restart exits before opening the log', () => {
+test('if a bit flip in the write-ahead journal loses records, the loss is reported even if the first restart exits before opening the log', () => {
   flipEverywhere(diskOpenedTwice, 'journal', 'power-lost', 1)
 })
 

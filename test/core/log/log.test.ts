@@ -42,7 +42,7 @@ test('appended records are readable before they are synced', () => {
   expect(rig.durableEnd).toBe(0)
 })
 
-test('log reads are synchronous for recently used data and asynchronous just after the log is reopened, and both return the same records', () => {
+test('a log read is synchronous for recently used data and asynchronous right after a reopen, and returns the same records in both cases', () => {
   const rig = LogRig.fresh()
   for (let i = 0; i < 100; i++) rig.append(`value ${i} ${'x'.repeat(i)}`)
   rig.settle()
@@ -77,7 +77,7 @@ test('read() returns bytes that the caller owns, while borrowed bytes are valid 
   expect(rig.log.readBorrowed(20, 30, 100, () => undefined)).toEqual({ kind: 'nothing' })
 })
 
-test('appends in consecutive ticks share one sync, and appends during a sync share the next', () => {
+test('appends in consecutive event-loop ticks share one fsync, and appends that arrive during an fsync share the next one', () => {
   const rig = LogRig.fresh()
   let syncs = 0
   rig.disk.onCall = (call) => {
@@ -270,7 +270,7 @@ test('truncating to an offset inside a batch removes the entire batch', () => {
   expect(rig.readAll().values).toEqual(new Map([[0, 'e']]))
 })
 
-test('a full disk rejects unwritten batches, and they do not reappear after a restart', () => {
+test('on a full disk, the log rejects the batches that it could not write, and they do not reappear after a restart', () => {
   const rig = LogRig.fresh(TEST_LOG_CONFIG, { totalBytes: 40_000 })
   const kept: string[] = []
   for (let i = 0; rig.refusedFrom.length === 0; i++) {
@@ -339,7 +339,7 @@ test('a read returns exactly the bytes of the appended batch', () => {
   expect(batchBytesOf(read.bytes, 0)).toBe(batch.length)
 })
 
-test('a cold read that races with trim or truncation returns batches or an out-of-range result, never corruption', () => {
+test('an uncached read that races with a trim or truncation returns batches or an out-of-range result, and never reports corruption', () => {
   const made = LogRig.fresh()
   for (let i = 0; i < 60; i++) made.append('x'.repeat(300))
   made.clock.run(made.log.close())

@@ -136,7 +136,7 @@ test('the recent-writes cache drops truncated batches and is released when the l
   expect(writes.usedBytes).toBe(0)
 })
 
-test('caching a batch does not retain the larger buffer that contains it', () => {
+test('caching a batch does not keep a reference to the larger buffer that contains the batch', () => {
   const rig = openRigWithCache(1_000_000)
   const batch = rig.append('v'.repeat(70_000))
   rig.settle()

@@ -160,7 +160,7 @@ describe('log recovery with a missing file', () => {
     expect(expectNoSilentLoss(found, made)).toBe(25)
   })
 
-  test('log recovery reports corruption instead of creating an empty log if all segments are missing and both checkpoint copies are invalid', () => {
+  test('if all segments are missing and both checkpoint copies are invalid, log recovery reports corruption instead of creating an empty log', () => {
     const disk = made.rig.disk.kill()
     for (const path of segmentsOf(disk)) disk.lose(path)
     disk.replace(CHECKPOINT_PATH, new Uint8Array(5000).fill(7))
@@ -308,7 +308,7 @@ test('if recovery truncates synced batches, wasTruncatedByRecovery stays true ac
   expect(found.log.wasTruncatedByRecovery).toBe(false)
 })
 
-test('with syncsCheckpoint enabled, recovery after a power loss reports an invalid batch from an earlier sync as corruption instead of truncating it', () => {
+test('with syncsCheckpoint, recovery after a power loss reports an invalid batch as corrupt instead of truncating it, unless it is from the last sync', () => {
   const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, syncsCheckpoint: true })
   for (const value of ['a', 'b', 'c']) {
     rig.append(value)
@@ -347,7 +347,7 @@ test('recovery rejects a batch with a newer format version instead of truncating
 })
 
 test.each([0, 4096])(
-  'log recovery uses the other copy of the checkpoint and recreates the checkpoint file if the copy at byte %d is unreadable',
+  'if the checkpoint copy at byte %d is unreadable, log recovery uses the other copy and recreates the checkpoint file',
   (at) => {
     const rig = LogRig.fresh()
     for (const value of ['a', 'b', 'c']) rig.append(value)
@@ -395,7 +395,7 @@ test('opening a cleanly closed log reads only the checkpoint and epochs files, r
   expect(reads).toEqual([CHECKPOINT_PATH, EPOCHS_PATH])
 })
 
-test('recovery ignores a batch with an older epoch that follows corrupt bytes, and still opens the log', () => {
+test('if corrupt bytes are followed by a batch with an older epoch, recovery ignores that batch and still opens the log', () => {
   for (const isMarkLost of [true, false]) {
     const made = LogRig.fresh()
     made.epoch = 5

@@ -9,7 +9,7 @@ import { buildLogBatch, TEST_LOG_CONFIG, LogRig } from './log-rig.ts'
 
 const SMALL_SEGMENT_CONFIG: LogConfig = { ...TEST_LOG_CONFIG, segmentBytes: 400 }
 
-test('repairs a flipped bit at every byte of the log, and the files end up identical', () => {
+test('log repair fixes a flipped bit at any byte of the log and restores the original files exactly', () => {
   const source = createReplica()
   const rig = createReplica()
   for (const path of segmentsOf(rig)) {
@@ -32,7 +32,7 @@ test('verification reads the disk even if the batches are cached in memory', () 
   expect(verify(rig)).toBe(1)
 })
 
-test('log repair copies intact batches from a partly corrupt replica, and uses a second replica for a batch that is corrupt on the first', () => {
+test('log repair copies intact batches from a partly corrupt replica and gets the remaining batch from a second replica', () => {
   const [rig, first, second] = [createReplica(), createReplica(), createReplica()]
   const [a, b] = segmentsOf(rig)
   for (const path of [a, b]) rig.disk.flip(path, 85, 0)
@@ -106,7 +106,7 @@ test('repair of a compacted log accepts only a replacement of exactly the same s
   expect(repair(restarted, createReplica(compacted))).toBe(false)
 })
 
-test('a power loss at any disk call of a repair harms no other batch, and the repair can be repeated', () => {
+test('a power loss at any disk call during a repair corrupts no other batch, and the repair can be repeated', () => {
   const source = createReplica()
   const { values } = source.readAll()
   for (let dieAt = 1, hasDied = true; hasDied; dieAt++) {

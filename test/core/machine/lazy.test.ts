@@ -16,7 +16,7 @@ async function openSoleReplica(snapshotBytes = 1_000_000): Promise<CounterMachin
   return bench
 }
 
-test('a state machine command with a deferred write returns immediately, and its records are written before those of the next normal command', async () => {
+test('a state machine command with a deferred write returns immediately, and its records are written before those of the next non-deferred command', async () => {
   const bench = await openSoleReplica()
   const notes = [bench.note('a', 1), bench.note('a', 1, 1)]
   await flushMicrotasks()

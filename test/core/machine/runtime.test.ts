@@ -9,7 +9,7 @@ const committedValue = (value: number): SubmitResult<CounterReply> => ({
   reply: { kind: 'is', value },
 })
 
-test('a state machine replies to a command after its records commit, and to a read or rejected command after all earlier records commit', async () => {
+test('a state machine replies to a write once its records commit, and to a read or a rejected command once all earlier records commit', async () => {
   const bench = await new CounterMachineRig().open()
   const first = bench.add('a', 1)
   const second = bench.add('a', 1, 1)

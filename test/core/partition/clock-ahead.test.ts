@@ -57,7 +57,7 @@ for (const [when, prepare] of [
       expect(third.appendedAt - first.appendedAt).toBeLessThan(11 * MINUTE_MS)
     })
 
-    test('after a clock that was ahead is corrected, an offset lookup by timestamp interprets the timestamp in the corrected time', () => {
+    test('after a fast clock is set back, an offset lookup by timestamp interprets the timestamp according to the corrected clock', () => {
       const bench = prepare(createLogWithFutureTimestamp())
       const beforeMs = bench.nowMs
       bench.clock.pass(MINUTE_MS)
@@ -89,7 +89,7 @@ for (const [when, prepare] of [
   })
 }
 
-test('a partition recomputes how far its timestamps are ahead of the wall clock if the file that stores this difference is missing or corrupt', () => {
+test('a partition recomputes the difference between its timestamps and the wall clock if the file that stores it is missing or corrupt', () => {
   for (const hurt of [(path: string, bench: PartitionRig) => bench.disk.remove(path), corruptFile]) {
     const bench = createLogWithFutureTimestamp(24 * HOUR_MS)
     appendAndCommit(bench, 'd')
@@ -106,7 +106,7 @@ test('a partition recomputes how far its timestamps are ahead of the wall clock 
   }
 })
 
-test('append timestamps follow the wall clock again once it passes the newest log timestamp, and a second backward clock jump is handled too', () => {
+test('append timestamps follow the wall clock again once it passes the newest log timestamp, even if the clock is set back a second time', () => {
   const bench = createLogWithFutureTimestamp()
   appendAndCommit(bench, 'd')
   bench.clock.wallOffsetMs += 2 * TEN_YEARS_MS

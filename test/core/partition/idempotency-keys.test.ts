@@ -54,7 +54,7 @@ describe('a single idempotency key', () => {
     expect(keys.lookup(hashOf(1))!.ranges[0]).toMatchObject({ baseOffset: 2 ** 52 + 1, appendedAt: -5, count: 10_000 })
   })
 
-  test('the oldest batches recorded for an idempotency key expire first, and a long request can still append after all of them have expired', () => {
+  test('the oldest batches of an idempotency key expire first, and a long request can append more batches after all earlier ones have expired', () => {
     const keys = new IdempotencyKeys()
     keys.apply(entryOf(1, 0), 1, 0, 0, EXPIRY_MS)
     keys.apply(entryOf(1, 1), 1, 1, 600, EXPIRY_MS)
@@ -66,7 +66,7 @@ describe('a single idempotency key', () => {
   })
 })
 
-test('the idempotency key table evicts old entries at the per-partition and per-broker limits, but the broker limit leaves each partition its latest 1,000', () => {
+test('the idempotency key table evicts old entries at the per-partition and per-broker limits, but the broker limit spares the latest 1,000 of each partition', () => {
   const own = new IdempotencyKeys(new IdempotencyKeyBudget(), 10)
   for (let key = 0; key < 15; key++) own.apply(entryOf(key, 0), 1, key, 0, EXPIRY_MS)
   expect(own.count).toBe(10)

@@ -129,7 +129,7 @@ test('closing a partition aborts compaction, which completes after the next star
   expect(bench.complaints).toEqual([])
 })
 
-test('looking up the start of the last N records counts records instead of offsets in a compacted log', () => {
+test('in a compacted log, the lookup of the last N records counts records instead of offsets', () => {
   const bench = openCompactedPartition()
   appendSerials(bench, 0, 60)
   const lastOf = (count: number) => bench.run(Promise.resolve(bench.partition.offsetOfLast(count)))

@@ -50,7 +50,7 @@ describe('appending to a partition', () => {
     expect(bench.append(['a'], producer, 0)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('a partition whose log has a higher epoch than the assigned leader epoch stays offline and intact until it is assigned a newer epoch', () => {
+  test('if the log contains a higher epoch than the assigned leader epoch, the partition stays offline and intact until it gets a newer epoch', () => {
     const bench = new PartitionRig().open()
     bench.leaderEpoch = 7
     bench.reopen()
@@ -104,7 +104,7 @@ describe.each(restarts)('deduplication state after %s', (_, restart) => {
     expect(bench.values()).toHaveLength(4)
   })
 
-  test('detects retries and conflicts of an idempotency key until the key expires', () => {
+  test('detects retries and conflicting requests that reuse an idempotency key, until the key expires', () => {
     const bench = new PartitionRig().open()
     const appendedAt = bench.nowMs
     bench.append(['a', 'b'], { idempotency: createIdempotencyEntry(1, 0, 7n) })
@@ -133,7 +133,7 @@ describe.each(restarts)('deduplication state after %s', (_, restart) => {
 })
 
 describe('a partition on a full disk', () => {
-  test('fails unwritten appends with disk-full, accepts their retries and keeps committed records', () => {
+  test('on a full disk, unwritten appends fail with disk-full and can be retried, and committed records are kept', () => {
     const bench = new PartitionRig().open()
     const { partition } = bench
     const first = { producerId: 9, producerEpoch: 0, baseSequence: 0 }
@@ -160,7 +160,7 @@ describe('a partition on a full disk', () => {
     expect(bench.values()).toEqual(['a', 'b'])
   })
 
-  test('rejects appends with loading while producer state is reloaded after a failed write', () => {
+  test('rejects appends with the error "loading" while producer state is reloaded after a failed write', () => {
     const bench = new PartitionRig().open()
     bench.append(['a'])
     bench.settle()
@@ -371,7 +371,7 @@ describe('trim and retention', () => {
     expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
   })
 
-  test('deduplication state outlives records deleted by retention, until idempotencyMs has passed', () => {
+  test('deduplication state is kept until idempotencyMs has passed, even if retention deletes its records', () => {
     const bench = new PartitionRig({ retentionMs: HOUR_MS, segmentMs: HOUR_MS }).open()
     bench.append(['a', 'b', 'c'], owed)
     bench.settle()

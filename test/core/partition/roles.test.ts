@@ -95,7 +95,7 @@ describe('replication between a leader and its followers', () => {
     expect(follower.partition.startOffset).toBe(2)
   })
 
-  test('a trim deletes no record until the state of idempotent producers and idempotency keys has been saved', () => {
+  test('a trim deletes no record until the producer state and the idempotency keys have been saved', () => {
     const [leader, follower] = openThreeReplicas()
     assignLeadership(leader, createLeaderAssignment(1, [1, 2], 2))
     follower.partition.becomeFollower(1)
@@ -141,7 +141,7 @@ describe('replication between a leader and its followers', () => {
     expect(a.partition.highWatermark).toBe(1)
   })
 
-  test('a former leader truncates the records that the new leader lacks, by leader epoch', () => {
+  test('a former leader uses leader epochs to find and truncate the records that the new leader lacks', () => {
     const [a, b, c] = openThreeReplicas()
     assignLeadership(a, createLeaderAssignment(1, [1, 2]))
     for (const one of [b, c]) one.partition.becomeFollower(1)
@@ -268,7 +268,7 @@ describe('replication between a leader and its followers', () => {
     expect(readLogAsHex(b)).toBe(readLogAsHex(a))
   })
 
-  test("a follower whose log ends below the leader's log start offset resets to it and follows later trims", () => {
+  test("if a follower's log ends below the leader's log start offset, the follower resets its log to that offset and applies later trims", () => {
     const [a, b] = openThreeReplicas()
     assignLeadership(a, createLeaderAssignment(1, [1]))
     for (let i = 0; i < 5; i++) a.append([`value ${i}`])
@@ -406,7 +406,7 @@ describe('replication between a leader and its followers', () => {
     expect(follower.values()).toEqual(['b', 'c'])
   })
 
-  test('a follower that started above offset 0 detects duplicates of trimmed records after becoming leader', () => {
+  test('a follower whose log started above offset 0 detects duplicates of trimmed records after it becomes leader', () => {
     const [a, b] = openThreeReplicas()
     assignLeadership(a, createLeaderAssignment(1, [1]))
     const keyed = { idempotency: createIdempotencyEntry(7, 0, 1n) }
@@ -427,7 +427,7 @@ describe('replication between a leader and its followers', () => {
   })
 })
 
-test('a leader that missed a trim adopts it from its followers without further appends', () => {
+test('a leader that missed a trim adopts the log start offset of its followers, even if no more records are appended', () => {
   const [bench] = openThreeReplicas()
   assignLeadership(bench, createLeaderAssignment(1, [1], 1))
   for (let i = 0; i < 10; i++) bench.append([`${i}`])

@@ -48,7 +48,7 @@ function transferParts(parts: ProducerSnapshotStream): Uint8Array {
   return Buffer.concat(chunks)
 }
 
-test('a replica that receives a producer state snapshot in chunks and replays the later records has the same state as after a full replay', () => {
+test('a replica that receives a producer state snapshot in chunks and replays later records ends with the same state as a full replay', () => {
   const step = fc.record({
     producer: fc.integer({ min: 0, max: 4 }),
     key: fc.integer({ min: 0, max: 5 }),

@@ -103,7 +103,7 @@ function classifyBatches(bench: PartitionRig): { isMarker: boolean; isOfTransact
 }
 
 describe('compaction of transactional records', () => {
-  test('compaction keeps a committed record that is followed by an aborted record with the same key', () => {
+  test('compaction keeps a committed record even if a later aborted record has the same key', () => {
     const log = new CompactedLogRig()
     log.write('k', 7)
     log.end(true, 7)
@@ -243,7 +243,7 @@ test('readers see the latest committed value of each key after any writes, compa
   fc.assert(fc.property(fc.array(stepArbitrary, { maxLength: 120, size: 'max' }), runSteps), { numRuns: 40 })
 })
 
-test('a new replica of a compacted log has the same state as the leader for a long-idle producer', () => {
+test('a new replica of a compacted log has the same producer state as the leader, even for a producer that has long been idle', () => {
   const write = (producer: number | null): Step => ({
     kind: 'write',
     key: 'a',

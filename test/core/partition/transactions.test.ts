@@ -163,7 +163,7 @@ describe('appending transactional batches', () => {
     expect([bench.partition.endOffset, bench.partition.stateChecksum()]).toEqual([2, sum])
   })
 
-  test('a partition rejects a transactional batch that arrives after the abort marker, even if the transaction had no earlier records there', () => {
+  test("a partition rejects a transactional batch that arrives after the abort marker, even if it is the transaction's first batch in that partition", () => {
     const bench = new PartitionRig().open()
     expect(endTransaction(bench, false, 7, 3)).toMatchObject({ kind: 'appended', baseOffset: 0 })
     expect(bench.append(['late'], transactionalFields(7, 3))).toMatchObject({
@@ -186,7 +186,7 @@ describe('appending transactional batches', () => {
     expect(bench.append(['c'], {}, 3)).toEqual({ kind: 'offset-mismatch', nextOffset: 4 })
   })
 
-  test('a partition at its limit of tracked transactions rejects new ones instead of forgetting one whose batches may still arrive', () => {
+  test('a partition that tracks the maximum number of transactions rejects new ones, and evicts none that could still receive batches', () => {
     const transactions = new PartitionTransactions(2)
     const marker = (producerId: number, appendedAt: number): Uint8Array => {
       const batch = createTransactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })

@@ -35,7 +35,7 @@ class BrokenBuilder extends BatchBuilder {
   }
 }
 
-test('a request that throws inside the broker releases its idempotency key for a retry', () => {
+test('if the broker throws while handling a request, the idempotency key is released so that the request can be retried', () => {
   const rig = new BrokerRig().start().create('t')
   const { builders } = rig.broker
   builders.release(new BrokenBuilder(hostCodec))
@@ -154,7 +154,7 @@ describe('a different body under the same idempotency key', () => {
   ]
 
   test.each(others)(
-    'rejects a different body (%s) with key-conflict and the original result, and stores none of it',
+    'rejects a different body (%s) with a key-conflict error that includes the original result, and stores none of its records',
     (_, records) => {
       const rig = new BrokerRig().start().create('t', 3)
       const first = rig.produce('t', RECORDS, bufferedKeyOptions('a', RECORDS))
@@ -227,14 +227,14 @@ test('deduplicates a streamed request that spans several full batches, and detec
   expect(rig.values('t')).toHaveLength(7)
 })
 
-test('the same idempotency key is independent in two topics', () => {
+test('the same idempotency key can be used independently in two topics', () => {
   const rig = new BrokerRig().start().create('t').create('u')
   const open = rig.open('t', bufferedKeyOptions('a', ['a']))
   expect(rig.produce('u', ['b'], bufferedKeyOptions('a', ['b']))).toMatchObject({ replayed: false, count: 1 })
   open.abandon()
 })
 
-test('a request that waited for its key uses partitions added in the meantime', () => {
+test('a request that waits for an earlier request with the same idempotency key uses the partitions added during the wait', () => {
   const rig = new BrokerRig().start().create('t', 2)
   const first = rig.open('t', bufferedKeyOptions('a', RECORDS))
   const second = rig.broker.openProduce(buildProduceRequest('t', bufferedKeyOptions('a', RECORDS)))
@@ -248,7 +248,7 @@ test('a request that waited for its key uses partitions added in the meantime', 
   expect(rig.records('t').filter((records) => records.length > 0).length).toBeGreaterThan(2)
 })
 
-test('a request that waited for its key fails with unknown-topic if the topic was deleted', () => {
+test('a request that waits for an earlier request with the same idempotency key fails with unknown-topic if the topic is deleted', () => {
   const rig = new BrokerRig({ settings: { autoCreateTopics: false } }).start().create('t')
   const first = rig.open('t', bufferedKeyOptions('a', ['a']))
   const second = rig.broker.openProduce(buildProduceRequest('t', bufferedKeyOptions('a', ['a'])))

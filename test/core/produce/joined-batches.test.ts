@@ -76,7 +76,7 @@ function expectSameResult<Result>(
 const plainPosts = (count: number): Post[] => Array.from({ length: count }, (_, i) => ({ records: [`v${i}`] }))
 const refusalKinds = (outcomes: ProduceOutcome[]): (string | null)[] => outcomes.map((one) => one.refusal?.kind ?? null)
 
-test('small requests of one tick share a batch, and each receives the offsets of its own records', () => {
+test('small produce requests in the same event-loop tick share a batch, and each receives the offsets of its own records', () => {
   const rig = new BrokerRig().start().create('t')
   const outcomes = rig.run(startPosts(rig, [{ records: ['a'] }, { records: ['b', 'c'] }, { records: ['d'] }], true))
   expect(outcomes.map(({ partitions }) => partitions)).toMatchObject([
@@ -90,16 +90,19 @@ test('small requests of one tick share a batch, and each receives the offsets of
 test.each([
   [true, 2],
   [false, 300],
-])('300 requests of 100 bytes are stored in order (joined: %p) in %i batches', (isJoined, batchCount) => {
-  const rig = new BrokerRig().start().create('t')
-  const values = Array.from({ length: 300 }, (_, i) => `${i}`.padEnd(100))
-  const posts = values.map((value) => ({ records: [value] }))
-  rig.run(startPosts(rig, posts, isJoined))
-  expect(readStored(rig).batchCount).toBe(batchCount)
-  expect(rig.values('t')).toEqual(values)
-})
+])(
+  '300 requests of 100 bytes each are stored in order (batch sharing: %p, expected batches: %i)',
+  (isJoined, batchCount) => {
+    const rig = new BrokerRig().start().create('t')
+    const values = Array.from({ length: 300 }, (_, i) => `${i}`.padEnd(100))
+    const posts = values.map((value) => ({ records: [value] }))
+    rig.run(startPosts(rig, posts, isJoined))
+    expect(readStored(rig).batchCount).toBe(batchCount)
+    expect(rig.values('t')).toEqual(values)
+  },
+)
 
-test('any mix of requests has the same outcomes, stored records and counters with and without joining', () => {
+test('any mix of produce requests gives the same outcomes, stored records and counters whether or not the requests share batches', () => {
   const rarely = <T>(value: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> =>
     fc.oneof({ weight: 4, arbitrary: fc.constant(undefined) }, { weight: 1, arbitrary: value })
   const record = fc.record({
@@ -139,7 +142,7 @@ test('any mix of requests has the same outcomes, stored records and counters wit
   fc.assert(property, { numRuns: 30 })
 })
 
-test('a full disk rejects every request of a joined batch and stores none of them', () => {
+test('on a full disk, all requests that share a batch are rejected and none of their records is stored', () => {
   const { kinds, values } = expectSameResult((rig, isJoined) => {
     rig.produce('t', ['first'])
     rig.fill()
@@ -151,7 +154,7 @@ test('a full disk rejects every request of a joined batch and stores none of the
   expect(values).toEqual(['first'])
 })
 
-test('a shutdown in the same tick stores and acknowledges the joined requests', () => {
+test('requests that share a batch are stored and acknowledged even if the broker shuts down in the same event-loop tick', () => {
   const { kinds, values } = expectSameResult((rig, isJoined) => {
     const outcomes = startPosts(rig, plainPosts(3), isJoined)
     rig.run(rig.stopping())
@@ -161,7 +164,7 @@ test('a shutdown in the same tick stores and acknowledges the joined requests', 
   expect(values).toEqual(['v0', 'v1', 'v2'])
 })
 
-test('a partition that begins to retire in the same tick still stores the joined requests', () => {
+test('requests that share a batch are stored even if their partition starts retiring in the same event-loop tick', () => {
   const kinds = expectSameResult((rig, isJoined) => {
     const outcomes = startPosts(rig, plainPosts(2), isJoined)
     const route = rig.broker.routeOf('t')
@@ -171,7 +174,7 @@ test('a partition that begins to retire in the same tick still stores the joined
   expect(kinds).toEqual([null, null, 'partition-retiring', 'partition-retiring'])
 })
 
-test('compaction removes the superseded records of a joined batch', () => {
+test('compaction removes superseded records from a batch that several requests share', () => {
   const posts = ['a', 'b', 'a', 'c', 'b'].map((key, i) => ({ records: [{ key, value: `v${i}` }] }))
   const values = expectSameResult(
     (rig, isJoined) => {

@@ -95,7 +95,7 @@ describe('topic auto-creation on produce', () => {
 })
 
 describe('produce errors', () => {
-  test('an oversized record rejects the entire non-streaming request', () => {
+  test('a non-streaming request is rejected entirely if one of its records is too large', () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
     const outcome = rig.produce('t', ['fits', 'does not fit', 'fits'])
     expect(outcome).toMatchObject({ count: 0, partitions: [], firstUnaccepted: 0 })
@@ -103,7 +103,7 @@ describe('produce errors', () => {
     expect(rig.values('t')).toEqual([])
   })
 
-  test('an oversized record in a stream keeps the records before it and drops those after it', () => {
+  test('if a record in a streaming request is too large, the records before it are stored and those after it are dropped', () => {
     const rig = new BrokerRig().start().create('t', 1, { recordBytesMax: 10 })
     const session = rig.open('t', { streaming: true })
     addRecordsToSession(session, ['a', 'b'])
@@ -123,7 +123,7 @@ describe('produce errors', () => {
     expect(rig.produce('t', ['b'], { partition: 0, expectOffset: 1 })).toMatchObject({ count: 1, refusal: null })
   })
 
-  test('offset-mismatch reports the next offset only after it is committed', () => {
+  test('an offset-mismatch error reports the next offset only after the records before that offset are committed', () => {
     const rig = new BrokerRig().start().create('t')
     const first = rig.open('t')
     addRecordsToSession(first, ['a'])
@@ -243,7 +243,7 @@ describe('idempotent producers', () => {
     expect(rig.produce('t', ['next'], producer(5))).toMatchObject({ refusal: null })
   })
 
-  test('rejects an entire request that has more batches than the deduplication window', () => {
+  test('rejects an entire request if it has more batches than the deduplication window can hold', () => {
     const rig = new BrokerRig().start().create('t')
     const producer = rig.numbered()
     const values = Array.from({ length: limits.PRODUCER_BATCHES_KEPT * 2 + 1 }, (_, i) => `${i} ${valueOfKib(900)}`)
@@ -330,7 +330,7 @@ describe('producing pre-encoded batches', () => {
     return (value: string, baseSequence: number) => encodeBatch([value], { producerId, producerEpoch: 0, baseSequence })
   }
 
-  test('rejects more pre-encoded producer batches than the deduplication window holds', () => {
+  test('rejects a request with more pre-encoded batches from one producer than the deduplication window can hold', () => {
     const rig = new BrokerRig().start().create('t')
     const numbered = numberedIn(rig)
     const six = Array.from({ length: 6 }, (_, i) => numbered(`${i}`, i))
@@ -360,7 +360,7 @@ describe('producing pre-encoded batches', () => {
     expect(rig.clock.monotonic() - before).toBeGreaterThanOrEqual(40)
   })
 
-  test('rejects all pre-encoded batches if one has an ungranted producer id or epoch', () => {
+  test('rejects all pre-encoded batches if the broker never issued the producer id or epoch of one of them', () => {
     const rig = new BrokerRig().start().create('t')
     const { producerId } = rig.run(rig.broker.newProducer()) as { producerId: number }
     const granted = { producerId, producerEpoch: 0, baseSequence: 0 }

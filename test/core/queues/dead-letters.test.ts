@@ -28,7 +28,7 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
   expect(asked).toBe(3)
 })
 
-test('a queue backs off between dead-letter copy attempts if a full disk prevents it from marking the records as copied', () => {
+test('a queue backs off between dead-letter copy attempts if it cannot mark the records as copied because the disk is full', () => {
   const clock = new SimClock()
   const name = { topicId: 'aaaaaaaaaaaaaaaaaaaa', queue: 'q' } as QueueId
   let notes = 0

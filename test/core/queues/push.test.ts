@@ -92,13 +92,13 @@ test('pushes every record once, with at most `concurrency` requests in flight', 
   expect(push.rig.states()).toEqual(finalState(50))
 })
 
-test('the default retries of a queue that pushes span about a day', () => {
+test('the default retry delays of a push queue add up to about one day', () => {
   const { attemptsMax, backoffMs } = new PushRig().put()
   expect(backoffMs).toHaveLength(attemptsMax - 1)
   expect(backoffMs.reduce((sum, ms) => sum + ms) / HOUR_MS).toBeWithin(23, 25)
 })
 
-test('retries have jitter, keep the message id, and end with the status as the reason', () => {
+test('push retries have jitter and keep the message id, and the last failure marks the record dead with the HTTP status as the reason', () => {
   const push = new PushRig()
   push.respond = () => response(500)
   const { backoffMs } = push.put({}, { backoffMs: [5_000] })
@@ -120,17 +120,20 @@ test('enabling push keeps retry settings that differ from the defaults', () => {
   expect(push.put()).toMatchObject({ attemptsMax: 2, backoffMs: [1_000, 5_000, 30_000, 120_000] })
 })
 
-test.each([301, 400, 404])('status %d uses an attempt and does not mark the endpoint as down', (status) => {
-  const push = new PushRig()
-  push.respond = () => response(status)
-  push.put({}, { attemptsMax: 2, backoffMs: [10] })
-  push.produce(30, 2_000)
-  expect([push.sent.length, push.isDown]).toEqual([60, false])
-  expect(push.rig.states()).toEqual(finalState(30, 30))
-})
+test.each([301, 400, 404])(
+  'a push response with status %d counts as a failed attempt but does not mark the endpoint as down',
+  (status) => {
+    const push = new PushRig()
+    push.respond = () => response(status)
+    push.put({}, { attemptsMax: 2, backoffMs: [10] })
+    push.produce(30, 2_000)
+    expect([push.sent.length, push.isDown]).toEqual([60, false])
+    expect(push.rig.states()).toEqual(finalState(30, 30))
+  },
+)
 
 describe('Retry-After', () => {
-  test('delays only the rejected record if the status is not 429 or 502 to 504', () => {
+  test('Retry-After delays only the rejected record unless the status is 429, 502, 503 or 504', () => {
     const push = new PushRig()
     push.respond = ({ offset, attempt }) => (offset === 0 && attempt === 1 ? response(409, 20_000) : response(200))
     push.put({ concurrency: 1 }, { backoffMs: [10] })
@@ -139,7 +142,7 @@ describe('Retry-After', () => {
     expect(push.gapsMs().map((gapMs) => Math.round(gapMs / 1_000))).toEqual([0, 20])
   })
 
-  test('pauses the entire queue if the status is 429', () => {
+  test('Retry-After pauses the entire queue if the status is 429', () => {
     const push = new PushRig()
     push.respond = () => (push.sent.length === 1 ? response(429, 20_000) : response(200))
     push.put({ concurrency: 1 }, { backoffMs: [10] })
@@ -169,7 +172,7 @@ describe('an endpoint that is down', () => {
     expect([push.isDown, push.rig.states()]).toEqual([false, finalState(100)])
   })
 
-  test('and times out spreads its probes over the records', () => {
+  test('if every push times out, the queue probes the endpoint with different records, so that no record runs out of attempts', () => {
     const push = new PushRig()
     push.respond = () => ({ kind: 'no-response', reason: 'timeout' })
     push.put({}, { attemptsMax: 3, backoffMs: [100] })
@@ -177,7 +180,7 @@ describe('an endpoint that is down', () => {
     expect(push.rig.states()[0]).toEndWith('dead 0')
   })
 
-  test('only because some records always fail does not block the other records', () => {
+  test('if an endpoint is marked down only because some records always fail, the other records are still pushed', () => {
     const push = new PushRig()
     push.respond = ({ offset }) => response(offset < 8 ? 502 : 200)
     push.put({}, { backoffMs: [100] })
@@ -187,7 +190,7 @@ describe('an endpoint that is down', () => {
     expect(new Set(push.sent.map(({ offset }) => offset)).size).toBe(48)
   })
 
-  test('is assumed to be up after the URL changes', () => {
+  test('an endpoint is no longer marked down after the push URL changes', () => {
     const push = new PushRig()
     push.respond = ({ url }) => (url === URL ? UNREACHABLE : response(200))
     push.put({}, { backoffMs: [100] })
@@ -228,7 +231,7 @@ test.each([
   expect(push.sent.map(({ attempt }) => attempt)).toEqual(Array.from({ length: 300 }, () => 1))
 })
 
-test('a request that is slower than the lease duration of the queue is not repeated', () => {
+test('a push request is not repeated if it takes longer than the lease duration of the queue', () => {
   const push = new PushRig()
   push.delayMs = 50_000
   push.put({ timeoutMs: 60_000 }, { leaseMs: 1_000 })
@@ -236,7 +239,7 @@ test('a request that is slower than the lease duration of the queue is not repea
   expect([push.sent.length, push.rig.states()]).toEqual([1, finalState(1)])
 })
 
-test('pause, inFlightMax and ratePerS apply to a queue that pushes', () => {
+test('pause, inFlightMax and ratePerS also apply to a push queue', () => {
   const push = new PushRig()
   push.put({}, { paused: true, inFlightMax: 2 })
   push.produce(20, 5_000)
@@ -257,7 +260,7 @@ describe('push credentials', () => {
     return { secrets, headers: sentHeaders }
   }
 
-  test('survive an update and a restart, and are not part of the settings', () => {
+  test('push credentials survive a queue update and a restart, and are not returned with the queue settings', () => {
     const push = new PushRig()
     expect(push.put({ headers }).isPushNew).toBe(true)
     const updated = push.put({ url: `${URL}/other`, secretIfNew: 'whsec_second' })
@@ -267,7 +270,7 @@ describe('push credentials', () => {
     expect(sendOne(push)).toEqual({ secrets: ['whsec_first'], headers })
   })
 
-  test('are omitted from fetches of __queues, which return all other records', () => {
+  test('a fetch of __queues omits push credentials and returns all other records', () => {
     const push = new PushRig()
     const { rig } = push
     rig.produce('jobs', ['old'])
@@ -284,14 +287,14 @@ describe('push credentials', () => {
     expect(JSON.stringify(fetched)).not.toMatch(/whsec|Bearer/)
   })
 
-  test('lose their headers if the origin of the URL changes', () => {
+  test('custom push headers are discarded if the origin of the push URL changes', () => {
     const push = new PushRig()
     push.put({ headers })
     push.put({ url: 'https://endpoint.example.org/hook' })
     expect(sendOne(push)).toEqual({ secrets: ['whsec_first'], headers: [] })
   })
 
-  test('are deleted when push is disabled', () => {
+  test('push credentials are deleted when push is disabled', () => {
     const push = new PushRig()
     push.put({ headers })
     push.put(null)
@@ -303,7 +306,7 @@ describe('push credentials', () => {
     expect(sendOne(push)).toEqual({ secrets: ['whsec_second'], headers: [] })
   })
 
-  test('include the previous secret until the grace period of a rotation ends', () => {
+  test('after a secret rotation, pushes are also signed with the previous secret until the grace period ends', () => {
     const push = new PushRig()
     push.put()
     const { rig } = push
@@ -315,7 +318,7 @@ describe('push credentials', () => {
   })
 })
 
-test('a record whose request was in flight during a crash is sent again with the same message id', () => {
+test('if the broker crashes during a push request, the record is pushed again with the same message id', () => {
   const push = new PushRig()
   push.delayMs = 1_000
   push.put()
@@ -325,7 +328,7 @@ test('a record whose request was in flight during a crash is sent again with the
   expect(push.sent[1].messageId).toBe(push.sent[0].messageId)
 })
 
-test('draining waits for the requests in flight, so that a restart repeats none', () => {
+test('a graceful shutdown waits for push requests in flight, so that none is repeated after the restart', () => {
   const push = new PushRig()
   push.delayMs = 1_000
   push.put({ concurrency: 2 })
@@ -337,7 +340,7 @@ test('draining waits for the requests in flight, so that a restart repeats none'
   expect(push.sent.map(({ offset }) => offset)).toEqual([0, 1, 2, 3])
 })
 
-test('deleting a queue stops its requests', () => {
+test('deleting a push queue stops its push requests', () => {
   const push = new PushRig()
   push.put()
   const { rig } = push

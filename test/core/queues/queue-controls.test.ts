@@ -24,7 +24,7 @@ function describeQueue(rig: QueueRig): DescribedQueue {
 }
 
 describe('queue limits', () => {
-  test('a pause survives a crash, and a resume wakes a waiting receiver', () => {
+  test('a paused queue stays paused after a crash, and resuming it wakes a waiting receiver', () => {
     const rig = startWithJobs(2, {})
     rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, true))
     expect(rig.crash().receive(10, { waitMs: 1_000 })).toEqual([])
@@ -36,22 +36,25 @@ describe('queue limits', () => {
     expect(rig.broker.monotonicMs() - resumedAt).toBeLessThan(1_000)
   })
 
-  test.each([0.5, 20, 100])('ten receivers together get %d records per second', (ratePerS) => {
-    const rig = startWithJobs(1_200, { ratePerS })
-    const endMs = rig.broker.monotonicMs() + 10_000
-    let count = 0
-    const work = async (): Promise<void> => {
-      while (rig.broker.monotonicMs() < endMs) {
-        const delivery = await rig.receiving(5, { deadlineMs: endMs, isDone: true })
-        count += decodeDelivery(delivery).length
+  test.each([0.5, 20, 100])(
+    'a rate limit of %d records per second applies to the combined deliveries to ten receivers',
+    (ratePerS) => {
+      const rig = startWithJobs(1_200, { ratePerS })
+      const endMs = rig.broker.monotonicMs() + 10_000
+      let count = 0
+      const work = async (): Promise<void> => {
+        while (rig.broker.monotonicMs() < endMs) {
+          const delivery = await rig.receiving(5, { deadlineMs: endMs, isDone: true })
+          count += decodeDelivery(delivery).length
+        }
       }
-    }
-    rig.run(Promise.all(Array.from({ length: 10 }, work)))
-    expect(count).toBeGreaterThanOrEqual(ratePerS * 10 * 0.98)
-    expect(count).toBeLessThanOrEqual(ratePerS * 10.1 + 1)
-  })
+      rig.run(Promise.all(Array.from({ length: 10 }, work)))
+      expect(count).toBeGreaterThanOrEqual(ratePerS * 10 * 0.98)
+      expect(count).toBeLessThanOrEqual(ratePerS * 10.1 + 1)
+    },
+  )
 
-  test('a low rate is not reset by an idle period or a restart', () => {
+  test('neither an idle period nor a restart lets a queue exceed a low rate limit', () => {
     const rig = startWithJobs(5, { ratePerS: 1 / 300 })
     expect(rig.receive(5, { isDone: true })).toHaveLength(1)
     rig.pass(120_000)
@@ -60,7 +63,7 @@ describe('queue limits', () => {
     expect(rig.receive(5, { waitMs: 301_000 })).toHaveLength(1)
   })
 
-  test('an acknowledgement or an expired lease wakes a receiver that waits for the in-flight limit', () => {
+  test('an acknowledgement or an expired lease wakes a receiver that is blocked by the in-flight limit', () => {
     const rig = startWithJobs(10, { inFlightMax: 2, leaseMs: 10_000 })
     const [first] = rig.receive(10)
     const startMs = rig.broker.monotonicMs()
@@ -75,7 +78,7 @@ describe('queue limits', () => {
 })
 
 describe('queue totals', () => {
-  test('count each acknowledgement and failed attempt once, survive a restart and start at zero for a new queue', () => {
+  test('queue totals count each acknowledgement and failed attempt once, survive a restart and start at zero for a recreated queue', () => {
     const rig = startWithJobs(4, {})
     const [a, b] = rig.receive(3)
     rig.settle([a])
@@ -87,7 +90,7 @@ describe('queue totals', () => {
     expect(describeQueue(rig.put()).totals).toMatchObject({ completed: 0, failed: 0 })
   })
 
-  test('records that retention deletes from a queue without receivers count as lost once', () => {
+  test('if retention deletes unacknowledged records while a queue has no receivers, each is counted as lost exactly once', () => {
     const rig = new QueueRig()
       .start()
       .create('jobs', 1, { retentionMs: 60_000, segmentMs: 60_000, idempotencyMs: 60_000 })
@@ -122,7 +125,7 @@ test('a late acknowledgement is rejected once the record has been redelivered', 
 })
 
 describe('keys with a long backlog', () => {
-  test('are delivered completely and in order across restarts, with a bounded number of tracked records', () => {
+  test('keys with a long backlog are delivered completely and in order across restarts, while the queue tracks a bounded number of records', () => {
     const random = new SimRandom(1, 'keys')
     const rig = new QueueRig().start().create('jobs').put({ order: 'key', deleteDone: true })
     const keys = Array.from({ length: 1_500 }, () => random.pick(['a', 'a', 'a', 'b', 'b', `c${random.int(0, 20)}`]))
@@ -150,7 +153,7 @@ describe('keys with a long backlog', () => {
     expect(describeQueue(rig).totals).toMatchObject({ completed: keys.length, lost: 0 })
   })
 
-  test('continue after the log start offset if the topic is trimmed, and the deleted records count as lost', () => {
+  test('if the topic is trimmed, delivery for a key with a long backlog resumes at the log start offset and the deleted records count as lost', () => {
     const rig = new QueueRig().start().create('jobs').put({ order: 'key' })
     rig.produce(
       'jobs',

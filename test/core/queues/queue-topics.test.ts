@@ -47,7 +47,7 @@ test('records of a retiring partition can be acknowledged, and its queue state i
   expect(rig.receive(10).map(({ value }) => value)).toEqual(['d'])
 })
 
-test('a queue yields to the event loop while it skips many records because of tags or key order', () => {
+test('a queue yields to the event loop while it skips many records because of its tag filter or key ordering', () => {
   const rig = new QueueRig()
     .start()
     .create('jobs')

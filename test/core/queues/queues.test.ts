@@ -44,7 +44,7 @@ describe('receiving from a queue', () => {
     expect(decodeDelivery(rig.run(waiting[2]))).toEqual([])
   })
 
-  test('wakes a waiting receiver when a record is released or its lease and backoff expire', () => {
+  test("wakes a waiting receiver when a record is released, or when the record's lease and backoff have expired", () => {
     const rig = startRigWithJobs().put({ backoffMs: [2_000] })
     rig.produce('jobs', ['a', 'b'])
     const [a, b] = rig.receive(2, { leaseMs: 10_000 })
@@ -148,7 +148,7 @@ describe('queue records that are trimmed while they wait for a retry', () => {
   })
 })
 
-test('concurrent put requests never leave the queues of one topic with different deleteDone settings', () => {
+test('concurrent requests to create or update queues never leave one topic with conflicting deleteDone settings', () => {
   const rig = startRigWithJobs()
   const put = (queue: string, deleteDone: boolean): Promise<unknown> => {
     const from = { kind: 'earliest' } as const
@@ -206,7 +206,7 @@ test('a key-ordered queue leases one record per key at a time, across retries an
   }
 })
 
-test('a queue delivers past an unacknowledged record until a partition reaches its limit of unacknowledged records, and then reports that partition as full', () => {
+test('a queue delivers later records while one is unacknowledged, and reports the partition as full at the limit of unacknowledged records', () => {
   const rig = startRigWithJobs().put()
   for (let n = 0; n < 11; n++)
     rig.produce(
@@ -236,7 +236,7 @@ test('a queue delivers past an unacknowledged record until a partition reaches i
 describe('dead-lettering of queue records', () => {
   const DEAD = { kind: 'nack', delayMs: null, isDead: true, reason: 'no' } as const
 
-  test('copies a record with its key and value to the dead-letter topic once each time it becomes dead', () => {
+  test('each time a record becomes dead, the queue copies it once to the dead-letter topic with its key and value', () => {
     const rig = startRigWithJobs().put()
     rig.produce('jobs', [{ key: 'k', value: 'a' }, 'b', 'c'])
     rig.settle(rig.receive(2), DEAD)
@@ -345,7 +345,7 @@ describe('dead-lettering of queue records', () => {
     }
   })
 
-  test('retries the copy until the dead-letter topic is open', () => {
+  test('retries copying a dead record until the dead-letter topic is open', () => {
     const rig = startRigWithJobs().put()
     rig.create('jobs.q.dead')
     rig.produce('jobs', ['a'])

@@ -197,7 +197,7 @@ describe('DiskRaftStore snapshots', () => {
     expect(bench.run(readSnapshotValues(bench))).toEqual(['state', 'next 41'])
   })
 
-  test('does not fall back from a corrupt Raft snapshot to the previous snapshot if the log entries between the two are gone', () => {
+  test('if the newest Raft snapshot is corrupt, the previous one is not used unless the log still has the entries between them', () => {
     const bench = new RaftFolderRig().open()
     bench.folder.append(1, [buildRecordsEntry(2, 1, 'a')])
     bench.settle()
@@ -265,7 +265,7 @@ describe('DiskRaftStore snapshots', () => {
     },
   )
 
-  test('trims the log up to the previous snapshot when it saves a new one', () => {
+  test('saving a new snapshot trims the log up to the previous snapshot', () => {
     const bench = new RaftFolderRig().open()
     const make = (index: number) =>
       bench.run(bench.folder.saveSnapshot({ index, term: 1, voters: [self] }, [textRecord(`up to ${index}`)], () => {}))

@@ -22,7 +22,7 @@ function copiedDisk(): SimDisk {
   return copy
 }
 
-test('a Raft folder restored from a copy is still flagged as rolled back if power is lost just after its first start', () => {
+test('a Raft folder restored from a copy stays flagged as rolled back if power is lost just after its first start', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const disk = copiedDisk()
     expect(open(disk).isRolledBack).toBe(true)
@@ -42,7 +42,7 @@ test('a Raft folder is flagged as rolled back if it was copied from a disk that 
   expect(open(copy).isRolledBack).toBe(true)
 })
 
-test('a Raft folder restored from a copy is not flagged as rolled back at the next start once the flag has been cleared', () => {
+test('once the rollback flag of a restored Raft folder is cleared, the next start does not set it again', () => {
   const disk = copiedDisk()
   open(disk).setRolledBack(false)
   expect(open(disk.kill()).isRolledBack).toBe(false)

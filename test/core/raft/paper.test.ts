@@ -165,7 +165,7 @@ describe('§5.2 elections', () => {
     expect(waits).toEqual([9, 10, 11, 12, 13, 14, 15, 16, 17])
   })
 
-  test('a split vote is resolved by a later election timeout', () => {
+  test('if a vote is split, a later election elects a leader', () => {
     const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
     bench.raft(2).campaign()

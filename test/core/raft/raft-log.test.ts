@@ -117,7 +117,7 @@ describe('RaftLog', () => {
     expect(log.takeCommitted(log.commit, 1e6)).toEqual([noop(3, 1)])
   })
 
-  test('marks a repeatedly overwritten index durable only after its last write is stored', () => {
+  test('if a log index is overwritten several times, it becomes durable only after the last write is stored', () => {
     const image = new SimRaftLog()
     const log = logOver(image)
     log.append([noop(1, 1)])

@@ -12,7 +12,7 @@ describe('pending Raft reads', () => {
     expect(rounds.waiting).toBe(false)
   })
 
-  test('a Raft read that arrives during a leadership confirmation round waits for the next round, which also confirms earlier reads', () => {
+  test('a Raft read that arrives during a round of leadership confirmation waits for the next round, and that round also confirms earlier reads', () => {
     const rounds = new ReadIndexQueue()
     rounds.add(1, 5)
     rounds.begin()

@@ -44,7 +44,7 @@ describe('Raft state file', () => {
     })
   })
 
-  test('reading the Raft state file returns the remaining copy if one of its two copies is missing, and marks the missing one for repair', () => {
+  test('if one of the two copies in the Raft state file is missing, reading returns the other copy and marks the missing one for repair', () => {
     expect(decode(buildStateFile(newerState, null))).toEqual({ kind: 'found', state: newerState, staleCopies: [1] })
     expect(decode(buildStateFile(null, newerState))).toEqual({ kind: 'found', state: newerState, staleCopies: [0] })
   })

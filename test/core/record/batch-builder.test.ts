@@ -29,7 +29,7 @@ import { decodeWithReferenceDecoder } from './reference-decoder.ts'
 const compression = fc.constantFrom<BatchCompression>('none', 'gzip', 'zstd')
 const OFFSETS = [0, 1, 0xffff_ffff, 2 ** 32, Number.MAX_SAFE_INTEGER - 100]
 
-test('batches from a reused builder pass admission and decode to the original records with both decoders', () => {
+test('batches from a reused builder pass validation, and both decoders return the original records', () => {
   const builder = new BatchBuilder(hostCodec)
   fc.assert(
     fc.property(plainRecordsArbitrary, compression, fc.constantFrom(...OFFSETS), (records, codec, base) => {
@@ -54,7 +54,7 @@ test('batches from a reused builder pass admission and decode to the original re
   )
 })
 
-test('records with batch-level shared headers pass validation and decode to the same headers as with the reference decoder', () => {
+test('records that share batch-level headers pass validation, and the decoder returns the same headers as the reference decoder', () => {
   const headers = fc.array(
     fc.tuple(fc.constantFrom('traceparent', 'x', 'é', ''), fc.constantFrom('', 'v', 'w'.repeat(4_000))),
     { minLength: 1, maxLength: 3 },

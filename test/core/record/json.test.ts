@@ -140,7 +140,7 @@ describe('skipJsonValue', () => {
     expect(skip('['.repeat(1_000_000))).toBe(-1 - max)
   })
 
-  test('matches closing brackets in randomly nested arrays and objects', () => {
+  test('the JSON scanner accepts randomly nested arrays and objects, and rejects a mismatched closing bracket', () => {
     const random = seeded(7)
     for (let round = 0; round < 300; round++) {
       const depth = 1 + random(limits.JSON_DEPTH_MAX)

@@ -52,7 +52,7 @@ test.each(['none', 'zstd'] as const)(
   },
 )
 
-test('limits a slice by tags, offsets and bytes, and starts the next slice after it', async () => {
+test('a slice of a batch is limited by tags, offsets and bytes, and the next slice starts where it ends', async () => {
   const cut = new RecordSlicer(buildBatch('none'), 10, hostCodec, () => false)
   const tagged = await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 4, tags: new Set(['third']) })
   expect(tagged.offsets).toEqual([10, 12, 15, 18])

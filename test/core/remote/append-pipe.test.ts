@@ -99,7 +99,7 @@ describe('forwarding batches to a remote leader', () => {
     }
   })
 
-  test('reports leader-lost if the retry of a batch that may already be stored is rejected', () => {
+  test('reports leader-lost if a batch may already be stored and its retry is rejected', () => {
     const full = { isLow: { value: true }, freeBytes: { value: 0 }, freeBytesMin: { value: 1 } }
     for (const afterMs of [0.5, 1.5]) {
       const rig = new RemotePartitionRig().create('t')
@@ -149,7 +149,7 @@ describe('forwarding batches to a remote leader', () => {
     },
   )
 
-  test('stops retrying a possibly stored batch that the leader keeps rejecting, and reports leader-lost', () => {
+  test('if the leader keeps rejecting a batch that may already be stored, the broker stops retrying and reports leader-lost', () => {
     const rig = new RemotePartitionRig().create('t')
     const batch = buildValueBatch(['a'], { ...rig.numbered(), baseSequence: 0 })
     const told: PartitionAppendResult[] = []

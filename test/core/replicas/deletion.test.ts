@@ -120,7 +120,7 @@ function foldersOf(rig: BrokerRig): string[] {
 }
 
 describe('during topic deletion', () => {
-  test('every concurrent operation on a topic completes with a known result when the topic is deleted', () => {
+  test('if a topic is deleted, every concurrent operation on it completes with a known result', () => {
     const told = new Set<string>()
     const schedule = fc.array(
       fc.record({ what: fc.constantFrom(...TOPIC_OPERATIONS), afterMs: fc.double({ min: 0, max: 2, noNaN: true }) }),
@@ -219,7 +219,7 @@ describe('after topic deletion', () => {
     }
   })
 
-  test('moves a topic directory that is not in the metadata to stray, without overwriting an earlier one', () => {
+  test('a topic directory that is not in the metadata is moved to the "stray" folder without overwriting an earlier directory there', () => {
     const rig = new BrokerRig().start().create('t')
     const stray: TopicId = rig.broker.image.topicNamed('t')!.id
     for (const expected of [[stray], [stray, `${stray}.again`]]) {

@@ -52,7 +52,7 @@ test('a replica that replaces a corrupt one does not act as leader until it has 
   expect([held.isRebuilding, bench.partition.isLeading]).toEqual([false, true])
 })
 
-test('a rebuilt replica does not lead if it has only reached the possibly stale high watermark of a new leader', () => {
+test('a rebuilt replica does not become leader if it has only caught up to the high watermark of a new leader, which may be stale', () => {
   const leader = new PartitionRig({}, { nodeId: 2, isAlone: false })
   leader.open()
   leader.run(
@@ -84,7 +84,7 @@ test('a request on a former leader does not wait for uncommitted records', () =>
   expect(bench.partition.highWatermark).toBe(0)
 })
 
-test('a read that reaches corrupt records waits as long as another in-sync or eligible leader replica may have an intact copy', () => {
+test('a read of corrupt records keeps waiting while another in-sync replica or eligible leader replica may have an intact copy', () => {
   const bench = new PartitionRig()
   bench.open()
   for (const value of ['a', 'b', 'c']) bench.append([value])

@@ -17,7 +17,7 @@ function openPartitionFolders({ disk, clock, commits }: PartitionRig): Partition
   return folders
 }
 
-test('if a replica is replaced twice because of corruption, its original folder survives a restart and is deleted only on request', () => {
+test('if a corrupt replica is replaced twice, its original folder is kept across a restart until removeCorrupt deletes it', () => {
   const bench = new PartitionRig().open()
   const folders = openPartitionFolders(bench)
   const first = folders.inUse(topic.id, 0)

@@ -55,7 +55,7 @@ test.each([
   ['another broker leads', 1, []],
   ['no broker leads', null, ['0']],
 ] as const)(
-  'a broker that was offline while a partition was moved away deletes its replica only if the partition has a leader (%s)',
+  'if a partition was moved off a broker while it was offline, the broker deletes its replica only if the partition has a leader (%s)',
   (_, leader, left) => {
     const bench = new ClusterMachineRig({}, [null, null, null, null])
     bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })

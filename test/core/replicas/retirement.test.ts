@@ -150,7 +150,7 @@ describe('retire-partition validation', () => {
     expect(findWritablePartitions(rig)).toEqual([2])
   })
 
-  test('a repeated retire-partition can bring the removal time forward', () => {
+  test('repeating retire-partition can move the removal to an earlier time', () => {
     const rig = createRigWithPartitions(2)
     retire(rig, 0, HOUR_MS)
     rig.pass(1_000)
@@ -164,7 +164,7 @@ describe('retire-partition validation', () => {
 describe('retries during partition retirement', () => {
   const records = Array.from({ length: 20 }, (_, i) => ({ key: `key ${i}`, value: `value ${i}` }))
 
-  test('a retry under an Idempotency-Key returns the original result although one partition is retiring', () => {
+  test('a retry with the same Idempotency-Key returns the original result even if one of its partitions is retiring', () => {
     const rig = createRigWithPartitions(3)
     const first = rig.produce('t', records, { idempotency: buildIdempotencyKey('once') })
     expect(first.partitions).toHaveLength(3)
@@ -175,7 +175,7 @@ describe('retries during partition retirement', () => {
     expect(rig.values('t')).toHaveLength(23)
   })
 
-  test('a request under a new Idempotency-Key avoids the retiring partition', () => {
+  test('a request with a new Idempotency-Key writes no records to a retiring partition', () => {
     const rig = createRigWithPartitions(3)
     retire(rig, 1, HOUR_MS)
     rig.pass(1)
@@ -214,7 +214,7 @@ describe('fetches during partition retirement', () => {
     expect(session.isCaughtUp).toBe(true)
   })
 
-  test('a fetch of a removed partition gets unknown-partition, while a cursor continues with the other partitions', () => {
+  test('a fetch that names a removed partition fails with unknown-partition, but a fetch from a cursor continues with the other partitions', () => {
     const rig = createRigWithPartitions(2)
     const session = rig.fetch('t', { partition: 0 })
     retire(rig, 0, 0)

@@ -20,7 +20,7 @@ function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: s
   return { bench, start }
 }
 
-test('after a clean stop, a data directory counts as up to date only if its last process is also the last one that registered with the cluster', () => {
+test('after a clean stop, a data directory counts as up to date only if the cluster last registered the process that last used it', () => {
   const history = folderAfterCleanStop().start('b')
   expect(['a', 'elsewhere', undefined].map((previous) => history.classifyFolder(previous))).toEqual([
     'current',

@@ -10,7 +10,7 @@ import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { PartitionRig } from '../partition/partition-bench.ts'
 
-test('callers waiting for a commit fail with lead-ended if the leader has had no lease for a long time, but not during a controller election', () => {
+test('waits for a commit fail with lead-ended if the leader has had no lease for a long time, but continue through a controller election', () => {
   const bench = new PartitionRig({}, { nodeId: 1, isAlone: false })
   bench.open()
   const { partition: live } = bench

@@ -14,7 +14,7 @@ import { SimRandom } from '../../sim/random.ts'
 import { SimWorld } from '../../sim/world.ts'
 import { ReplicaHost, ReplicationRig } from './replication-rig.ts'
 
-test('the leader streams a bounded amount while the follower syncs, and commits only synced records', () => {
+test("the leader sends a bounded amount of data while a follower's fsync is pending, and commits only synced records", () => {
   const rig = new ReplicationRig()
   rig.lead([1, 2], [1, 2])
   const { bench } = rig.leader
@@ -38,7 +38,7 @@ test('the leader streams a bounded amount while the follower syncs, and commits 
 })
 
 test.each([true, false])(
-  'starts a new replication session before its message numbers run out (streamed: %p)',
+  'starts a new replication session before the message sequence numbers of the current session run out (streamed: %p)',
   (isStreamed) => {
     const rig = new ReplicationRig({}, 0, isStreamed)
     rig.numbersMax = 20
@@ -58,7 +58,7 @@ test.each([true, false])(
   },
 )
 
-test('a catching-up follower receives at most a few megabytes beyond its synced offset', () => {
+test('a lagging follower receives at most a few megabytes beyond the offset that it has synced to disk', () => {
   const rig = new ReplicationRig()
   rig.lead([1], [1, 2])
   const { bench } = rig.leader
@@ -213,7 +213,7 @@ test.each([true, false])(
   },
 )
 
-test('a follower that starts inside a batch of an earlier epoch learns that it is caught up', () => {
+test('a follower learns that it is caught up even if its log starts inside a batch of an earlier epoch', () => {
   const rig = new ReplicationRig()
   // A third replica never fetches. The leader's end offsets therefore never change, which would trigger a response
   // anyway.

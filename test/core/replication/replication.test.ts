@@ -57,7 +57,7 @@ describe.each([
     expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
   })
 
-  test('sends each record once if it is appended while the leader reads for a follower', () => {
+  test('the leader sends a record to a follower only once, even if it is appended during a log read for that follower', () => {
     const rig = rigOf()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
@@ -187,7 +187,7 @@ describe.each([
     },
   )
 
-  test('a follower whose log ends inside a compacted range resets and matches the leader', () => {
+  test('if the log of a follower ends inside a range that the leader has compacted, the follower resets its log and then matches the leader', () => {
     const rig = rigOf(COMPACTED_CONFIG)
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
@@ -209,7 +209,7 @@ describe.each([
     expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
   })
 
-  test('background maintenance during a log reset or truncation on a follower preserves its idempotency keys', () => {
+  test('a follower keeps its idempotency keys if background maintenance runs during a log reset or truncation', () => {
     for (const cuts of [false, true]) {
       const rig = rigOf()
       // A third replica is in the ISR but never fetches, so the records to be truncated stay uncommitted.

@@ -132,7 +132,7 @@ test('after an unclean restart, transfers leadership to a follower with a longer
   expect(held.replica).toBe(null)
 })
 
-test('after an unclean restart, a leader does not advance the high watermark from fetch offsets that a divergent follower reports beyond the log end', () => {
+test("after an unclean restart, a leader does not advance the high watermark if a divergent follower fetches from beyond the leader's log end", () => {
   const { held, hear, sync } = createUncleanLeader()
   hear(5, 1)
   sync([1, 2])
@@ -143,7 +143,7 @@ test('after an unclean restart, a leader does not advance the high watermark fro
   expect(held.live.inSync!.committedEnd(4)).toBeLessThan(3)
 })
 
-test('after an unclean restart, keeps leadership if no follower has more records except uncommitted ones of an older epoch', () => {
+test('after an unclean restart, a leader keeps leadership if its followers have no extra records, or only uncommitted ones from an older epoch', () => {
   for (const [offset, lastEpoch] of [
     [2, 1],
     [1, 1],
@@ -168,7 +168,7 @@ test('after an unclean restart, a leader waits only a limited time for an unresp
   expect([held.isComparingLogs, held.replica === null]).toEqual([false, false])
 })
 
-test('a leader whose log was truncated by recovery waits indefinitely for an eligible leader replica that may have the lost records', () => {
+test('if recovery truncated its log, a leader waits indefinitely for an eligible leader replica that may have the lost records', () => {
   const { held, other, events, commands, hear, sync, pass } = createUncleanLeader(true)
   other.isFenced = true
   sync([1], [2])
@@ -182,7 +182,7 @@ test('a leader whose log was truncated by recovery waits indefinitely for an eli
   expect([held.isComparingLogs, held.replica]).toEqual([true, null])
 })
 
-test('a leader whose log was truncated by recovery stops waiting for the lost records if the other replica lacks them too or is removed from the cluster', () => {
+test('if recovery truncated its log, a leader stops waiting for the lost records once the other replica also lacks them or is removed from the cluster', () => {
   for (const isForgotten of [false, true]) {
     const { held, hear, sync, pass } = createUncleanLeader(true)
     sync([1], [2])
@@ -198,7 +198,7 @@ test('a leader whose log was truncated by recovery stops waiting for the lost re
   }
 })
 
-test('a leader whose log was truncated by recovery waits for every eligible leader replica before adding a follower with a longer log to the ISR', () => {
+test('if recovery truncated its log, a leader waits for every eligible leader replica before it adds a follower with a longer log to the ISR', () => {
   const { held, events, commands, hear, sync, pass } = createUncleanLeader(true)
   sync([1], [2, 3], [1, 2, 3])
   hear(5, 1)
@@ -210,7 +210,7 @@ test('a leader whose log was truncated by recovery waits for every eligible lead
   expect(new Set(commands)).toEqual(new Set(['alter-partition']))
 })
 
-test('a follower whose log was truncated by recovery stays flagged as possibly missing records until its leader responds, even if it is in the ISR', () => {
+test('if recovery truncated its log, even an in-sync follower stays flagged as possibly missing records until its leader responds', () => {
   const { held, sync } = createUncleanLeader(true)
   const { live } = held
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)
@@ -222,7 +222,7 @@ test('a follower whose log was truncated by recovery stays flagged as possibly m
   expect(live.wasTruncatedByRecovery).toBe(false)
 })
 
-test('a follower whose log was truncated by recovery stays flagged as possibly missing records until it reaches the log end of its new leader', () => {
+test('if recovery truncated its log, a follower stays flagged as possibly missing records until it reaches the log end of its new leader', () => {
   const { held, sync, pass } = createUncleanLeader(true)
   const { live } = held
   const follow = (isr: readonly number[]): void => sync(isr, [], [1, 2], 2)

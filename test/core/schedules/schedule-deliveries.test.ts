@@ -62,7 +62,7 @@ test('delivery of scheduled records backs off if a full disk prevents it from st
   expect(refused).toBeWithin(2, 10)
 })
 
-test('a scheduled record rejected by a retiring partition goes to another partition once the local metadata shows the retirement', () => {
+test('if a retiring partition rejects a scheduled record, the record goes to another partition once the local metadata shows the retirement', () => {
   const clock = new SimClock()
   const topicId = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
   const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })

@@ -196,7 +196,7 @@ test('postpones due records while the disk is full, and drops scheduled records 
   expect(rig.broker.schedules.count).toBe(0)
 })
 
-test('a schedule loses no missed runs when it is stored again, changed, paused or resumed', () => {
+test('a schedule still executes its missed runs after it is stored again, changed, paused or resumed', () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
   const topicId = rig.broker.image.topicNamed('t')!.id
@@ -235,7 +235,7 @@ test('a schedule loses no missed runs when it is stored again, changed, paused o
   }
 })
 
-test('a schedule returns to its normal interval after a wall clock that was ahead is corrected', () => {
+test('a schedule returns to its normal interval after a fast wall clock is set back to the correct time', () => {
   const aheadMs = 9 * HOUR_MS
   const rig = new BrokerRig()
   rig.clock.wallOffsetMs += aheadMs

@@ -46,7 +46,7 @@ function createCoordinator(clock: SimClock, replica: FakeReplica, tell: () => Pr
   )
 }
 
-test("a transaction name becomes usable again once the coordinator's log accepts the completion record", () => {
+test('a transaction name can be reused once the coordinator has appended the completion record to its log', () => {
   const clock = new SimClock()
   const replica = new FakeReplica()
   const coordinator = createCoordinator(clock, replica, () => {
@@ -89,7 +89,7 @@ test('requests that wait for a transaction to complete fail with not-coordinator
   expect(clock.monotonic()).toBeLessThan(5_000)
 })
 
-test('three requests with the same idempotency key wait for each other, even if they use different producer ids', () => {
+test('three requests with the same idempotency key run one at a time, even if they use different producer ids', () => {
   const clock = new SimClock()
   const coordinator = createCoordinator(clock, new FakeReplica(), () => Promise.resolve())
   const begin = (request: { keyHash: string; digest: string } | null) =>
@@ -118,7 +118,7 @@ test('three requests with the same idempotency key wait for each other, even if 
   expect(clock.run(third)).toEqual({ kind: 'request-kept', result: 'done' })
 })
 
-test('a pause for a backup waits for the markers of an earlier commit, and delays a later commit', () => {
+test('pausing the coordinator for a backup waits until the markers of earlier commits are written, and delays later commits', () => {
   const clock = new SimClock()
   const markers = Promise.withResolvers<void>()
   let notified = 0

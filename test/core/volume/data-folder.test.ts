@@ -42,7 +42,7 @@ test('opening a data folder fails if it belongs to another cluster or node', () 
   expect(refusalOf(() => open(disk, { nodeId: 4 }))).toBe('foreign-node')
 })
 
-test('a data folder opens if one of its two identity files is corrupt or missing, but not if it has data and both files are unusable', () => {
+test('a data folder opens if one of its two identity files is corrupt or missing, but a non-empty folder fails to open if both are', () => {
   const disk = new SimDisk(new SimClock())
   const { identity } = open(disk)
   const bytes = disk.contentOf('identity')

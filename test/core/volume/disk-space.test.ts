@@ -26,7 +26,7 @@ function createFakeVolume(totalBytes: number, floorBytes = 0) {
   return { space, at, events, disk }
 }
 
-test('the disk space status worsens as free space falls below each threshold, and improves only once free space is well above that threshold', () => {
+test('the disk space status gets worse at each free-space threshold, and recovers only when free space is well above that threshold', () => {
   const { space, at, events } = createFakeVolume(100 * GIB)
   expect(at(50 * GIB)).toBe('ok')
   expect(at(1.9 * GIB)).toBe('soft')
@@ -45,7 +45,7 @@ test('the disk space status worsens as free space falls below each threshold, an
   expect(events.of('disk-space-back').length).toBe(1)
 })
 
-test('disk space thresholds are percentages of the size on a small volume', () => {
+test('on a small volume, the disk space thresholds are percentages of the volume size', () => {
   const { at, space } = createFakeVolume(100 * 1024 * 1024)
   expect(at(11 * 1024 * 1024)).toBe('ok')
   expect(at(6 * 1024 * 1024)).toBe('soft')

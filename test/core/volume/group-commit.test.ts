@@ -54,7 +54,7 @@ function rig() {
   return { clock, disk, story, halts, commits, a, b }
 }
 
-test('a group commit waits one event-loop tick for more writes, syncs all logs together and marks all as synced before running completion callbacks', () => {
+test('a group commit waits one event-loop tick for more writes, syncs all logs together and marks them all synced before any callback runs', () => {
   const { clock, commits, story, a, b } = rig()
   commits.add(a)
   commits.add(a)
@@ -95,7 +95,7 @@ test('a group commit syncs the directory of a new file in the same round', () =>
   expect(story).toEqual(['a writes', 'sync-folder ', 'sync a', 'a synced', 'a settles'])
 })
 
-test('after a failed sync, the group commit writes, syncs and acknowledges nothing', () => {
+test('after a failed sync, the group commit performs no further writes or syncs and acknowledges nothing', () => {
   const { clock, disk, commits, story, halts, a, b } = rig()
   disk.syncsUntilFailure = 1
   commits.add(a)

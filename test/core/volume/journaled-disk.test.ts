@@ -379,7 +379,7 @@ describe('JournaledDisk', () => {
     expect(told).toContainEqual({ kind: 'journal-damaged', fields })
   })
 
-  test('journal replay does not mistake client data that looks like a journal entry for a real entry', () => {
+  test('journal replay ignores client data that looks like a journal entry', () => {
     const { clock, disk } = world()
     const journaled = clock.run(openJournaledDisk(disk))
     const files = clock.run(manyOn(journaled, 2))

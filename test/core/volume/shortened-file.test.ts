@@ -25,7 +25,7 @@ function contentOf(disk: Disk, path: string): Uint8Array {
   return bytes
 }
 
-test('truncating one file externally while it is being journaled does not affect other files', () => {
+test('if another process truncates a file that has journal entries, the other files are not affected', () => {
   const sim = new SimDisk(new SimClock())
   const disk = sim.clock.run(openJournaledDisk(sim))
   disk.createFolder('a')

@@ -62,7 +62,7 @@ afterAll(async () => {
 })
 
 if (!S3_VALIDATES_CREDENTIALS)
-  test('no record is lost and no orphaned object remains if a broker is killed during an archive PUT, GET or DELETE', async () => {
+  test('killing a broker during an archive PUT, GET or DELETE loses no record and leaves no orphaned object', async () => {
     await fillArchivedTopic(cluster.broker(1), 'gone', 0, 500)
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await listRecordObjects()).length > 0, 100)
     await cluster.broker(1).call('DELETE', '/v1/topics/gone')

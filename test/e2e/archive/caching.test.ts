@@ -26,7 +26,7 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test('an archived range is served with an ETag and as immutable only after archiveCaching is set to public', async () => {
+test('a range of archived records is served with an ETag and marked immutable only if archiveCaching is public', async () => {
   const read = (from: number | string, headers: Record<string, string> = {}): Promise<Response> =>
     fetch(`${broker.url}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`, { headers })
   expect((await read(0)).headers.get('cache-control')).toBe('no-store')

@@ -39,7 +39,7 @@ test('restore follows the continuation token of an empty listing page and retrie
   })
 }, 60_000)
 
-test('restore names an object in cold storage, and --accept-data-loss skips it', async () => {
+test('a restore fails and names the object if it is in cold storage, and skips that object with --accept-data-loss', async () => {
   const objects = new Map(archived)
   const [frozen, second] = recordKeys(objects)
   const glacier: Fault = (key) => (key === frozen ? s3Error(403, 'InvalidObjectState') : null)

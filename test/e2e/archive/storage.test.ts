@@ -132,7 +132,7 @@ test('reports the archive as unavailable rather than corrupt if the storage igno
   await expectOnlyLocalRecordsAvailable()
 }, 60_000)
 
-test('reports an emptied bucket and rejects archive reads without skipping records until the objects are restored', async () => {
+test('if the bucket is emptied, the broker reports it and fails archive reads instead of skipping records, until the objects are restored', async () => {
   await waitUntilArchived(broker, 'history', recordCount - 400)
   await broker.kill()
   const objects = new Map<string, Uint8Array>()

@@ -80,7 +80,7 @@ async function expectSameState(restored: BrokerProcess): Promise<void> {
   expect(received).toMatchObject({ records: [{ value: 'new' }] })
 }
 
-test('an interrupted restore keeps its topics closed, and a second run restores all state', async () => {
+test('after an interrupted restore, the topics reject writes until a second run restores all state', async () => {
   const target = await startBroker('resumed')
   let appends = 0
   using proxy = startProxy(target, async (_, { pathname }) => {
@@ -148,7 +148,7 @@ test('a restored queue stays paused, and then pushes its remaining records with 
   ])
 })
 
-test('verify and restore report a flipped bit in any file, and the cluster stays empty', async () => {
+test('backup verify and restore report a flipped bit in any backup file, and nothing is restored to the cluster', async () => {
   const target = await startBroker('untouched')
   const copy = inScratch('flipped')
   cpSync(complete, copy, { recursive: true })
@@ -179,7 +179,7 @@ test('verify and restore report a flipped bit in any file, and the cluster stays
   expect(await target.call('GET', '/v1/topics')).toMatchObject({ topics: [] })
 })
 
-test('a killed backup is reported as incomplete, and leaves an earlier backup intact', async () => {
+test('a backup whose process is killed is reported as incomplete, and the earlier backup stays intact', async () => {
   const broker = await startBroker('killed')
   const location = inScratch('killed')
   const killAtFirstRead = async (): Promise<void> => {
@@ -205,7 +205,7 @@ test('a killed backup is reported as incomplete, and leaves an earlier backup in
   })
 })
 
-test('later runs copy only new records, and follow late commits, recreated topics and a log that was rolled back', async () => {
+test('an incremental backup copies only new records, and handles late transaction commits, recreated topics and a rolled-back log', async () => {
   const location = inScratch('incremental')
   let broker = await startBroker('incremental')
   await produce(broker, 'large', ['x'.repeat(200_000)])
@@ -272,7 +272,7 @@ test('a restore discards an open transaction with its offsets, and --keep-expire
   expect(await target.call('GET', '/v1/topics/brief')).toMatchObject({ config: { retentionMs: { value: -1 } } })
 })
 
-test('a run copies a missing file again', async () => {
+test('the next backup run copies a file again if it is missing from the backup', async () => {
   const copy = inScratch('missing')
   cpSync(complete, copy, { recursive: true })
   rmSync(listFiles(join(copy, 'batches'))[0])
@@ -281,7 +281,7 @@ test('a run copies a missing file again', async () => {
   expect(await runBackup('verify', copy)).toMatchObject({ code: 0, stderr: '' })
 })
 
-test('an unwritable location and a full disk each give one line and exit code 1', async () => {
+test('a backup prints one error line and exits with code 1 if its location is not writable or the disk is full', async () => {
   const expectFailure = async (location: string, why: string): Promise<void> => {
     const stderr = expect.stringMatching(new RegExp(`^naru: cannot .*${location}: ${why}\n$`))
     expect(await runBackup('create', location, '--server', source.url)).toEqual({ code: 1, stdout: '', stderr })

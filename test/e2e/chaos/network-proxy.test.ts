@@ -86,7 +86,7 @@ test('the test proxy delays a message by the configured latency plus its transfe
   expect(performance.now() - fromMs).toBeGreaterThan(195)
 })
 
-test('cutting a link closes its existing connections and closes new ones after the hello message', async () => {
+test('disconnecting a link closes its existing connections, and closes new connections after their hello message', async () => {
   const [one, two] = [await dial(1), await dial(2)]
   wires.cut(1, TARGET_NODE_ID)
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => one.socket.readyState === WebSocket.CLOSED)

@@ -33,7 +33,7 @@ afterAll(async () => {
   remove()
 })
 
-test('ready succeeds for a running broker and exits with code 5 if the broker stays unreachable for --wait', async () => {
+test('"naru ready" succeeds for a running broker and exits with code 5 if the broker is still unreachable after the --wait duration', async () => {
   expect(await naru(['ready', '--server', broker.url])).toEqual({ out: '', err: '', code: 0 })
   const { code, err } = await naru(['ready', '--wait', '300ms', '--server', 'http://127.0.0.1:1'])
   expect([code, err]).toEqual([5, expect.stringContaining('cannot connect to a broker')])

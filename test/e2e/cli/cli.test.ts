@@ -138,7 +138,7 @@ describe('CLI with a broker', () => {
     expect(idsOf(await runAgainstBroker([...waiting, '--limit', '3']))).toEqual(['a', 'b', 'c'])
   })
 
-  test('consume writes every line exactly once to a slow pipe reader', async () => {
+  test('consume writes every line exactly once if its output pipe is read slowly', async () => {
     const lines = Array.from({ length: 60_000 }, (_, i) => `slow ${i}`)
     await runAgainstBroker(['produce', 'slow'], `${lines.join('\n')}\n`)
     // The pipe fills before the reader starts, so the command blocks in the middle of a write.
@@ -147,7 +147,7 @@ describe('CLI with a broker', () => {
     expect(await child.stdout.text()).toBe(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
   })
 
-  test('consume prints all lines from produce in order', async () => {
+  test('consume prints, in order, all lines that produce stored', async () => {
     const lines = Array.from({ length: 50_000 }, (_, i) => `line ${i}`)
     const produced = await runAgainstBroker(['produce', 'lines'], `${lines.join('\n')}\n`)
     expect(produced).toMatchObject({ code: 0, out: '', err: '50000 records stored in lines\n' })

@@ -31,7 +31,7 @@ const parseNdjson = (out: string): unknown[] =>
     .slice(0, -1)
     .map((line) => JSON.parse(line) as unknown)
 
-test('queue delete succeeds without a terminal and without --yes', async () => {
+test('"queue delete" succeeds without --yes if it is not run from a terminal', async () => {
   await broker.call('PUT', '/v1/topics/orders/queues/old', {})
   expect(await naru('queue delete orders old')).toEqual({ code: 0, out: 'deleted old\n', err: '' })
 })
@@ -63,7 +63,7 @@ test('the CLI reports a server that is not a Naru broker, and times out after --
   expect(given).toMatchObject({ code: 5, err: expect.stringContaining('timed out after 200 ms') })
 })
 
-test('ready and consume give up after --timeout if the broker hangs before or during its response', async () => {
+test('"naru ready" and "naru consume" fail after --timeout if the broker hangs before or during its response', async () => {
   // Joining and leaving a group succeed, so that the poll is the request that hangs.
   using hanging = Bun.serve({
     port: 0,

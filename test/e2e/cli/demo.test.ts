@@ -44,7 +44,7 @@ test('demo --chaos kills a broker and loses no record, and Ctrl-C stops the brok
   }
 }, 120_000)
 
-test('demo reports a port that is in use and leaves nothing behind', async () => {
+test('demo reports an error if its port is in use and leaves no temporary files behind', async () => {
   using other = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response() })
   const { child, temporary } = startDemo('taken', ['--port', String(other.port)])
   expect(await child.stderr.text()).toMatch(new RegExp(`^naru: broker 1 did not start: .*${other.port}.*\\n$`))

@@ -23,7 +23,7 @@ async function naru(...args: string[]): Promise<{ out: string; err: string; code
   return { out, err, code }
 }
 
-test('cluster health exits with code 0 if the cluster is healthy and 3 if it has a finding', async () => {
+test('"cluster health" exits with code 0 if the cluster is healthy and with code 3 if it reports a problem', async () => {
   expect(await naru('cluster', 'health')).toEqual({ out: 'ok: nothing is wrong\n', err: '', code: 0 })
   const topic = '/v1/topics/jobs'
   await broker.call('PUT', topic, {})

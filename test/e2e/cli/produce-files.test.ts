@@ -59,7 +59,7 @@ test.each([
   expect(await readRecords(topic)).toMatchObject([ROWS[0]])
 })
 
-test('--format json splits a nested array and keeps all digits', async () => {
+test('--format json stores each element of a nested array as a record and preserves the digits of numbers', async () => {
   await run('naru produce items --format json --split-pointer /items --key-pointer /id < items.json')
   expect(await readRecords('items')).toMatchObject([{ key: '12345678901234567890' }, { value: { id: 2 } }])
 })

@@ -57,7 +57,7 @@ async function createTopics(broker: BrokerProcess): Promise<void> {
   await waitUntilHealthy(broker)
 }
 
-test('a stopped voter is reported once, and the advised commands remove it from the cluster', async () => {
+test('the health report lists a stopped voter once, and its recommended commands remove the voter from the cluster', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     await createTopics(broker)
@@ -75,7 +75,7 @@ test('a stopped voter is reported once, and the advised commands remove it from 
   })
 }, 120_000)
 
-test('the advised command lets a broker that lost its disk rejoin', async () => {
+test('the recommended command lets a broker rejoin after it has lost its disk', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     await createTopics(broker)
@@ -106,7 +106,7 @@ test('health reports a lost quorum as a single cause, and recovers when the stop
   })
 }, 120_000)
 
-test('the advised commands remove a broker that has the last copy of a partition only with --accept-data-loss', async () => {
+test('if a broker has the last copy of a partition, the recommended commands remove it only with --accept-data-loss', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const broker = cluster.broker(1)
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
@@ -129,7 +129,7 @@ test('the advised commands remove a broker that has the last copy of a partition
 }, 120_000)
 
 // These findings appear only after several minutes, so the test builds their advice for resources that it creates.
-test('the commands that health advises for a stuck group, hot partition, full queue, low disk and mixed versions succeed', async () => {
+test('the recommended commands succeed for a stuck group, a hot partition, a full queue, low disk space and mixed versions', async () => {
   const data = createScratchFolder('advice')
   const broker = await BrokerProcess.start({ data: data.folder })
   const follow = (code: HealthFinding['code'], subject: HealthFinding['subject']): Promise<void> =>

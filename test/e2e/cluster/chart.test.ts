@@ -8,7 +8,7 @@ import { pollUntilTrue } from '../../support/broker-process.ts'
 import { CHART, ChartPods } from '../../support/chart-pods.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
-test('the chart has the version of the package', async () => {
+test('the Helm chart has the same version as the package', async () => {
   expect(YAML.parse(await Bun.file(join(CHART, 'Chart.yaml')).text())).toMatchObject({ version, appVersion: version })
 })
 

@@ -28,14 +28,11 @@ test.each([
   [['--host', '0.0.0.0', '--advertise', 'http://127.0.0.1:7070']],
   [['--advertise', 'http://broker-1.example.org:7070']],
   [['--join', 'broker-2.example.org:7070', '--node-id', '2']],
-])(
-  'a broker rejects a weak cluster secret at startup if it uses a non-loopback address without TLS: %p',
-  async (more) => {
-    const broker = spawn(more)
-    expect(await broker.exited).toBe(78)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => broker.output.includes('openssl rand'))
-  },
-)
+])('a broker on a non-loopback address without TLS rejects the weak cluster secret %p at startup', async (more) => {
+  const broker = spawn(more)
+  expect(await broker.exited).toBe(78)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => broker.output.includes('openssl rand'))
+})
 
 test(
   'a broker of an existing cluster still starts if an unauthenticated seed server sends fatal WebSocket close codes',
@@ -87,7 +84,7 @@ test(
 )
 
 test(
-  "a broker started from a copy of a live broker's directory is rejected, and reports a missing cluster secret",
+  "a broker is rejected if it starts from a copy of a running broker's directory, and it reports a missing cluster secret",
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const copy = join(cluster.folder, 'copy')

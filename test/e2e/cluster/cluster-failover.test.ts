@@ -63,7 +63,7 @@ test(
 )
 
 test(
-  'topic lists on every broker include all previously acknowledged topics during a controller failover',
+  'during a controller failover, every broker lists all topics whose creation was acknowledged',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const acked: { topic: string; atMs: number }[] = []

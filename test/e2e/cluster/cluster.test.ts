@@ -144,7 +144,7 @@ test(
 )
 
 test(
-  'streamed uploads and followed reads are forwarded incrementally by a broker that is not the leader',
+  'a broker that is not the leader forwards streaming uploads and follow=true fetches incrementally',
   () =>
     ClusterProcesses.run(2, async (cluster) => {
       for (const topic of ['a', 'b']) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
@@ -169,7 +169,7 @@ test(
 )
 
 test(
-  'a fourth broker replaces a dead voter, and joins with a duplicate id, wrong secret or foreign data are rejected',
+  "a fourth broker replaces a dead voter, and a broker cannot join with a duplicate id, a wrong secret or another cluster's data",
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.kill(3)

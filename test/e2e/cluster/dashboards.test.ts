@@ -79,7 +79,7 @@ function queryPanel(expr: string): Promise<string[]> {
   return prometheus.valuesOf(expr.replaceAll('$__rate_interval', '1m').replaceAll('$instance', '.*'))
 }
 
-test('every metric appears on a dashboard, and the checked-in dashboards match the generated ones', async () => {
+test('every metric appears on a dashboard, and the dashboards in the repository match the generated ones', async () => {
   const shown = new Set<string>(panels.flatMap(({ expr }) => findMetricsInQuery(expr)))
   // A deprecated alias has the values of its metric, so the panel of that metric covers it.
   for (const [alias, name] of DEPRECATED_METRIC_ALIASES) if (shown.has(name)) shown.add(alias)

@@ -16,7 +16,7 @@ interface Page {
   silent?: number[]
 }
 
-test('every broker lists topics by name and size and groups by lag, with cluster-wide statistics', async () => {
+test('every broker can sort topics by name or size and groups by lag, using cluster-wide statistics', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const counts = new Map([
       ['big', 30],

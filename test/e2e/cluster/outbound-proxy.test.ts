@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-test('S3, JWKS and OTLP requests use the proxy, brokers bypass it, and S3 gets only the key file credentials', async () => {
+test('S3, JWKS and OTLP requests use the proxy, broker-to-broker traffic bypasses it, and S3 receives only the credentials from the key file', async () => {
   /** The request line and headers of each request that reached the proxy. */
   const heads: string[] = []
   using proxy = Bun.listen({

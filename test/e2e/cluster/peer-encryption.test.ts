@@ -54,7 +54,7 @@ async function startRecordingProxy(
   return { heard, spoils, end }
 }
 
-test('brokers without certificates encrypt peer traffic, survive tampering and rotate their secret while running', async () => {
+test('brokers without certificates encrypt peer traffic, keep working if it is tampered with, and rotate the cluster secret without a restart', async () => {
   const { folder, remove } = createScratchFolder('sealed')
   const secretFile = join(folder, 'secret')
   const [first, second] = [randomSecret(), randomSecret()]

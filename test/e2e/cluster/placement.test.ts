@@ -22,7 +22,7 @@ test('a new topic gets three replicas even if leadership has been drained from t
   })
 }, 60_000)
 
-test('after a cold start, leaders are balanced within 30 s of the replicas being in sync', async () => {
+test('after the entire cluster restarts, leaders are balanced within 30 s once the replicas are in sync', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 330 })
     for (const id of [3, 2, 1]) await cluster.stop(id)

@@ -47,7 +47,7 @@ test('brokers form a cluster once they trust the CA through --tls-ca or NODE_EXT
   }
 }, 120_000)
 
-test('an unusable certificate, key or CA file stops the broker with one line and exit code 78', async () => {
+test('a broker prints one error line and exits with code 78 if its certificate, key or CA file is unusable', async () => {
   const authority = await TestCertificateAuthority.make(folder, 'startup')
   const { cert, key } = await authority.sign('good', 'good')
   const expire = 'openssl x509 -req -CA startup.pem -CAkey startup.key -days -1 -out expired.pem 2>&1'

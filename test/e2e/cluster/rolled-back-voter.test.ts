@@ -77,7 +77,7 @@ test(
 )
 
 test(
-  'no topic is lost if a voter is restored from an old disk snapshot and restarts with only a lagging voter',
+  'no topic is lost if a voter is restored from an old disk snapshot and the only other running voter is lagging',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const restore = backUp(cluster, 3, 'block snapshot')

@@ -64,7 +64,7 @@ async function naru(...args: readonly string[]): Promise<{ code: number; output:
 }
 
 test(
-  'brokers with the same --seeds wait for a missing seed, form one cluster and readmit a replaced founding broker',
+  'brokers with the same --seeds wait for a missing seed, form one cluster and later accept a replacement for the founding broker',
   async () => {
     const { folder, remove } = createScratchFolder('seeds')
     cleanups.push(remove)

@@ -41,7 +41,7 @@ const deliverToAll = (path: string | undefined, id: string): Promise<number[]> =
   Promise.all([1, 2, 3].map((broker) => deliver(cluster.urlOf(broker) + path, id)))
 
 test(
-  'every broker applies a new, rotated or deleted URL at once, no log has a secret, and a backup restores the URL',
+  'creating, rotating or deleting a webhook URL takes effect on every broker at once, logs contain no secret, and a backup restores the URL',
   async () => {
     await admin.createTopic('events', { partitions: 3 })
     const verify = { scheme: 'standard-webhooks', secret: SECRET } as const
@@ -83,7 +83,7 @@ test(
 )
 
 test(
-  'a WebSocket with a ticket reads and writes only its keys, and records have their writer on every leader',
+  "a WebSocket with a ticket can read and write only the ticket's record keys, and every leader adds the writer header to the records",
   async () => {
     await admin.createTopic('chat', { partitions: 3, config: { writerHeader: 'on' } })
     const headers = { 'naru-writer': 'forged' }

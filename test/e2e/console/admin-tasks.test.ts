@@ -59,7 +59,7 @@ test(
 )
 
 test(
-  'the console counts the lag of a group without committed offsets from the first record',
+  'if a group has no committed offsets, the console counts its lag from the first record',
   async () => {
     await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
     const records = [{ value: 1 }, { value: 2 }, { value: 3 }]

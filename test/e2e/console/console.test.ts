@@ -331,7 +331,7 @@ test(
 )
 
 test(
-  'the console aborts an open transaction after its name is typed, and creates and displays an API key',
+  'the console aborts an open transaction once the user types its name, and creates and displays an API key',
   async () => {
     await broker.call('POST', '/v1/transactions', { name: 'copier' })
     await open('transactions')
@@ -358,7 +358,7 @@ test(
 )
 
 test(
-  'the console creates a schedule and delivers its record on Run now',
+  'the console creates a schedule and delivers its record when the user clicks "Run now"',
   async () => {
     await open('schedules')
     await page.getByRole('button', { name: 'New schedule' }).click()

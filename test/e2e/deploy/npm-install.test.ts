@@ -49,7 +49,7 @@ test('the package installs the pinned Bun version', () => {
   expect([...versions]).toEqual([manifest.packageManager])
 })
 
-test('the package has no script that makes npm install the development dependencies for a git URL', () => {
+test('the package defines no script that would make npm install development dependencies when installing from a git URL', () => {
   const triggers = ['build', 'install', 'postinstall', 'preinstall', 'prepack', 'prepare']
   expect(Object.keys(manifest.scripts).filter((name) => triggers.includes(name))).toEqual([])
 })

@@ -30,7 +30,7 @@ async function append(broker: BrokerProcess, value: string): Promise<number> {
 }
 
 for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN_FOLDER)].sort()) {
-  test(`a broker on data written with a future clock (${archive}) keeps timestamps increasing, finds records by time and expires them`, async () => {
+  test(`if its data was written with a clock set in the future (${archive}), a broker keeps timestamps increasing, finds records by time and expires them`, async () => {
     const scratch = createScratchFolder('clock-ahead')
     await $`tar -C ${scratch.folder} -xzf ${join(GOLDEN_FOLDER, archive)}`
     const start = { data: join(scratch.folder, 'data') }

@@ -58,7 +58,7 @@ const CONNECTION_COUNT = 700
 const isPosix = process.platform !== 'win32'
 
 test.skipIf(!isPosix)(
-  'a broker writes, reads and recovers more partitions than the file descriptor limit',
+  'a broker writes, reads and recovers its partitions even if their number exceeds the file descriptor limit',
   async () => {
     const { url } = await startWithDescriptorLimit(200)
     for (let topic = 0; topic < 20; topic++) {
@@ -269,7 +269,7 @@ test.skipIf(!isPosix)(
 )
 
 test.skipIf(!isPosix)(
-  'a broker accepts concurrent uploads that span more partitions than the file descriptor limit',
+  'a broker accepts concurrent uploads even if the number of their partitions exceeds the file descriptor limit',
   async () => {
     const { url } = await startWithDescriptorLimit(200)
     const topics = ['a', 'b', 'c']

@@ -36,7 +36,7 @@ afterAll(async () => {
 }, TEST_TIMEOUT_MS)
 
 test(
-  'the chat page and the WebSocket example exchange messages from another origin',
+  'the example chat page and the WebSocket example exchange messages when they are served from a different origin than the broker',
   async () => {
     const page = await browser.newPage()
     await page.goto(site.url.href, { waitUntil: 'load' })

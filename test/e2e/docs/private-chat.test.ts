@@ -14,7 +14,7 @@ import { ShellRun } from '../../support/shell.ts'
 
 const test = testRequiring('chromium', 'node')
 
-test('the chat example shows each user the messages of their room, with the authenticated writer', async () => {
+test('the chat example shows each user only the messages of their room, each with its authenticated author', async () => {
   await using cleanup = new AsyncDisposableStack()
   const { folder, remove } = createScratchFolder('private-chat')
   cleanup.defer(remove)

@@ -22,7 +22,7 @@ async function startBroker(prepare: (folder: string) => Promise<unknown>): Promi
   return broker
 }
 
-test('a data folder from a release that crashed on a from=latest poll opens, and the group receives the next record', async () => {
+test('the broker opens a data folder left by an older release that crashed during a from=latest poll, and the group receives the next record', async () => {
   const archive = join(import.meta.dir, 'halted/fcada91-latest.tar.gz')
   const broker = await startBroker((folder) => $`tar -C ${folder} -xzf ${archive}`)
   const poll = (): Promise<{ records: unknown[] }> => broker.call('POST', '/v1/groups/g/members/m/poll')

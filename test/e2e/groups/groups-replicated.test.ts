@@ -223,7 +223,7 @@ test(
 )
 
 test(
-  'a coordinator that resumes after a pause and a failover does not respond from stale group state',
+  'a coordinator that was paused during a failover does not respond from stale group state when it resumes',
   () =>
     withThreeBrokers(async (cluster) => {
       await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })

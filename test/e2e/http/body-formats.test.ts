@@ -64,7 +64,7 @@ const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le')
 
 describe('plain JSON', () => {
   test.each(['{"a":1}', '[1,2]', '[{"a":1}]', '5', '{}'])(
-    'format=value stores %s, and the 422 suggests it',
+    'the JSON body %s is rejected with a 422 that suggests format=value, and is stored with format=value',
     async (body) => {
       expect(await reject(422, 'invalid', '', body, JSON_CONTENT_TYPE)).toContain('?format=value')
       expect(await storeValues('format=value', body)).toEqual([JSON.parse(body)])
@@ -108,7 +108,7 @@ describe('plain JSON', () => {
     expectProblem(await sendPost(target, `${topic}/records?splitPointer=/b`, body, headers), 422, 'key-conflict')
   })
 
-  test('a JSON value loses only its line breaks, and format=raw keeps the exact bytes', async () => {
+  test('a JSON value is stored unchanged except that line breaks are removed, and format=raw keeps the exact bytes', async () => {
     const body = '{"n": [1.0,\r\n 12345678901234567890]}\n'
     for (const [format, expected] of [
       ['value', '{"n": [1.0, 12345678901234567890]}'],
@@ -128,20 +128,23 @@ describe('plain JSON', () => {
 })
 
 describe('media types', () => {
-  test('a +json body is a JSON value if it is valid, and bytes otherwise', async () => {
+  test('a body with a +json media type is stored as a JSON value if it is valid JSON, and as bytes otherwise', async () => {
     const headers = { 'content-type': 'application/vnd.api+json' }
     expect(await store('', '{"data":[]}', headers)).toMatchObject([{ value: { data: [] }, headers }])
     expect(await storeValues('', '{"data":', headers)).toEqual(['{"data":'])
   })
 
-  test.each(['image/png', 'text/html; charset=utf-8'])('the value route returns %s in a sandbox', async (type) => {
-    const { topic } = await produce('', new Uint8Array(MIB), { 'content-type': type })
-    const { headers, text } = await sendGet(target, `${topic}/partitions/0/records/0`)
-    expect([headers.get('content-type'), text.length]).toEqual([type, MIB])
-    expect(headers.get('content-security-policy')).toStartWith('sandbox;')
-  })
+  test.each(['image/png', 'text/html; charset=utf-8'])(
+    'fetching a single record value of type %s returns it with a Content-Security-Policy sandbox header',
+    async (type) => {
+      const { topic } = await produce('', new Uint8Array(MIB), { 'content-type': type })
+      const { headers, text } = await sendGet(target, `${topic}/partitions/0/records/0`)
+      expect([headers.get('content-type'), text.length]).toEqual([type, MIB])
+      expect(headers.get('content-security-policy')).toStartWith('sandbox;')
+    },
+  )
 
-  test('the value route ignores a content-type record header that is not a media type', async () => {
+  test("fetching a single record value ignores the record's content-type header if it is not a valid media type", async () => {
     const body = JSON.stringify({ value: 1, headers: { 'content-type': 'a/b;\r\nSet-Cookie: x' } })
     const { topic } = await produce('', body, JSON_CONTENT_TYPE)
     const { headers } = await sendGet(target, `${topic}/partitions/0/records/0`)
@@ -161,7 +164,7 @@ describe('text encodings and line ends', () => {
       expect(await storeValues('split=lines', body, { 'content-type': type })).toEqual(['eins ä', 'zwei'])
   })
 
-  test('CR separates lines in a body above the line limit, but not in a body that has LF', async () => {
+  test('CR separates lines if the body contains no LF, even if the body is larger than the line size limit', async () => {
     const { json } = await produce('split=lines', `${'x'.repeat(99)}\r`.repeat(30_000), {})
     expect(json['count']).toBe(30_000)
     expect(await storeValues('split=lines', '10%\r100%\ndone', {})).toEqual(['10%\r100%', 'done'])
@@ -186,19 +189,19 @@ describe('text encodings and line ends', () => {
 describe('CSV', () => {
   const CSV = { 'content-type': 'text/csv' }
 
-  test('format=csv stores one object per row, with text values and a key', async () => {
+  test('format=csv stores each row as a JSON object with string values, and extracts the record key', async () => {
     expect(await store('format=csv&keyPointer=/id', 'id,note\n1,"a\nb"\n007,\n', CSV)).toMatchObject([
       { key: '1', value: { id: '1', note: 'a\nb' } },
       { key: '007', value: { id: '007', note: '' } },
     ])
   })
 
-  test('an invalid row stores nothing, and the error has its line number', async () => {
+  test('a CSV body with an invalid row stores no records, and the error reports the line number', async () => {
     const detail = await reject(400, 'malformed', 'format=csv', 'a,b\n1,"x\ny"\n\n2,3,4\n', CSV)
     expect(detail).toStartWith('line 5: the field count is 3 in this row but 2 in the header row (line 1)')
   })
 
-  test('the charset, delimiter and headerLine override detection', async () => {
+  test('an explicit charset, delimiter and headerLine override automatic detection of the CSV format', async () => {
     const body = Buffer.from('Sales;2024\nname;size,cm\nJosé;1,5\n', 'latin1')
     const headers = { 'content-type': 'text/csv; charset=windows-1252' }
     expect(await storeValues('format=csv&delimiter=semicolon&headerLine=2', body, headers)).toEqual([
@@ -244,7 +247,7 @@ describe('compressed requests', () => {
     }
   })
 
-  test('accepts Identity, and lists the supported codings for an unknown one', async () => {
+  test('accepts Content-Encoding: Identity, and rejects an unsupported encoding with a list of the supported ones', async () => {
     expect(await storeValues('', 'x', { 'content-encoding': 'Identity' })).toEqual(['x'])
     const response = await produce('', 'x', { 'content-encoding': 'gzip, gzip' })
     expectProblem(response, 415, 'unsupported-media-type')
@@ -277,7 +280,7 @@ describe('CloudEvents', () => {
   const STRUCTURED = { 'content-type': 'application/cloudevents+json; charset=utf-8' }
   const BATCH = { 'content-type': 'application/cloudevents-batch+json' }
 
-  test('binary mode keeps the attributes as ce_ headers and the body as the value', async () => {
+  test('a CloudEvent in binary mode is stored with its attributes as ce_ headers and its body as the value', async () => {
     const headers = { ...BINARY, ...JSON_CONTENT_TYPE, 'ce-subject': 'Euro%20%E2%82%AC', 'ce-partitionkey': 'ann' }
     const [record] = await store('', '{"value":1}', headers)
     expect(record).toMatchObject({ key: 'ann', value: { value: 1 } })
@@ -293,7 +296,7 @@ describe('CloudEvents', () => {
     expect(await store('', new Uint8Array(0), BINARY)).toMatchObject([{ value: '', headers: { ce_id: '1' } }])
   })
 
-  test('structured mode stores the data as the value, and extensions as strings', async () => {
+  test('a CloudEvent in structured mode is stored with its data as the value and its extension attributes as strings', async () => {
     const event = { ...REQUIRED, count: 3, urgent: true, subject: null, data: { a: 1 } }
     const [{ value, headers }] = await store('', JSON.stringify(event, null, 2), STRUCTURED)
     expect([value, headers?.['ce_count'], headers?.['ce_urgent'], headers?.['ce_subject']]).toEqual([
@@ -304,7 +307,7 @@ describe('CloudEvents', () => {
     ])
   })
 
-  test('a batch is fetched as the same events', async () => {
+  test('fetching a produced batch of CloudEvents returns the same events', async () => {
     const events = [
       { ...REQUIRED, time: '2026-01-02T03:04:05+01:00', data: { a: [1] } },
       { ...REQUIRED, id: '2', datacontenttype: 'application/xml', data: '<a>\n</a>' },
@@ -318,7 +321,7 @@ describe('CloudEvents', () => {
     expect((await sendGet(target, `${topic}/records?cursor=${headers.get('naru-cursor')}`, accept)).text).toBe('[]')
   })
 
-  test('an ordinary record is fetched as an event with derived attributes', async () => {
+  test('an ordinary record can be fetched as a CloudEvent whose attributes are derived from the record', async () => {
     const { topic } = await produce('key=k&timestamp=1700000000000', 'hello', {})
     const { text } = await sendGet(target, `${topic}/records`, { accept: BATCH['content-type'] })
     expect(JSON.parse(text)).toEqual([
@@ -335,7 +338,7 @@ describe('CloudEvents', () => {
     ])
   })
 
-  test('rejects an event without a required attribute in every mode', async () => {
+  test('rejects a CloudEvent that lacks a required attribute, in every content mode', async () => {
     for (const name of Object.keys(REQUIRED)) {
       const headers = Object.fromEntries(Object.entries(BINARY).filter(([header]) => header !== `ce-${name}`))
       const event = { ...REQUIRED, [name]: undefined }
@@ -346,7 +349,7 @@ describe('CloudEvents', () => {
   })
 
   test.each([{ id: 1 }, { Name: 'x' }, { nested: {} }, { data: 1, data_base64: 'AA==' }, { data_base64: '*' }])(
-    'rejects an event with the invalid members %j',
+    'rejects a CloudEvent with the invalid fields %j',
     async (members) => {
       await reject(422, 'invalid', '', JSON.stringify({ ...REQUIRED, ...members }), STRUCTURED)
     },

@@ -71,7 +71,7 @@ afterAll(async () => {
   remove()
 })
 
-test('replacing the key in a JWKS file rejects its tokens and closes their WebSockets after SIGHUP', async () => {
+test('after a key in the JWKS file is replaced and SIGHUP is sent, tokens signed with the old key are rejected and their WebSockets close', async () => {
   const old = await signToken()
   const socket = await openSocket(old)
   await replaceSigningKey()
@@ -86,7 +86,7 @@ test('a failed fetch of the key set is logged with its cause', async () => {
   await waitUntil(() => /issuer-keys-not-fetched.*status 502/.test(broker.output))
 })
 
-test('invalid tokens throttle only further invalid tokens from the same client behind a trusted proxy', async () => {
+test("behind a trusted proxy, repeated invalid tokens throttle that client's invalid tokens, but not its valid tokens or other clients", async () => {
   const client = { 'x-forwarded-for': '192.0.2.1' }
   for (let i = 0; i < 20; i++) expect(await statusWith(await signToken({ aud: 'other' }), client)).toBe(401)
   expect(await statusWith(await signToken({ aud: 'other' }), client)).toBe(429)

@@ -68,7 +68,7 @@ test('a broker that waits to join reloads its secret on SIGHUP and exits with co
   expect(await broker.stop()).toBe(0)
 })
 
-test('a starting broker keeps an EventSource reconnecting, sends CORS headers and responds to HEAD probes', async () => {
+test('a broker that is still starting tells an EventSource to reconnect, sends CORS headers and responds to HEAD health checks', async () => {
   const origin = 'https://app.example'
   const secret = writeScratchFile('secret', 'the-first-cluster-secret')
   const port = findFreePort()

@@ -90,7 +90,7 @@ test.each([
   })
 })
 
-test('one record completes every long poll on a topic with 300 partitions', async () => {
+test('producing one record completes every long poll on a topic with 300 partitions', async () => {
   await broker.call('PUT', '/v1/topics/wide', { partitions: 300 })
   const poll = () => broker.call<{ records: unknown[] }>('GET', '/v1/topics/wide/records?from=earliest&wait=50s')
   const polls = Array.from({ length: 200 }, poll)

@@ -93,12 +93,12 @@ testRequiring('openssl')('serves and verifies TLS with PEM files that start with
   }
 })
 
-test('--allow-origins ignores spaces, a trailing slash, capitals and the default port', async () => {
+test('--allow-origins ignores spaces, a trailing slash, letter case and the default port', async () => {
   for (const name of ['a', 'b', 'c', 'd'])
     expect((await preflight(`https://${name}.example`, '/v1/topics/t/records')).status).toBe(204)
 })
 
-test('a rejected origin is logged once, with the flag that allows it', async () => {
+test('a rejected origin is logged once, and the log line names the flag that would allow it', async () => {
   for (const origin of ['https://e.example', 'https://e.example', 'https://f.example'])
     expect((await preflight(origin, '/v1/topics/t/records')).status).toBe(403)
   const readLines = (): string[] => readFileSync(logFile, 'utf8').match(/^.*origin-rejected.*$/gm) ?? []
@@ -106,7 +106,7 @@ test('a rejected origin is logged once, with the flag that allows it', async () 
   expect(readLines()).toEqual([expect.stringMatching(/e\.example.*--allow-origins/), expect.any(String)])
 })
 
-test('a preflight allows credentials only for producing, which sendBeacon requires', async () => {
+test('a CORS preflight allows credentials only for produce requests, because sendBeacon needs them', async () => {
   const allowed = async (path: string, method: string): Promise<string | null> =>
     (await preflight('https://a.example', path, method)).headers.get('access-control-allow-credentials')
   expect(await allowed('/v1/topics/t/records', 'POST')).toBe('true')

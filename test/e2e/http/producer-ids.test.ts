@@ -77,7 +77,7 @@ test('a broker rejects a producer id that was issued before the data folder was 
   expect(await fetchValues(broker)).toEqual(['a', 'b', 'c', 'd'])
 }, 60_000)
 
-test('after a restore from backup, does not reissue a producer id that was issued after the backup', async () => {
+test('a broker restored from a backup does not reissue a producer id that was issued after the backup was taken', async () => {
   let broker = await start()
   await createTopic(broker)
   const before = await IdempotentProducer.at(broker)

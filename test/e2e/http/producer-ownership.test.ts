@@ -58,7 +58,7 @@ afterAll(async () => {
   remove()
 })
 
-test("an epoch that a client derives from its own API key does not fence another key's producer", async () => {
+test('a client cannot fence the producer of another API key with an epoch derived from its own key', async () => {
   const [owner, other] = [await createKey('owner'), await createKey('other')]
   let producer: Producer
   let derived: number
@@ -74,7 +74,7 @@ test("an epoch that a client derives from its own API key does not fence another
   ]).toEqual(['stored', 'not-allowed', 'stored'])
 })
 
-test('a producer keeps its id while the rotated secret of its key is still valid', async () => {
+test('after an API key is rotated, a producer keeps its id while the previous secret is still valid', async () => {
   const { id, key } = await createKey('rotated')
   const producer = await send<Producer>(key, 'POST', '/v1/producers')
   const rotated = await send<{ key: string }>(admin, 'POST', `/v1/keys/${id}/rotate`, { overlapMs: 600_000 })

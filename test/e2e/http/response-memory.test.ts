@@ -143,7 +143,7 @@ test('concurrent slow readers each receive their own complete response', async (
   for (let round = 0; round < 3; round++) await Promise.all(values.map((_, p) => read(p)))
 }, 60_000)
 
-test('an HTTP/2 connection with zero flow-control windows uses no more than the per-connection response budget', async () => {
+test('an HTTP/2 connection whose flow-control windows are zero stays within the per-connection limit on response memory', async () => {
   await expectSmallReadSucceeds()
   const before = await residentBytes()
   const session: ClientHttp2Session = connectHttp2(broker.url, { settings: { initialWindowSize: 0 } })

@@ -98,7 +98,7 @@ const range = (from: number, until: number): number[] => Array.from({ length: un
 const sortedValues = ({ records }: Client): number[] => records.map(({ value }) => Number(value)).sort((a, b) => a - b)
 
 test(
-  'members on different brokers share partitions, and a member that takes over a name fences the previous one',
+  'members on different brokers share partitions, and a member that joins under an existing member name fences the previous member',
   async () => {
     await cluster.broker(1).call('PUT', '/v1/topics/shared', { partitions: 3 })
     const join = { op: 'subscribe', id: 's', topics: ['shared'], group: 'sharing', delivery: 'at-most-once' }
@@ -121,7 +121,7 @@ test(
 )
 
 test(
-  'a queue receiver gets consecutive large records, whichever broker leads their partition',
+  'a queue receiver gets several large records in a row, regardless of which broker leads their partition',
   async () => {
     const values = range(0, 3).map((i) => String(i).repeat(900_000))
     for (const entry of BROKER_IDS) {

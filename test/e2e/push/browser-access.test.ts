@@ -227,7 +227,7 @@ test(
 )
 
 test(
-  'Authorize on /docs sends the API key only to this broker and forgets it on reload',
+  'the Authorize button on /docs sends the API key only to this broker, and the key is discarded on reload',
   async () => {
     const { key, id } = await createApiKey([{ actions: ['read'], topics: ['orders'] }])
     const page = await newPage()

@@ -59,7 +59,7 @@ const canOpenConnection = (page: Page, kind: 'WebSocket' | 'EventSource', addres
   })`)
 
 test(
-  'a broker rejects a DNS-rebound host name over HTTP, WebSocket and EventSource',
+  'a broker blocks DNS rebinding by rejecting an unknown host name over HTTP, WebSocket and EventSource',
   async () => {
     const { port } = new URL(openAccessBroker.url)
     const page = await openPageAt(`http://evil.example:${port}`)

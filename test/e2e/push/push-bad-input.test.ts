@@ -117,7 +117,7 @@ test('a broker accepts 100 subscriptions per socket and rejects each further one
   await expectHealthy()
 })
 
-test('a subscriber receives a record larger than its byte credit, but an error and a resume cursor for one above the frame limit', async () => {
+test('a subscriber receives a record that exceeds its byte credit, but gets an error and a resume cursor if the record exceeds the frame limit', async () => {
   const value = 'x'.repeat(100_000)
   await broker.call('POST', '/v1/topics/large/records', { records: [{ value }] })
   // Each of these stored bytes takes six bytes when escaped in JSON.

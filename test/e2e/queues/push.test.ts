@@ -46,7 +46,7 @@ async function createQueue(topic: string, push: object, settings: object = {}, o
   return (await on.call<QueueView>('PUT', queuePath(topic), { push, ...settings })).push!.secret!
 }
 
-test('the value format sends the exact value of each record with a valid signature', async () => {
+test('a push in the value format sends the exact value of each record with a valid signature', async () => {
   using endpoint = new PushEndpoint()
   const push = { url: `${endpoint.url}/in?a=b#fragment`, concurrency: 1, headers: { Authorization: 'Bearer x' } }
   const secret = await createQueue('values', push)
@@ -98,7 +98,7 @@ test.each([
   expect([headers['content-type'], JSON.parse(body.toString())]).toMatchObject([contentType, expected])
 })
 
-test('a redirect is not followed, and the record is dead-lettered with the status as its reason', async () => {
+test('a push does not follow a redirect, and the record is dead-lettered with the HTTP status as the reason', async () => {
   using endpoint = new PushEndpoint()
   endpoint.respond = () => Response.redirect(`${endpoint.url}/elsewhere`, 307)
   await createQueue('moved', { url: endpoint.url }, { attemptsMax: 2, backoffMs: [0] })
@@ -113,7 +113,7 @@ test('a redirect is not followed, and the record is dead-lettered with the statu
   ])
 })
 
-test('an endpoint that holds 512 requests open does not delay another queue', async () => {
+test('a push endpoint that leaves 512 requests unanswered does not delay the pushes of another queue', async () => {
   using slow = new PushEndpoint()
   using fast = new PushEndpoint()
   slow.respond = () => new Promise(() => {})
@@ -129,7 +129,7 @@ test('an endpoint that holds 512 requests open does not delay another queue', as
   for (const topic of ['slow-1', 'slow-2']) await broker.call('DELETE', queuePath(topic))
 })
 
-test('endless responses are cut off without growing the memory of the broker', async () => {
+test('the broker aborts an endless response from a push endpoint, and its memory use does not grow', async () => {
   using endpoint = new PushEndpoint()
   const piece = new Uint8Array(64 << 10)
   let openCount = 0
@@ -152,7 +152,7 @@ test('endless responses are cut off without growing the memory of the broker', a
   expect(rssBytes() - before).toBeLessThan(64 << 20)
 })
 
-test('after a rotation, requests verify with both secrets until the grace period ends', async () => {
+test('after the push secret is rotated, request signatures are valid for both the old and the new secret until the grace period ends', async () => {
   using endpoint = new PushEndpoint()
   const secrets = [await createQueue('rotated', { url: endpoint.url })]
   for (const flags of ['', '--grace-ms 0']) {
@@ -166,7 +166,7 @@ test('after a rotation, requests verify with both secrets until the grace period
   ])
 })
 
-test('an outage is reported, and no report or file outside the data folder contains a secret', async () => {
+test('the broker reports an outage of a push endpoint, and no secret appears in a response or in a file outside the data folder', async () => {
   using endpoint = new PushEndpoint()
   endpoint.respond = () => new Response('busy', { status: 503 })
   const push = { url: `${endpoint.url}/path-token`, headers: { 'x-key': 'header-token' } }
@@ -226,7 +226,7 @@ test('setting or removing push and enabling deleteDone write audit lines, but de
   )
 })
 
-test('rejects invalid push settings with the field at fault, and creates no queue', async () => {
+test('rejects invalid push settings, names the invalid field and creates no queue', async () => {
   using endpoint = new PushEndpoint()
   const { url } = endpoint
   await broker.call('PUT', '/v1/topics/invalid', {})

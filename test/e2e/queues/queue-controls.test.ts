@@ -64,7 +64,7 @@ function receiveOverSocket(
   return socket
 }
 
-test('a paused queue delivers nothing over HTTP or a WebSocket, and its in-flight limit spans both', async () => {
+test('a paused queue delivers nothing over HTTP or WebSocket, and both transports count towards the same in-flight limit', async () => {
   await createQueue('paused', { inFlightMax: 3 }, numbered(10))
   const { records } = await receive('paused', 'limit=1')
   expect((await naru(['queue', 'pause', 'paused', 'q'])).out).toBe('paused q\n')
@@ -81,7 +81,7 @@ test('a paused queue delivers nothing over HTTP or a WebSocket, and its in-fligh
   socket.close()
 })
 
-test('a rate limit holds back records until it is removed', async () => {
+test('a queue withholds records that exceed its rate limit and delivers them once the limit is removed', async () => {
   await naru(['queue', 'create', 'slow', 'q', '--rate-per-s', '0.001'])
   await produce('slow', numbered(5))
   expect((await receive('slow')).records).toHaveLength(1)
@@ -90,7 +90,7 @@ test('a rate limit holds back records until it is removed', async () => {
   expect((await receive('slow')).records).toHaveLength(4)
 })
 
-test('chosen dead records can be inspected, redriven and discarded', async () => {
+test('individual dead records can be inspected, redriven and discarded by partition and offset', async () => {
   await createQueue('chosen', {}, numbered(4))
   await settle('chosen', 'nack', (await receive('chosen')).records, { dead: true, reason: 'bounced' })
   const one = await broker.call<HeldRecords>('GET', `${pathOf('chosen')}/records?partition=0&offset=2&limit=1`)
@@ -104,7 +104,7 @@ test('chosen dead records can be inspected, redriven and discarded', async () =>
   expect(await getQueue('chosen')).toMatchObject({ dead: 2, failed: 4 })
 })
 
-test('the queues of all topics are listed in pages', async () => {
+test('the list of queues across all topics is paginated', async () => {
   for (const topic of ['page-c', 'page-a', 'page-b']) await createQueue(topic, {}, numbered(2))
   const first = await broker.call<QueuePage>('GET', '/v1/queues?q=PAGE-&limit=2')
   expect(first.queues).toMatchObject([{ topic: 'page-a', backlog: 2 }, { topic: 'page-b' }])
@@ -112,7 +112,7 @@ test('the queues of all topics are listed in pages', async () => {
   expect(second).toMatchObject({ queues: [{ topic: 'page-c' }], after: null })
 })
 
-test('a record that crashes a WebSocket receiver with a credit of 10 is the only one that is dead-lettered', async () => {
+test('if one record crashes a WebSocket receiver that has a credit of 10, only that record is dead-lettered', async () => {
   await createQueue('poison', { attemptsMax: 2, backoffMs: [0] }, numbered(10))
   let isFinished = false
   const startWorker = (): WebSocket =>
@@ -136,7 +136,7 @@ test('a record that crashes a WebSocket receiver with a credit of 10 is the only
   expect((await broker.call<HeldRecords>('GET', `${pathOf('poison')}/records`)).records).toMatchObject([{ value: 3 }])
 })
 
-test('after a lease expires, a late acknowledgement is accepted and other records are redelivered alone', async () => {
+test('after a lease expires, a late acknowledgement is still accepted, and the unacknowledged records are redelivered one at a time', async () => {
   await createQueue('late', { backoffMs: [0] }, numbered(3))
   const { records } = await receive('late', 'limit=3&lease=1s')
   await waitUntil(async () => (await getQueue('late')).ready === 3)
@@ -144,14 +144,14 @@ test('after a lease expires, a late acknowledgement is accepted and other record
   expect(await receive('late')).toMatchObject({ records: [{ value: 1, attempt: 2 }], alone: true })
 })
 
-test('a long nack reason is truncated between characters', async () => {
+test('a long nack reason is truncated without splitting a character', async () => {
   await createQueue('reason', {}, numbered(1))
   await settle('reason', 'nack', (await receive('reason')).records, { dead: true, reason: '😀'.repeat(2_000) })
   const { records } = await broker.call<HeldRecords>('GET', `${pathOf('reason')}/records`)
   expect(records[0].reason).toBe(`${'😀'.repeat(99)}…`)
 })
 
-test('expired records, records with other tags and transaction markers do not count as backlog', async () => {
+test('the queue backlog excludes expired records, transaction markers and records that do not match the tag filter', async () => {
   await createQueue('skips', { tags: ['mine'] }, [{ value: 'other', tags: ['theirs'] }])
   await produce('skips', [{ value: 'expired', tags: ['mine'] }], '?ttl=1ms')
   await broker.call('POST', '/v1/records', { records: [{ topic: 'skips', value: 'other' }] })
@@ -161,7 +161,7 @@ test('expired records, records with other tags and transaction markers do not co
   expect(await getQueue('skips')).toMatchObject({ backlog: 0, oldestAt: null, partitions: [{ nextOffset: 4 }] })
 })
 
-test("a group's lag includes the partitions in which it has not committed", async () => {
+test('the lag of a group includes partitions for which the group has no committed offset', async () => {
   await broker.call('PUT', '/v1/topics/wide', { partitions: 4 })
   for (const partition of [0, 1, 2, 3]) await produce(`wide/partitions/${partition}`, numbered(25))
   expect((await naru(['consume', 'wide', '--group', 'g', '--limit', '10'])).code).toBe(0)
@@ -191,7 +191,7 @@ test('records that are deleted before they are processed cause a log event, a me
   await waitUntil(async () => (await read('/v1/health')).includes('queue-records-lost'))
 })
 
-test('a key with more than 10,000 records does not block another key', async () => {
+test('in a key-ordered queue, a backlog of more than 10,000 records for one key does not block another key', async () => {
   await broker.call('PUT', pathOf('keys'), { order: 'key' })
   for (let i = 0; i < 3; i++)
     await produce(
@@ -204,7 +204,7 @@ test('a key with more than 10,000 records does not block another key', async () 
   expect(await getQueue('keys')).toMatchObject({ leased: 2, ready: 99, backlog: 11_900 })
 })
 
-test('a key without grants on other topics cannot create or list them, and is warned of the missing dead-letter topic', async () => {
+test("an API key limited to one topic sees only that topic's queues, and gets a warning if it may not write to the dead-letter topic", async () => {
   const [adminKey, workerKey] = ['admin.key', 'worker.key'].map((name) => join(folder, name))
   writeFileSync(adminKey, await Bun.$`${binaryPath()} key new`.text(), { mode: 0o600 })
   const locked = await BrokerProcess.start({ data: join(folder, 'locked'), flags: ['--admin-key-file', adminKey] })

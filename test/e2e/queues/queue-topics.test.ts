@@ -123,7 +123,7 @@ test('a waiting receiver gets records from partitions that are added to the topi
   expect(new Set(jobs.map(({ partition }) => partition)).size).toBe(4)
 })
 
-test('a queue delivers records from a partition that is scheduled for removal, and drops the rest once it is removed', async () => {
+test('a queue delivers records from a partition that is scheduled for removal, and drops the unacknowledged ones when the partition is removed', async () => {
   await createTopicWithQueue('retiring', { partitions: 2 })
   for (const partition of [0, 1]) {
     const records = range(0, 5).map((n) => ({ value: partition * 100 + n }))

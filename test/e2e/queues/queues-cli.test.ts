@@ -40,7 +40,7 @@ async function naru(...args: string[]): Promise<{ out: string; err: string; code
 const post = (topic: string, value: string): Promise<Response> =>
   fetch(`${broker.url}/v1/topics/${topic}/records?key=k1`, { method: 'POST', body: value })
 
-test('work runs a command per record, retries failures and marks them dead, and queue redrive requeues them', async () => {
+test('"naru work" runs a command for each record, retries failed records and then marks them dead, and "queue redrive" requeues them', async () => {
   await post('mail', '{"to": "ann", "n": 9007199254740993}')
   await post('mail', 'no JSON')
   expect((await naru('queue', 'create', 'mail', 'send', '--attempts-max', '2', '--backoff-ms', '1')).code).toBe(0)

@@ -58,7 +58,7 @@ async function expectOneJobReleased(topic: string): Promise<void> {
   expect(await listRecords(topic, 'ready')).toMatchObject([{ attempts: 0 }])
 }
 
-test('SIGTERM releases a job whose receive response is still in flight', async () => {
+test('on SIGTERM, the worker releases a job that arrives in a receive response still in flight', async () => {
   const topic = await createQueue([1])
   const proxy = new FaultyProxy(() => broker.url)
   const forward = Promise.withResolvers<void>()
@@ -74,7 +74,7 @@ test('SIGTERM releases a job whose receive response is still in flight', async (
   await proxy.end()
 })
 
-test('a missing command fails with code 1 before any job is received', async () => {
+test('the worker exits with code 1 before it receives any job if its command does not exist', async () => {
   const topic = await createQueue([1, 2])
   const work = startWork(topic, ['--', './no-such-command'])
   expect(await work.exited).toBe(1)
@@ -85,7 +85,7 @@ test('a missing command fails with code 1 before any job is received', async () 
 test.each([
   ['a script with a missing interpreter', ['./bad-interpreter']],
   ['a shell that cannot find its program', ['sh', '-c', 'no-such-command']],
-])('%s stops the worker with code 1 and counts no attempt', async (_, command) => {
+])('%s makes the worker exit with code 1 and release the job without counting an attempt', async (_, command) => {
   writeFileSync(join(folder, 'bad-interpreter'), '#!/no/such/interpreter\n', { mode: 0o755 })
   const topic = await createQueue([1, 2])
   const work = startWork(topic, ['--', ...command])
@@ -94,7 +94,7 @@ test.each([
   await expectOneJobReleased(topic)
 })
 
-test('a key that cannot be passed to the command fails only its own job', async () => {
+test('if a record key cannot be passed to the command, only the job with that key fails', async () => {
   const topic = await createQueue([])
   const records = [{ key: 'a\0b', value: 1 }, { value: 2 }]
   await broker.call('POST', `/v1/topics/${topic}/records`, { records })
@@ -140,7 +140,7 @@ test('--shutdown-timeout releases a job that is still running at the deadline', 
   await expectOneJobReleased(topic)
 })
 
-test('--job-timeout kills a command that ignores SIGTERM and fails its attempt', async () => {
+test('--job-timeout kills a command that ignores SIGTERM and counts the attempt as failed', async () => {
   const topic = await createQueue([1])
   const work = startWork(topic, ['--job-timeout', '200ms', '--', 'sh', '-c', 'trap "" TERM; sleep 100'])
   await waitFor(async () => (await fetchQueue(topic))['dead'] === 1)
@@ -150,7 +150,7 @@ test('--job-timeout kills a command that ignores SIGTERM and fails its attempt',
   expect(await work.stdout.text()).toBe('')
 })
 
-test('exit codes select dead, delayed or normal retries, and queues are served in the order given', async () => {
+test('the exit code of the command decides whether a job is marked dead, delayed or retried normally, and queues are served in the order given', async () => {
   const low = await createQueue([0])
   const topic = await createQueue([65, 75, 127], { attemptsMax: 2, backoffMs: [3_600_000] })
   const flags = [
@@ -177,7 +177,7 @@ test('exit codes select dead, delayed or normal retries, and queues are served i
   expect(waiting.map(({ until }) => Math.round((Number(until) - Date.now()) / 3_600_000))).toEqual([10, 1])
 })
 
-test('nine worker restarts on a busy queue with attemptsMax 1 leave no dead job and run none twice', async () => {
+test('restarting a worker nine times on a busy queue with attemptsMax 1 marks no job dead and runs no job twice', async () => {
   expect(await restartWorkers(broker, folder, 9)).toMatchObject({
     dead: 0,
     neverRan: 0,

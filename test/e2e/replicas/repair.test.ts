@@ -58,7 +58,7 @@ test('the background scrub repairs a corrupt batch on a follower that no client 
   })
 }, 120_000)
 
-test('"topic verify" exits with code 3 for a corrupt batch, and health advises trimming only if all replicas are corrupt', async () => {
+test('"topic verify" exits with code 3 for a corrupt batch, and the health report recommends trimming only if all replicas are corrupt', async () => {
   await withTopic([], async (cluster, segments) => {
     const advice = async (): Promise<string> => {
       const { findings } = await cluster.broker(1).call<HealthReportView>('GET', '/v1/health')
@@ -86,7 +86,7 @@ test('"topic verify" exits with code 3 for a corrupt batch, and health advises t
   })
 }, 120_000)
 
-test('a replica that has the only intact copy of a batch sends it to the other replicas before it is rebuilt', async () => {
+test('a replica that has the only intact copy of a batch sends that batch to the other replicas before the replica is rebuilt', async () => {
   await withTopic([], async (cluster, segments) => {
     await emptyCaches(cluster, [1, 2])
     await cluster.stop(3)

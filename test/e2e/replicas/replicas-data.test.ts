@@ -32,7 +32,7 @@ async function produce(cluster: ClusterProcesses, value: string, headers: Record
 }
 
 test(
-  'a replica added after old records were deleted still deduplicates their Idempotency-Key retries as leader',
+  'a replica that was added after old records were deleted still deduplicates retries of those records when it becomes leader',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const first = cluster.broker(1)
@@ -154,7 +154,7 @@ test(
 )
 
 test(
-  'a leader with fewer than minInSyncReplicas in sync does not serve uncommitted records',
+  'a leader does not serve uncommitted records while the ISR is smaller than minInSyncReplicas',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       await cluster.broker(3).call('POST', '/v1/cluster/upgrade', {})

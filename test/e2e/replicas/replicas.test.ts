@@ -118,7 +118,7 @@ test(
 )
 
 test(
-  'an existing topic gains replicas at feature level 2, and a higher minInSyncReplicas applies immediately',
+  'an existing topic gains replicas after the upgrade to feature level 2, and raising minInSyncReplicas takes effect immediately',
   () =>
     ClusterProcesses.run(
       3,

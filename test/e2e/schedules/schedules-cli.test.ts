@@ -60,7 +60,7 @@ test('schedule commands create, pause, run, resume and delete a schedule and pre
   expect(await naru('list')).not.toContain('report')
 }, 30_000)
 
-test('a cron schedule fires when daylight saving starts if its time is skipped, and only once if its time occurs twice', async () => {
+test('if daylight saving skips the time of a cron schedule, it fires at the clock change, and if the time occurs twice, it fires once', async () => {
   const timesFrom = async (day: string): Promise<string[]> => {
     const rule = { cron: '30 2 * * *', timeZone: 'Europe/Berlin', from: Date.parse(day) }
     const body = { ...rule, topic: 'jobs', record: { value: 1 } }

@@ -12,7 +12,7 @@ interface Page {
 const WAIT_TIMEOUT_MS = 30_000
 const TTL_MS = 4_000
 
-test('every broker lists schedules with their record values byte for byte as they were sent', async () => {
+test('every broker lists schedules and returns their record values byte for byte', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const value = '{"2": 12345678901234567890, "1": 2.50}'
     await cluster.broker(1).call('PUT', '/v1/topics/a')

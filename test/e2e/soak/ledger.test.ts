@@ -45,7 +45,7 @@ describe('the soak checker compares stored records with producer acknowledgement
     expect(() => new LogView(1).add(0, 1, 0, 0)).toThrow('read offset 1, expected 0')
   })
 
-  test('the soak test checker reports a consumed record that is later missing from the log or different', () => {
+  test('the soak test checker reports a consumed record that later changes or disappears from the log', () => {
     expect(findConsumerMismatches(buildLogView(0, 1), buildLogView(0, 1, 3))).toEqual([])
     expect(findConsumerMismatches(buildLogView(0, 1), buildLogView(0)).length).toBe(1)
     expect(findConsumerMismatches(buildLogView(0, 3), buildLogView(0, 1)).length).toBe(1)
@@ -137,7 +137,7 @@ describe('the soak checker accepts permitted outcomes', () => {
   })
 })
 
-test('the soak checker requires a partially accepted request to have exactly the reported number of stored records', () => {
+test('the soak test checker requires that a partially accepted request stored exactly as many records as its response reported', () => {
   const one = new ProducerLedger(0, 'test')
   one.kept(one.take(3), 3, 2)
   expect(findLedgerViolations([one], buildLogView(0, 2))).toEqual([])

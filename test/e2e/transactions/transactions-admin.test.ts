@@ -74,7 +74,7 @@ test('an open transaction appears in the metrics and can be listed, described an
   expect([after.get(open), after.get('naru_transaction_ends_total{how="abort"}')]).toEqual([0, 1])
 }, 30_000)
 
-test('a commit blocked by a leaderless partition reports that partition and blocks new transactions with the same name', async () => {
+test('if a partition without a leader blocks a commit, the broker reports that partition, and no new transaction with the same name can begin', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const asked = cluster.broker(1)
     interface Led {

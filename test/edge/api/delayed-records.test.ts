@@ -42,7 +42,7 @@ test.each([
   ['all batches', Infinity],
   ['the first two batches', 2],
 ])(
-  'retrying a partly delivered multi-batch request delivers each delayed record once (stored before the retry: %s)',
+  'if a multi-batch request is retried after some of its delayed records were delivered, each record is delivered once (stored before the retry: %s)',
   (_, partsKept) => {
     const rig = new BrokerRig().start().create('t')
     const { schedules } = rig.broker

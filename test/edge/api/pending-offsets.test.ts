@@ -43,7 +43,7 @@ function rigWithApp() {
   return { rig, hold, send, call: (method: string, path: string) => rig.run(send(method, `/groups/g${path}`)) }
 }
 
-test('a poll skips a partition whose offset is pending in a transaction, and times out with 503 if no other has records', () => {
+test('a poll skips a partition whose offset is pending in a transaction, and times out with 503 if no other partition has records', () => {
   const { rig, hold, call } = rigWithApp()
   rig.joined('g', 'm', ['orders'])
   hold('m', 1)

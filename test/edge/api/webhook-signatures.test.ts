@@ -31,7 +31,7 @@ test.each([
   },
 )
 
-test('rejects a Standard Webhooks replay that moves the start of the signed body into the id', () => {
+test('rejects a Standard Webhooks request that reuses a valid signature by moving the start of the body into the webhook-id header', () => {
   const secret = `whsec_${btoa('0123456789abcdef')}`
   const signature = new Webhook(secret).sign('msg', new Date(SIGNED_AT_MS), 'a.1798269999.b')
   const verify = (id: string, seconds: string, body: string): unknown =>

@@ -43,7 +43,7 @@ class GateFixture {
   }
 }
 
-test('an API key authenticates until it expires, is rotated out or is revoked', () => {
+test('an API key authenticates until it expires, is replaced by rotation or is revoked', () => {
   const world = new GateFixture()
   const old = generateKeyText()
   const { id, hash } = parseApiKey(old)!
@@ -70,7 +70,7 @@ test('the admin key from the key file authenticates without an entry in the meta
   expect(world.who(undefined)).toBe('anonymous')
 })
 
-test('notifies watchers when the broker loses its cluster lease and could miss a key revocation', () => {
+test('notifies watchers when the broker loses its cluster lease, because it could then miss a key revocation', () => {
   const world = new GateFixture()
   const shown = generateKeyText()
   const { id, hash } = parseApiKey(shown)!

@@ -30,7 +30,7 @@ test('request quotas limit each principal to its rate and allow a burst of two s
   expect(ann.refusal('produceBytes')).toBeNull()
 })
 
-test('per-key quotas override the defaults, and changes apply to requests in flight', () => {
+test('per-key quotas override the default quotas, and a quota change also applies to requests in flight', () => {
   const quotas = new QuotaRegistry({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 3 }, () => 0)
   const own = { requestsPerS: 1, waiting: 1 }
   const ann = quotas.of('ann', own)

@@ -151,13 +151,13 @@ test.each([
   ['role', { role: 'former shop staff' }, ['former shop staff']],
   ['sub', { sub: 'system:serviceaccount:shop:web' }, ['system:serviceaccount:shop:web']],
   [['cognito:groups', 'scope'], { 'cognito:groups': ['shop'], scope: 'audit' }, ['shop', 'audit']],
-])('reads roles from the claim %j of %j', async (roles, claims, expected) => {
+])('reads the roles from the claim %j of a token with the claims %j', async (roles, claims, expected) => {
   writeFileSync(path, buildIssuersFile({ jwks: 'keys.json', roles }))
   tokens = new JwtVerifier(path, events)
   expect((await verifyOrThrow(signToken({ ...VALID_CLAIMS, ...claims }))).roles).toEqual(expected)
 })
 
-test('selects the entry of an issuer by audience, which can be in another claim than aud', async () => {
+test("if an issuer has several entries, the token's audience selects one, and the audience may be in a claim other than aud", async () => {
   const entry = { issuer: ISSUER, jwks: 'keys.json' }
   const issuers = {
     web: { ...entry, audience: ['web', 'mobile'] },
@@ -191,7 +191,7 @@ test.each(['RS384', 'RS512', 'ES384', 'EdDSA'])(
   },
 )
 
-test('stops trusting a verified token if its key is withdrawn from the JWKS URL, but not during an outage', async () => {
+test('stops trusting a verified token if its signing key is removed from the JWKS endpoint, but not if the endpoint is down', async () => {
   let keys: string | null = await Bun.file(join(folder, 'keys.json')).text()
   using server = Bun.serve({
     hostname: '127.0.0.1',

@@ -57,7 +57,7 @@ test('an access key in the environment takes precedence over a web identity', as
   expect(await open({ ...ROLE, ...key, AWS_DEFAULT_REGION: 'eu-west-1' })()).toEqual(['ENV', 'eu-west-1', 't'])
 })
 
-test('a changed key file applies to the next request, and an incomplete one keeps the previous key', async () => {
+test('a change to the credentials file applies to the next request, and the previous credentials stay in use if the file is incomplete', async () => {
   const keyFile = join(folder, 'key')
   const send = open({ AWS_SESSION_TOKEN: 'unrelated' }, keyFile)
   for (const [content, id] of [
@@ -77,7 +77,7 @@ test('concurrent and later requests share one web identity session', async () =>
   expect([await send(), stsCalls]).toEqual([['ASIA', 'us-east-1', 'for-first'], 1])
 })
 
-test('a session that expires soon is renewed with the current token, and is kept while STS fails', async () => {
+test('a web identity session is renewed with the current token shortly before it expires, and stays in use while STS fails', async () => {
   sessionMs = 240_000
   const send = open(ROLE)
   await send()

@@ -27,7 +27,7 @@ describe('host checksums and UTF-8 validation', () => {
 describe.each(['gzip', 'zstd'] as const)('%s compression', (codec) => {
   const repeated = encodeUtf8('a line of text\n'.repeat(500))
 
-  test('compressed bytes decompress to the original if the output limit equals their uncompressed size', () => {
+  test('decompression restores the original bytes if the output limit is exactly their size', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 3000 }), (bytes) => {
         const packed = hostCodec.compress(codec, bytes)

@@ -19,7 +19,7 @@ const formatNextTimes = (rule: Partial<CronRule>, after: string, count: number):
     new Date(ms).toISOString().slice(5, 16),
   )
 
-test('a cron schedule fires when daylight saving starts if its time is skipped, and only once if its time occurs twice', () => {
+test('if daylight saving skips the time of a cron schedule, it fires at the clock change, and if the time occurs twice, it fires once', () => {
   const berlin = { timeZone: 'Europe/Berlin' }
   const daily = { ...berlin, cron: '30 2 * * *' }
   expect(formatNextTimes(daily, '2026-03-27T12:00:00Z', 3)).toEqual(['03-28T01:30', '03-29T01:00', '03-30T00:30'])
@@ -41,7 +41,7 @@ test('interval schedules are aligned to the Unix epoch and fire only between fro
   expect(formatNextTimes(rule, '2026-05-01T08:07:00Z', 5)).toEqual(['05-01T10:00', '05-01T10:15'])
 })
 
-test('after downtime, a schedule fires no missed run with "skip", the latest with "once" and up to 100 with "all"', () => {
+test('after downtime, the policy "skip" runs no missed occurrence of a schedule, "once" runs the latest and "all" runs up to 100', () => {
   const day = parseTime('2026-05-01T00:00:00Z')
   for (const rule of [buildRule({ everyMs: 60_000 }), buildRule({ cron: '* * * * *' })]) {
     const due = (missed: 'skip' | 'once' | 'all', lateMs: number): unknown => {
@@ -80,6 +80,6 @@ test.each(['0 0 12 * * ?', '0 0 12 ? * MON', '0 12 * * ?', '5/15 * * * *', '@dai
   (expression) => expect(hostCronEvaluator.validate(expression, 'UTC')).toBeNull(),
 )
 
-test('a stored six-field expression that is no longer accepted keeps its meaning', () => {
+test('a stored six-field cron expression still fires at the same times, although validation now rejects that syntax', () => {
   expect(formatNextTimes({ cron: '0 12 * * ? *' }, '2026-05-01T00:00:00Z', 2)).toEqual(['05-01T00:12', '05-01T01:12'])
 })

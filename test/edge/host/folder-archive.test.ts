@@ -13,7 +13,7 @@ let folder: string
 beforeEach(async () => void (folder = await fs.mkdtemp(join(tmpdir(), 'naru-archive-'))))
 afterEach(() => fs.rm(folder, { recursive: true }))
 
-test('blocked archive reads leave a pool thread free for log syncs', async () => {
+test('blocked archive reads do not occupy the entire thread pool, so log syncs can still run', async () => {
   const object = join(folder, 'object')
   // Opening a named pipe blocks until its other end is opened.
   Bun.spawnSync(['mkfifo', object])
@@ -30,7 +30,7 @@ test('blocked archive reads leave a pool thread free for log syncs', async () =>
   await other.exited
 })
 
-test('a partial object left by a killed process is not listed and is deleted once it is old', async () => {
+test('a partial archive object left by a killed process is not listed, and is deleted once it is old enough', async () => {
   const source = Bun.resolveSync('../../../src/edge/host/archive/folder-archive.ts', import.meta.dir)
   const writing = `const { FolderArchive } = await import(${JSON.stringify(source)})
     // The first thing that is asked of the bytes ends the process.

@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { cgroupMemoryLimit } from '../../../src/edge/host/memory-limit.ts'
 import { volumeSpaceOf } from '../../../src/edge/host/volume.ts'
 
-test('volume space is counted in fragments if the transfer size is larger, as on virtiofs', () => {
+test('volume space is computed from the statfs fragment size (frsize) if the block size (bsize) is larger, as on virtiofs', () => {
   const counts = { bavail: 10, blocks: 100 }
   expect(volumeSpaceOf({ ...counts, bsize: 1 << 20, frsize: 4096 })).toEqual({ freeBytes: 40_960, totalBytes: 409_600 })
   expect(volumeSpaceOf({ ...counts, bsize: 512, frsize: 0 })).toEqual({ freeBytes: 5_120, totalBytes: 51_200 })

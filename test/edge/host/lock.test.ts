@@ -12,7 +12,7 @@ globalThis.kept = lockFolder(process.argv[1])
 console.log(kept.kind)
 setInterval(() => {}, 1000)`
 
-test('locking a locked data folder fails and names the owning process until the lock is released', () => {
+test('locking a data folder that is already locked fails with an error that names the owning process, and succeeds after the lock is released', () => {
   const first = lockFolder(folder)
   expect(first.kind).toBe('locked')
   expect(lockFolder(folder)).toMatchObject({ kind: 'held', holder: expect.stringContaining(`process ${process.pid},`) })

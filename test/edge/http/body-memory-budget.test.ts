@@ -43,7 +43,7 @@ test('small bodies are admitted while large bodies use up their share of the mem
   expect(room.reserve().acquire(60_000)).toBe(true)
 })
 
-test('if memory is short, one partly read request body waits ahead of new requests and other partly read bodies are rejected', async () => {
+test('if memory is low, one partly read request body may wait, with priority over new requests, and other partly read bodies are rejected', async () => {
   const room = new BodyMemoryBudget(new DeadlineList(), 1 << 20)
   const large = room.budgets[1].limit
   const [first, second, third, newcomer] = Array.from({ length: 4 }, () => room.reserve())

@@ -185,7 +185,7 @@ test('every health check has an alert rule that uses existing metrics, and the P
   expect(Bun.YAML.parse(await Bun.file(ALERT_RULES_PATH).text())).toEqual(Bun.YAML.parse(renderAlertRules()))
 })
 
-test('every aggregation in an alert rule keeps clusters or brokers apart', () => {
+test('every aggregation in an alert rule groups by cluster_id or instance', () => {
   for (const { expr } of Object.values(ALERT_RULES)) {
     for (const [aggregation] of expr.matchAll(/\b(?:sum|max|min|avg|count)(?: by \([^)]*\)|\()/g))
       expect(aggregation).toMatch(/cluster_id|instance/)

@@ -69,7 +69,7 @@ test.each([
   ['loopback', 'http://localhost:3000/', '127.0.0.1'],
   ['localhost', 'http://localhost:3000/', '127.0.0.1'],
   ['public', 'http://mixed.example/', '203.0.113.5'],
-])('--push-allow %s sends a request for %s to %s', async (allow, url, address) => {
+])('with --push-allow %s, a request for %s is sent to the address %s', async (allow, url, address) => {
   const network = new FakeNetwork(allow)
   expect(await network.sender.check(url, BROKER_URLS)).toBeNull()
   expect((await network.send(url)).kind).toBe('response')
@@ -113,7 +113,7 @@ test.each([
   expect(network.destinations).toEqual([])
 })
 
-test('a name that starts to resolve to a denied address is denied once the cached addresses expire', async () => {
+test('if a host name starts resolving to a denied address, pushes to it are denied once the cached addresses expire', async () => {
   const network = new FakeNetwork('public')
   await network.send('https://public.example/')
   network.records['public.example'] = ['10.1.2.3']
@@ -125,13 +125,13 @@ test('a name that starts to resolve to a denied address is denied once the cache
   for (const destination of network.destinations) expect(destination).toEqual(checked)
 })
 
-test('a host that no entry can allow is not resolved', async () => {
+test('no DNS lookup is made for a host that no --push-allow entry could match', async () => {
   const network = new FakeNetwork('public.example')
   expect((await network.send('http://private.example/')).kind).toBe('denied')
   expect(network.lookups).toEqual([])
 })
 
-test('a host that cannot be resolved may be configured, and its requests fail as unreachable', async () => {
+test('a push URL with an unresolvable host can be configured, and requests to it fail as unreachable', async () => {
   const network = new FakeNetwork('public')
   expect(await network.sender.check('https://missing.example/', [])).toBeNull()
   expect((await network.send('https://missing.example/')).kind).toBe('unreachable')
@@ -147,7 +147,7 @@ test('if an address refuses the connection, the next allowed address is used fro
 test.each([
   ['127.0.0.1', 'response'],
   ['0.0.0.0', 'denied'],
-])('by default, a broker that listens on %s treats a loopback URL as: %s', async (host, kind) => {
+])('by default, if a broker listens on %s, a push to a loopback URL has the result: %s', async (host, kind) => {
   const network = new FakeNetwork(loadPushAllowlist({ pushAllow: [], host }))
   expect<string>((await network.send('http://127.0.0.1:3000/')).kind).toBe(kind)
   expect((await network.send('https://public.example/')).kind).toBe('denied')

@@ -49,17 +49,20 @@ test.each([
   ['an invalid chunk size', `${CHUNKED}zz\r\n`, 200, 'unusable'],
   ['a protocol switch', 'HTTP/1.1 101 Switching\r\n\r\n', 101, 'unusable'],
   ['another protocol', 'SSH-2.0-OpenSSH\r\n', null, 'unusable'],
-])('parses a response with %s, however it is split', (_, text, status, progress) => {
-  const bytes = Buffer.from(text)
-  for (let at = 1; at <= bytes.length; at++) {
-    const parser = new HttpResponseParser()
-    const first = parser.push(bytes.subarray(0, at))
-    const last = first === 'incomplete' ? parser.push(bytes.subarray(at)) : first
-    expect<unknown>([parser.head?.status ?? null, last]).toEqual([status, progress])
-  }
-})
+])(
+  'parses an HTTP response with %s, regardless of how its bytes are split into chunks',
+  (_, text, status, progress) => {
+    const bytes = Buffer.from(text)
+    for (let at = 1; at <= bytes.length; at++) {
+      const parser = new HttpResponseParser()
+      const first = parser.push(bytes.subarray(0, at))
+      const last = first === 'incomplete' ? parser.push(bytes.subarray(at)) : first
+      expect<unknown>([parser.head?.status ?? null, last]).toEqual([status, progress])
+    }
+  },
+)
 
-test('a connection is not reused if bytes follow the response', () => {
+test('a connection is not reused if the server sends extra bytes after the response', () => {
   expect(new HttpResponseParser().push(Buffer.from(OK + OK))).toBe('unusable')
 })
 
@@ -69,7 +72,7 @@ test('parses Retry-After as seconds or as an HTTP date', () => {
   expect(values.map((value) => parseRetryAfterMs(value, nowMs))).toEqual([120_000, 60_000, 0, null, null, null])
 })
 
-test('reuses a connection, and repeats the request on a new one if the server closes it while idle', async () => {
+test('reuses a connection, and retries the request on a new connection if the server has closed the idle one', async () => {
   const server = await startServer((socket, count) => (count === 3 ? socket.destroy() : socket.write(OK)))
   for (let i = 0; i < 4; i++) expect(await server.exchange()).toMatchObject({ status: 200 })
   expect(server.sockets).toHaveLength(2)
@@ -89,7 +92,7 @@ test('closes the connection if the server does not respond before the timeout', 
   await closed
 })
 
-test('uses the status of a response whose body never arrives', async () => {
+test('returns the status of a response even if its body never arrives', async () => {
   const server = await startServer((socket) => socket.write(CHUNKED))
   expect(await server.exchange(600_000)).toMatchObject({ status: 200 })
 })

@@ -32,7 +32,7 @@ test('a broker connects to the new address of a peer whose old address no longer
     expect(one.news[0]).toBe('up 2')
   }))
 
-test('the resolver keeps the previous address while lookups hang', async () => {
+test('the address resolver keeps using the previous address while DNS lookups hang', async () => {
   let lookups = 0
   const resolver = new PeerResolver(() => (lookups++ === 0 ? Promise.resolve(['::1']) : new Promise(() => {})))
   const url = new URL(`http://${NAME}:7070`)

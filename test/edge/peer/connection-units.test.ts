@@ -286,7 +286,7 @@ describe('peer socket', () => {
 describe('limits on pending handshakes', () => {
   const nobody = (): boolean => false
 
-  test('a ninth pending peer handshake from one address evicts the oldest pending handshake from that address', () => {
+  test('if an address has eight pending peer handshakes, a new handshake from that address evicts the oldest', () => {
     const pending = new PendingHandshakes<number>()
     for (let i = 0; i < 8; i++) expect(pending.put(i, 'a', nobody)).toBeNull()
     expect(pending.put(8, 'b', nobody)).toBeNull()
@@ -296,7 +296,7 @@ describe('limits on pending handshakes', () => {
     expect(pending.put(11, 'a', nobody)).toBeNull()
   })
 
-  test('at the limit of pending peer handshakes, one from a known address evicts one from an unknown address', () => {
+  test('if the limit of pending peer handshakes is reached, a handshake from a known address evicts one from an unknown address', () => {
     const pending = new PendingHandshakes<number>()
     const isKnown = (address: string): boolean => address === 'broker'
     expect(pending.put(-1, 'broker', isKnown)).toBeNull()

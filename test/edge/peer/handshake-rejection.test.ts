@@ -240,7 +240,7 @@ test('idle sockets do not block other peers from connecting, and their rejection
   }))
 
 test(
-  "a second process running on a copy of a connected broker's folder is rejected, and both sides log it",
+  "a broker process that starts from a copy of a connected broker's folder is rejected, and both ends of the connection log the rejection",
   () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()

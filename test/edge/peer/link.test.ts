@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { PeerLink } from '../../../src/edge/peer/link.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 
-test("two extra processes that use a connected broker's id are both detected as duplicates if they alternate connection attempts", () => {
+test('if two processes take turns connecting with the id of a connected broker, both are detected as duplicates', () => {
   const link = new PeerLink({ nodeId: 2, directoryId: 'folder' }, 'first')
   const lane = { lastReceivedAtMs: 0 }
   link.put('control', lane as PeerSocket)

@@ -87,7 +87,7 @@ function createKeyAndCaller(
   return { id: made[0].id, caller: rig.gate.authenticate(`Bearer ${made[0].text}`) as AuthenticatedCaller }
 }
 
-test('narrowing a key ends the affected subscriptions immediately, and revoking it closes the socket', () => {
+test('reducing the permissions of a key ends the affected subscriptions immediately, and revoking the key closes the socket', () => {
   const rig = new PushRig()
   for (const topic of ['a', 'b']) rig.createTopic(topic)
   const { id, caller } = createKeyAndCaller(rig)

@@ -49,7 +49,7 @@ test('a queue delivery that is larger than a peer message arrives intact', async
   expect(decodeReply((body as Uint8Array).subarray(0, -1))).toBeNull()
 })
 
-test('a cancelled call still receives its reply', async () => {
+test('a cancelled coordinator call still receives its reply', async () => {
   const { caller } = connect(waitUntilCancelled)
   expect(await caller.call({ ...CALL, onPark: (cancel) => cancel() })).toEqual(Buffer.of(7))
 })

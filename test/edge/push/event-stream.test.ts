@@ -138,7 +138,7 @@ test('event streams and sockets at the same position share one log read', () => 
   expect(socket.values('s')).toEqual(['나루'])
 })
 
-test('an event stream sends a reset event and continues at the log start if its cursor was trimmed', () => {
+test('an event stream sends a reset event and continues at the log start if the records at its cursor were trimmed', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
@@ -149,7 +149,7 @@ test('an event stream sends a reset event and continues at the log start if its 
   expect(stream.values()).toEqual([2, 3])
 })
 
-test('a slow event stream reader buffers little and loses no records, and a stalled one is disconnected', () => {
+test('the broker buffers little data and loses no records for a slow event stream reader, and disconnects a stalled reader', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   for (let i = 0; i < 30; i++) rig.produce('t', [i, 'x'.repeat(100_000)])

@@ -100,7 +100,7 @@ test('a shared log reader delivers a record once to each of 1,000 subscribers, s
   expect(turnsSeen.size).toBeGreaterThanOrEqual(4)
 })
 
-test('a subscriber that cannot accept records leaves the shared log reader and continues alone from the same position', () => {
+test('a subscriber that cannot accept records leaves the shared log reader and continues from the same position with its own reader', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)

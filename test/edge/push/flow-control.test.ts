@@ -12,7 +12,7 @@ function connectAndSubscribe(rig: PushRig, more: object = {}): FakeSocket {
   return socket
 }
 
-test('a subscriber can receive more records than its flow-control credit, and then none until the credit is positive again', () => {
+test("a delivery may exceed a subscriber's flow-control credit, and nothing more is sent until the credit is positive again", () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig, { credit: { records: 2, bytes: 100_000 } })
@@ -26,7 +26,7 @@ test('a subscriber can receive more records than its flow-control credit, and th
   expect(socket.values('s')).toEqual(range(0, 6))
 })
 
-test('charges byte credit by the encoded size of each frame', () => {
+test("deducts the encoded size of each frame from the subscriber's byte credit", () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig, { credit: { records: 100, bytes: 1 } })
@@ -148,7 +148,7 @@ test('the broker closes a WebSocket with code 1013 immediately if a full send bu
   expect(socket.closed).toMatchObject({ code: 1013 })
 })
 
-test('the broker stops reading from a WebSocket while too many responses to it are unsent', () => {
+test('the broker stops reading from a WebSocket while that socket has too many unsent responses', () => {
   const rig = new PushRig()
   const socket = rig.connect()
   socket.roomBytes = 0
@@ -186,7 +186,7 @@ test('reports record-too-large with the offset and stops only that subscription 
   expect(socket.values('again')).toEqual(['after', 'later'])
 })
 
-test('shutdown sends drain, responds to operations in flight and closes sockets with 1012', () => {
+test('on shutdown, the broker sends a drain message, responds to operations in flight and closes sockets with code 1012', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const idle = connectAndSubscribe(rig)

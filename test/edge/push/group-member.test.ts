@@ -142,7 +142,7 @@ test('a member that disconnects or unsubscribes leaves the group, and its uncomm
   expect(bob.values('s').length).toBe(4)
 })
 
-test('at-most-once delivery commits sent records, so that no other member receives them', () => {
+test('at-most-once delivery commits the records that it sends, so that no other member receives them', () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann', { delivery: 'at-most-once' })
   expect(ann.values('s')).toEqual(['a', 'b', 'x', 'y'])
@@ -187,7 +187,7 @@ test('at-most-once delivery commits no unsent records if credit runs out, and re
   expect([...sent, ...bob.values('s')].sort(compareAsStrings)).toEqual(['a', 'b', 'x', 'y'])
 })
 
-test('a WebSocket that joins a group under an existing member name takes over its partitions, and the old one closes with 4409', () => {
+test("a WebSocket that joins a group under an existing member name takes over that member's partitions, and the old socket closes with 4409", () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann')
   const again = joinGroup(rig, 'ann')
@@ -198,7 +198,7 @@ test('a WebSocket that joins a group under an existing member name takes over it
   expect(assignedPartitions(again)).toEqual([0, 1])
 })
 
-test('a member with uncommitted records is removed after pollMs of silence, but credit messages keep it alive', () => {
+test('a member with uncommitted records is removed if it sends nothing for pollMs, but stays in the group if it sends credit messages', () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann', { pollMs: 60_000, credit: { records: 100, bytes: 10_000 } })
   for (let i = 0; i < 20; i++) {
@@ -298,7 +298,7 @@ test("records that do not match the group's tags are skipped and do not delay a 
   expect([ann.values('s'), bob.values('s')]).toEqual([[], [1]])
 })
 
-test("a static member's partitions are reserved until it rejoins under any name or its session expires", () => {
+test("a static member's partitions stay reserved until a member with the same static id joins or the session expires", () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann', { static: 'left' })
   const bob = joinGroup(rig, 'bob', { static: 'right' })

@@ -271,7 +271,7 @@ test('the WebSocket server rejects an upgrade with the error "busy" if the conne
   expect(refused).toMatchObject({ code: 'busy', numbers: { connectionsMax: 2 } })
 })
 
-test('the WebSocket server echoes only the naru.v1.json subprotocol and rejects an upgrade that offers only other subprotocols', () => {
+test('the WebSocket server accepts only the naru.v1.json subprotocol and rejects an upgrade that offers subprotocols but not this one', () => {
   const rig = new PushRig()
   const ask = (offered: string | undefined): unknown => {
     let headers: unknown = 'no upgrade'

@@ -69,7 +69,7 @@ test('a lost connection counts as a failed attempt towards dead-lettering, but a
   expect('places' in described && described.places[0].held.dead).toBe(1)
 })
 
-test('a receiver is notified of partitions whose unacknowledged window is full until capacity is freed', () => {
+test('a receiver is notified that a partition has reached its limit of unacknowledged records, until acknowledgements free capacity', () => {
   const rig = createRigWithQueue()
   rig.produce('jobs', Array<string>(limits.QUEUE_HELD_MAX + 1).fill('x'))
   const receive = (): FakeSocket => {

@@ -19,7 +19,7 @@ class FakeSlowReader implements SlowConsumerConnection {
   }
 }
 
-test('the clients that have been slow the longest are disconnected if all send buffers together exceed the memory limit', () => {
+test('if all send buffers together exceed the memory limit, the broker disconnects the clients that have been slow for the longest time', () => {
   const all = new SlowConsumerTracker(100)
   const readers = Array.from({ length: 4 }, () => new FakeSlowReader(all))
   for (const reader of readers) all.add(reader, 40)

@@ -20,7 +20,7 @@ test('a subscription delivers existing records and then new ones without a gap',
   expect(socket.records('s').map(({ offset }) => offset)).toEqual(range(0, 6))
 })
 
-test('every returned cursor resumes directly after the records that it was sent with', () => {
+test('resuming from any returned cursor continues directly after the records that came with that cursor', () => {
   const rig = new PushRig()
   rig.createTopic('t', 3)
   for (let i = 0; i < 9; i++) rig.produce('t', [i], i % 3)
@@ -63,7 +63,7 @@ test('a subscription with from=latest receives only new records, and one with fr
   expect(socket.values('two')).toEqual([2, 3, 4])
 })
 
-test('1,000 subscribers at the same position share one log read and receive identical frames in one send each', () => {
+test('1,000 subscribers at the same position share one log read, and each receives the same frames in a single send call', () => {
   const rig = new PushRig(1, 2_000)
   rig.createTopic('t')
   const sockets = Array.from({ length: 1_000 }, () => rig.connect())
@@ -100,7 +100,7 @@ test('subscribers that resume from the same cursor share log reads and receive t
   expect((late.values('s') as number[]).toSorted((a, b) => a - b)).toEqual([1, 3, 5, 7, 9, 10])
 })
 
-test('writes all messages for one socket in one tick with a single system call, in order', () => {
+test('all messages for one socket in one event-loop tick are written in order with a single system call', () => {
   const rig = new PushRig()
   const socket = rig.connect()
   socket.sends = 0
@@ -175,7 +175,7 @@ test('splits a batch whose JSON exceeds the frame limit across frames without du
   for (const text of socket.texts) expect(text.length).toBeLessThanOrEqual(2 << 20)
 })
 
-test('a tag filter delivers only matching records and advances the cursor past the others', () => {
+test('a tag filter delivers only matching records and advances the cursor past non-matching records', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const producer = rig.connect()
@@ -290,7 +290,7 @@ test('unsubscribe stops delivery and frees the subscription id for reuse', () =>
   expect(socket.values('s')).toEqual([1])
 })
 
-test('removes the shared waiter from the broker when the last subscriber disconnects', () => {
+test('when the last subscriber disconnects, the broker removes the waiter that the subscribers shared', () => {
   const rig = new PushRig()
   rig.createTopic('t')
   const sockets = [rig.connect(), rig.connect()]

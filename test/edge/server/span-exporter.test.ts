@@ -41,7 +41,7 @@ async function exportBatch(responses: readonly Response[], environment: Record<s
   return { requests, lost: meter.valuesOf('naru_traces_lost_total')[0][1] }
 }
 
-test('the exporter retries a batch after 503 and 429, and waits as long as Retry-After requests', async () => {
+test('the span exporter retries a batch after a 503 or 429 and waits for the time given in Retry-After', async () => {
   const throttled = new Response('', { status: 429, headers: { 'retry-after': '1' } })
   const { requests, lost } = await exportBatch([new Response('', { status: 503 }), throttled, Response.json({})])
   expect(lost).toBe(0)
@@ -49,7 +49,7 @@ test('the exporter retries a batch after 503 and 429, and waits as long as Retry
   expect(requests[2].atMs - requests[1].atMs).toBeGreaterThan(900)
 })
 
-test('the exporter counts the spans of a permanent error or a partial success, and does not send them again', async () => {
+test('the span exporter counts spans that the collector rejects permanently or in a partial success, and does not resend them', async () => {
   const partial = await exportBatch([
     Response.json({ partialSuccess: { rejectedSpans: '7', errorMessage: 'too old' } }),
   ])
@@ -58,7 +58,7 @@ test('the exporter counts the spans of a permanent error or a partial success, a
   expect([failed.lost, failed.requests.length]).toEqual([BATCH_SPANS, 1])
 })
 
-test('the exporter applies the header, compression and resource variables', async () => {
+test('the span exporter applies the environment variables for headers, compression and resource attributes', async () => {
   const { requests } = await exportBatch([new Response(null)], {
     OTEL_EXPORTER_OTLP_HEADERS: 'authorization=Basic%20YQ==, x-team=a',
     OTEL_EXPORTER_OTLP_TRACES_COMPRESSION: 'gzip',
@@ -87,7 +87,7 @@ test.each<[string, Record<string, string>, string | undefined]>([
   expect(resolveOtlpSettings(flag, environment)?.url).toBe(url)
 })
 
-test('unusable OTLP variables are rejected without repeating their values', () => {
+test('invalid OTLP environment variables are rejected, and the error does not include their values', () => {
   const resolve = (environment: Record<string, string>) => (): unknown =>
     resolveOtlpSettings('', { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://c', ...environment })
   expect(resolve({ OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc' })).toThrow('gRPC is not supported')

@@ -75,11 +75,11 @@ test.each<[string, string | Uint8Array]>([
   for (const chunkBytes of [1, 100_000]) await expect(convert(input, chunkBytes)).rejects.toThrow(message)
 })
 
-test('stops buffering a quoted field that is never closed', async () => {
+test('CSV conversion fails at the row size limit if a quoted field is never closed', async () => {
   await expect(convert(`a,b\n1,"${'x'.repeat(3_000_000)}`, 1_000)).rejects.toThrow('line 2: the row exceeds the limit')
 })
 
-test('stops converting short rows under very long column names', async () => {
+test('CSV conversion fails if very long column names make the output more than 250 times as large as the input', async () => {
   const input = `${'a'.repeat(10_000)},b\n${'1,2\n'.repeat(100_000)}`
   await expect(convert(input, 100_000, 1_000_000)).rejects.toThrow('more than 250 times')
 })

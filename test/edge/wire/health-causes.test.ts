@@ -24,7 +24,7 @@ function outline({ causes }: HealthReportView): string[] {
   )
 }
 
-test('the health report groups affected topics under a stopped broker with their highest severity, and also lists each finding', () => {
+test('the health report groups the topics affected by a stopped broker into one cause with their highest severity, and also lists each finding', () => {
   const found = report(
     topicFinding('under-replicated', 'a', 2),
     topicFinding('partitions-offline', 'b', 2),
@@ -44,7 +44,7 @@ test('the health report lists an under-replicated topic under every stopped brok
   expect(outline(found)).toEqual(['warning broker-down 2: a', 'warning broker-down 3: a, b'])
 })
 
-test('the health report does not attribute a topic to a stopped broker if a running replica also lags or no broker can lead it', () => {
+test('the health report does not blame a stopped broker for a topic if a running replica also lags or no broker can lead the topic', () => {
   const found = report(
     brokerFinding('broker-down', 2),
     topicFinding('under-min-isr', 'a', 2, 3),
@@ -67,7 +67,7 @@ test("the health report attributes out-of-sync replicas to their broker's full d
   ])
 })
 
-test('the health report combines topics into one cause if their replicas on the same running broker are out of sync', () => {
+test('the health report shows one cause for several topics whose replicas are out of sync on the same running broker', () => {
   const found = report(topicFinding('under-replicated', 'a', 2), topicFinding('under-replicated', 'b', 2))
   expect(outline(found)).toEqual(['warning Several topics have out-of-sync replicas: a, b'])
 })

@@ -373,7 +373,7 @@ describe('filtering records by tag', () => {
     for (const [i, of] of tags.slice(7).entries()) expect([...(of as string[])].sort()).toEqual(['all', `t${i}`])
   })
 
-  test('if a tag-filtered read reaches its record limit, the next offset is that of the next matching record', () => {
+  test('if a tag-filtered read reaches its record limit, nextOffset points to the next matching record', () => {
     const options = { wantedTags: new Set(['x']), recordsMax: 1 }
     expect(writeRecords(batches, options)).toMatchObject({ nextOffset: 2, recordCount: 1, isFull: true })
     expect(writeRecords(batches, { ...options, wantedTags: new Set(['z']) })).toMatchObject({

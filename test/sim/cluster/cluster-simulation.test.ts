@@ -60,7 +60,7 @@ test.each([
 )
 
 test(
-  'the simulation does not destroy the only voter while a disconnected broker still lists three voters',
+  'the simulation does not wipe the disk of the only voter, even if a disconnected broker still lists three voters',
   () => {
     const { failure, faults } = runClusterSim(2055)
     expect([failure, faults.has('lost-disk')]).toEqual([null, true])
@@ -69,7 +69,7 @@ test(
 )
 
 test(
-  'pause, rate and in-flight limits hold with ten workers while brokers fail',
+  'ten workers respect the pause, rate limit and in-flight limit of a queue while brokers fail',
   () => expect(runClusterSim(QUEUE_CONTROLS_SEED, { queueControls: true }).failure).toBeNull(),
   TIMEOUT_MS,
 )
@@ -99,7 +99,7 @@ test.each(EASILY_DETECTED_BUGS)(
 )
 
 test(
-  'after a folder rollback, the simulation fails if the leader skips the log comparison and passes otherwise',
+  'after a data folder is rolled back, the simulation fails if the leader skips the log comparison, and passes without that injected bug',
   () => {
     const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + 1)
     const seed = seeds
@@ -113,7 +113,7 @@ test(
 )
 
 test(
-  'the simulation detects a read that is wrongly marked as caught up if a new leader reports an unconfirmed log end',
+  'if a new leader reports an unconfirmed log end, the simulation detects that a read is wrongly marked as caught up',
   () => {
     // Start at a seed that is known to detect the bug.
     const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 14)

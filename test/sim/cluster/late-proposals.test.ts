@@ -57,7 +57,7 @@ test(
 )
 
 test(
-  'the simulation detects an ISR member without all committed records if the controller accepts a stale ISR change',
+  'if the controller accepts a stale ISR change, the simulation detects that an ISR member lacks committed records',
   () => {
     injectBug('accept-old-partition-epoch')
     expect(submitStaleProposals).toThrow('P3')

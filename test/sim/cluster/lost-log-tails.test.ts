@@ -61,7 +61,7 @@ test.each([
   [3, 1, 2],
   [3, 2, 1],
 ])(
-  'no record is lost if brokers %d and %d lose their log tails and broker %d restarts late with the only copy',
+  'no record is lost if brokers %d and %d lose the end of their logs and broker %d, which has the only copy, restarts late',
   (first, second, late) => runLostTailScenario(first, second, late),
   TIMEOUT_MS,
 )

@@ -170,7 +170,7 @@ describe('scripted Raft scenarios', () => {
   )
 
   test(
-    'a voter that loses its disk catches up under a new replica id and replaces its old id in the voter set',
+    'a voter that loses its disk catches up under a new replica id, which then replaces its old id in the voter set',
     forEachSeed(3, (course) => {
       const { cluster } = course
       const lost = course.elected().leader

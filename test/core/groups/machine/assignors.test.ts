@@ -186,7 +186,7 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('when a member joins or leaves, the sticky assignor moves at most the partition count of that member times the group size', () => {
+  test('when a member joins or leaves, the sticky assignor moves at most (partitions of that member) x (group size) partitions', () => {
     fc.assert(
       fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
         const before = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))

@@ -93,7 +93,7 @@ describe('partition revocation', () => {
     expect(rig.member('b').assignment).toEqual(ordersPartitions(2, 3))
   })
 
-  test('a heartbeat or poll with a generation older than a partition assignment does not count as releasing that partition', () => {
+  test('a heartbeat or poll does not release a partition if its generation is older than the assignment of that partition', () => {
     const rig = createRigWithOrders()
     rig.join('a')
     rig.join('b')
@@ -129,7 +129,7 @@ describe('partition revocation', () => {
     expect(rig.commit('a', [offsetAt(3, 8)])).toMatchObject({ kind: 'not-held', partition: 3 })
   })
 
-  test('a retried poll that commits offsets succeeds without overwriting the offsets committed by the new owner of a partition', () => {
+  test('a retried poll succeeds and does not overwrite offsets that the new owner of a partition has committed since', () => {
     const rig = revoking()
     rig.poll('a', [offsetAt(0, 4), offsetAt(2, 5)], 1)
     rig.poll('b', [offsetAt(2, 9)])
@@ -168,7 +168,7 @@ describe('group member timeouts', () => {
     expect(rig.group().members.size).toBe(0)
   })
 
-  test('heartbeats reset the poll timeout only while the member has committed all available records', () => {
+  test('heartbeats reset the poll timeout only if the member has committed all available records', () => {
     const rig = createRigWithOrders(1)
     rig.join('a', { pollMs: 30_000 })
     rig.commit('a', [offsetAt(0, 1_000)])

@@ -87,7 +87,7 @@ describe('committing group offsets', () => {
     expect(rig.committed(topicIdFromLetter('n'))).toEqual({})
   })
 
-  test('a join with from=latest on 4,500 partitions commits their end offsets in parts and succeeds on the third attempt', () => {
+  test('a join with from=latest on 4,500 partitions takes three attempts, because their end offsets are committed in several steps', () => {
     const rig = createRigWithOrders()
     const names = Array.from({ length: 5 }, (_, i) => `${'abcde'[i]}x`)
     for (const name of names) rig.topics.create(name, 900)

@@ -140,7 +140,7 @@ describe('transactional offset commits', () => {
     expect(addPendingOffsets(transaction(7, 5), 'a', [offsetAt(0, 10)])).toEqual({ kind: 'held' })
   })
 
-  test('removes the expired records of finished transactions when another transaction finishes', () => {
+  test('when a transaction finishes, the group removes its expired entries for earlier finished transactions', () => {
     for (let producerId = 1; producerId <= 3; producerId++) resolvePendingOffsets(transaction(producerId), false)
     rig.pass(15 * 60_000 + 1)
     const keys = () => [...rig.machine.snapshot()].filter(({ kind }) => kind === 'settled').length
@@ -199,7 +199,7 @@ describe('transactional offset commits', () => {
 })
 
 describe('group with a pending transactional offset', () => {
-  test('a member that takes over a partition gets no start offset until the transaction with a pending offset for that partition ends', () => {
+  test('if a transaction has a pending offset for a partition, the new owner of the partition gets no start offset until the transaction ends', () => {
     rig.commit('a', [offsetAt(2, 5), offsetAt(3, 5)])
     addPendingOffsets(transaction(7), 'a', [offsetAt(2, 10), offsetAt(3, 10)])
     rig.join('b')
@@ -218,7 +218,7 @@ describe('group with a pending transactional offset', () => {
     expect(pollPositions('a', transaction(7, 1))).toContain('0: 7.0')
   })
 
-  test('a member that loses and regains a partition waits like a new owner for the transaction that has a pending offset there', () => {
+  test('a member that loses and regains a partition must wait, like a new owner, for a transaction that has a pending offset for it', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(3, 10)])
     rig.join('b')
     rig.poll('a')
@@ -226,7 +226,7 @@ describe('group with a pending transactional offset', () => {
     expect(pollPositions('a')).toContain('3: 7.0!')
   })
 
-  test('while a transaction has a pending offset for a partition, rejects other commits to that partition and deletion of its offset or group', () => {
+  test('while a transaction has a pending offset for a partition, other commits to it are rejected, and so is deleting the offset or the group', () => {
     addPendingOffsets(transaction(7), 'a', [offsetAt(0, 10)])
     const refusal: GroupReply = {
       kind: 'offsets-pending',

@@ -77,7 +77,7 @@ describe('validation of the group and the member', () => {
     expectRefusal({ kind: 'leave', group: 'g', member: 'x' }, unknown)
   })
 
-  test('fences a request with a generation from an earlier membership or one that was never issued', () => {
+  test('fences a request whose generation belongs to an earlier membership or was never issued', () => {
     rig.leave('a')
     rig.join('a')
     const { generation: currentGeneration } = rig.member('a')
@@ -113,7 +113,7 @@ describe('validation of the group and the member', () => {
     )
   })
 
-  test('rejects memberless commits and group deletion while the group has members', () => {
+  test('while a group has members, rejects its deletion and any commit without a member id', () => {
     expectRefusal(commit(null, [offsetAt(0, 5)]), { kind: 'group-not-empty', group: 'g', members: 2 })
     expectRefusal({ kind: 'delete-group', group: 'g' }, { kind: 'group-not-empty', group: 'g', members: 2 })
   })

@@ -26,7 +26,7 @@ describe('queue delivery', () => {
     expect(formatAttempts(rig.take(0))).toBe('0#1 1#1')
   })
 
-  test('redelivers a nacked record after the backoff for its attempt, or after the requested delay', () => {
+  test('redelivers a nacked record after the backoff configured for that attempt, or after the delay given in the nack', () => {
     const rig = new QueueMachineRig().put({ backoffMs: [1_000, 5_000] })
     rig.nack(rig.take(1))
     rig.pass(999)
@@ -125,7 +125,7 @@ describe('dead and unacknowledged queue records', () => {
     expect(rig.state()).toBe('next 1000 ready 0 leased 0 waiting 0 dead 0')
   })
 
-  test('a queue evicts dead records above its limit only if they were copied to the dead-letter topic', () => {
+  test('if a queue exceeds its limit of dead records, it evicts only those that were copied to the dead-letter topic', () => {
     const counts = [true, false].map((areThere) => {
       const rig = new QueueMachineRig().put()
       const taken = rig.take(6_000)
@@ -159,7 +159,7 @@ describe('dead and unacknowledged queue records', () => {
     expect(rig.state()).toBe('next 2 ready 0 leased 1 waiting 0 dead 0')
   })
 
-  test('an unacknowledged record does not block other records until QUEUE_HELD_MAX is reached', () => {
+  test('an unacknowledged record does not block later records until the partition has QUEUE_HELD_MAX unacknowledged records', () => {
     const rig = new QueueMachineRig().put()
     rig.take(1, { leaseMs: 40_000_000 })
     for (let i = 0; i < 30; i++) rig.ack(rig.take(1_000))

@@ -7,7 +7,7 @@ const roles = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raf
 const commits = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raft }) => raft.commitIndex)
 
 describe('Raft elections', () => {
-  test('a candidate stays a follower if its own vote is saved after it lost the election', () => {
+  test('a candidate that has stepped down stays a follower when the write of its own vote completes late', () => {
     const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
     bench.work(1)

@@ -52,7 +52,7 @@ describe('Raft membership changes', () => {
     expect([bench.raft(4).leader, bench.raft(4).commitIndex]).toEqual([testReplicaIdOf(2), 2])
   })
 
-  test('the leader replicates to an observer registered with observe() without waiting for its request', () => {
+  test('the leader replicates to an observer that was registered with observe(), without waiting for a request from that observer', () => {
     const bench = new RaftClusterRig(4, { voters: [1, 2, 3] })
     bench.elect(1)
     bench.raft(1).observe(testReplicaIdOf(4))
@@ -79,7 +79,7 @@ describe('Raft membership changes', () => {
     expect(bench.work(3).map(({ kind, to }) => [kind, to])).toEqual([['follow', testReplicaIdOf(2)]])
   })
 
-  test('a replica ignores messages addressed to a previous data folder of the same node', () => {
+  test("a replica ignores messages addressed to the replica id of its node's previous data folder", () => {
     const bench = new RaftClusterRig(3)
     bench
       .raft(1)

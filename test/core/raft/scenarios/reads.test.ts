@@ -15,7 +15,7 @@ describe('Raft ReadIndex', () => {
     expect(bench.raft(1).readIndex().kind).toBe('reading')
   })
 
-  test('the next heartbeat confirms a read whose heartbeat round was lost', () => {
+  test('if the heartbeats that should confirm a read are lost, the next heartbeat confirms it', () => {
     const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.lose = (message) => message.kind === 'heartbeat'

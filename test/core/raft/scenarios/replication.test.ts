@@ -35,7 +35,7 @@ describe('Raft replication', () => {
     expect(bench.raft(1).appliedIndex).toBe(3)
   })
 
-  test('a write that completes after a new leader overwrote its entry does not advance the durable index', () => {
+  test('if a new leader overwrites an entry while it is being written, the completion of that write does not advance the durable index', () => {
     const bench = new RaftClusterRig(3)
     bench.elect(1)
     bench.at(1).held = true

@@ -71,7 +71,7 @@ describe('a rolled-back voter', () => {
   })
 
   test.each(['copied-folder', 'witness'] as const)(
-    'a Raft voter that may have been rolled back cannot elect a leader together with a lagging voter (rollback detected by: %s)',
+    'a Raft voter that may have been rolled back and a lagging voter cannot elect a leader on their own (rollback detected by: %s)',
     (evidence) => {
       const { bench, index } = withOneIntactCopy()
       const seen = { index, term: 2 }
@@ -111,7 +111,7 @@ describe('a rolled-back voter', () => {
       expect([bench.raft(node).rollbackEvidence, bench.raft(node).termOf(index)]).toEqual([null, 2])
   })
 
-  test('a Raft voter does not elect itself after being restored from a backup taken when it was the only voter, if voters were added since', () => {
+  test('a Raft voter does not elect itself if it is restored from a backup that lists it as the only voter and the cluster has since gained voters', () => {
     const bench = new RaftClusterRig(3, { voters: [1] })
     bench.elect(1)
     const restore = backUp(bench, 1)

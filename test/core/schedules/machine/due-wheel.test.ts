@@ -146,7 +146,7 @@ test('sweeping the timing wheel removes obsolete entries and retains all others'
   expect(taken).toEqual(expected.sort((a, b) => dueOf(a) - dueOf(b) || a - b))
 })
 
-test('the timing wheel processes a large slot in steps and returns no entry until the slot is complete', () => {
+test('the timing wheel processes a large slot in steps and returns no entry until it has processed the entire slot', () => {
   const wheel = new DueTimeWheel(START_MS, () => true)
   const count = 120_000
   for (let place = 0; place < count; place++) wheel.add(START_MS + 3_600_000 - (place % 1_000), place)

@@ -119,7 +119,7 @@ test('stores a scheduled record unchanged and adds a naru-scheduled-at header', 
   expect([read.tags, read.timestamp, read.headerCount]).toEqual([['a', 'ß'], NOW - 5, 1])
 })
 
-test('scheduling an existing id replaces a waiting record, but is rejected once the record is in delivery, delivered or cancelled', () => {
+test('scheduling a record with an existing id replaces the waiting record, but is rejected if that record is being delivered, delivered or cancelled', () => {
   const rig = new ScheduleMachineRig()
   expect(rig.schedule(['a', 'b', 'c', 'a'])).toEqual({ kind: 'scheduled', firstPlace: 0, hasReplaced: false })
   expect([0, 1, 2, 3].map((place) => rig.machine.isWaiting(place))).toEqual([false, true, true, true])
@@ -139,7 +139,7 @@ test('scheduling an existing id replaces a waiting record, but is rejected once 
   expect(rig.schedule(['b', 'c']).kind).toBe('scheduled')
 })
 
-test('the oldest stored outcome of a scheduled record is evicted when the number of outcomes exceeds SCHEDULED_ENDED_MAX', () => {
+test('if more than SCHEDULED_ENDED_MAX outcomes of scheduled records are stored, the oldest is evicted', () => {
   const rig = new ScheduleMachineRig()
   const ended = { kind: 'ended', topicId: TOPIC, endedAt: NOW, isCancelled: false, partition: 0, offset: 0 } as const
   for (let i = 0; i < limits.SCHEDULED_ENDED_MAX; i++) rig.machine.apply({ ...ended, place: i, id: `id${i}` }, i)

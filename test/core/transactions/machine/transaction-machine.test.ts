@@ -8,7 +8,7 @@ const ORDERS = 'o'.repeat(20) as TopicId
 const ordersPartition = (partition: number): { topicId: TopicId; partition: number } => ({ topicId: ORDERS, partition })
 
 describe('transaction lifecycle', () => {
-  test('a committed transaction rejects further joins and reports completion only after its markers are written', () => {
+  test('a committed transaction accepts no further participants, and reports completion only after its markers are written', () => {
     const rig = new TransactionMachineRig()
     const id = rig.begun()
     expect(rig.ask({ kind: 'join', id, partitions: [ordersPartition(0), ordersPartition(1)], groups: ['g'] })).toEqual({
@@ -29,7 +29,7 @@ describe('transaction lifecycle', () => {
     expect(rig.end(rig.begun(), true)).toEqual({ kind: 'ended', isCommitted: true, isComplete: true })
   })
 
-  test('accepts a repeated commit or abort and rejects the opposite decision', () => {
+  test('accepts a repeated commit or abort, but rejects an abort after a commit and a commit after an abort', () => {
     const rig = new TransactionMachineRig()
     for (const isCommitted of [true, false]) {
       const id = rig.begun({ partitions: [ordersPartition(0)] })
@@ -133,7 +133,7 @@ describe('transactional producer ids', () => {
 })
 
 describe('named transactions', () => {
-  test('the transaction coordinator remembers thousands of outcomes, and evicts the oldest only if commits and aborts alternate often', () => {
+  test('the transaction coordinator retains the outcomes of thousands of transactions, and evicts the oldest only if commits and aborts alternate often', () => {
     const rig = new TransactionMachineRig()
     const outcomeOf = (id: ReturnType<TransactionMachineRig['begun']>): boolean | string => {
       const reply = rig.end(id, true)
@@ -198,7 +198,7 @@ describe('named transactions', () => {
     expect(rig.ask({ kind: 'describe', id: second })).toMatchObject({ transaction: { state: 'open' } })
   })
 
-  test('rejects a late join of a committed transaction with transaction-ended', () => {
+  test('rejects adding a participant to a committed transaction with transaction-ended', () => {
     const rig = new TransactionMachineRig()
     const first = rig.begun({ name: 'worker' })
     rig.end(first, true)
@@ -246,7 +246,7 @@ describe('one-shot transaction with an idempotency key', () => {
 })
 
 describe('transaction limits', () => {
-  test('rejects a join that exceeds the partition or group limit without applying part of it', () => {
+  test('if adding participants would exceed the partition or group limit of a transaction, none of them is added', () => {
     const rig = new TransactionMachineRig()
     const id = rig.begun()
     const partitions = Array.from({ length: limits.TRANSACTION_PARTITIONS_MAX }, (_, partition) =>
