@@ -106,7 +106,7 @@ export const FETCH_SCAN_BYTES_MAX = 16 * MIB
 /** Number of topics in one fetch or subscription. */
 export const FETCH_TOPICS_MAX = 64
 /** Number of partitions in one fetch or subscription. Their positions must fit in one cursor. */
-export const FETCH_PARTITIONS_MAX = PARTITIONS_PER_TOPIC_MAX
+export const FETCH_PARTITIONS_MAX = 1_024
 /** Size of a cursor. */
 export const CURSOR_BYTES_MAX = 16 * KIB
 /** Memory for responses that clients have not received yet. Further fetches are rejected. */

@@ -167,7 +167,10 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         state.createTopic(topicImageFromRecord(record))
         return NO_TIMERS
       case 'topic-restored':
-        state.changeTopic(record.id, ({ restoreId: _, ...topic }) => topic)
+        state.changeTopic(record.id, (before) => {
+          const { restoreId: _, ...topic } = before
+          return topic
+        })
         return NO_TIMERS
       case 'topic-altered':
         state.reconfigureTopic(record.id, record.config)

@@ -224,7 +224,9 @@ export class AuthenticatedCaller implements ResourceOwner {
     for (const field of ['keys', 'tags'] as const) {
       const allowed = ticket[field]
       if (allowed === null || requested[field]?.isSubsetOf(allowed) !== false) continue
-      const detail = `The request names ${field} that the ticket does not allow. Omit them to read all ${field} of the ticket.`
+      const detail =
+        `The request filters by record ${field} that the ticket does not allow. ` +
+        'Remove the filter to read all records that the ticket allows.'
       return new Problem('not-allowed', detail, { principal: this.principal, action: 'read' })
     }
     return { keys: requested.keys ?? ticket.keys, tags: requested.tags ?? ticket.tags }
