@@ -34,11 +34,8 @@ import { queueOperations, peekQueue, receiveFromQueue } from '../api/queues/inde
 import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
 import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
 import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
-import { generateAsyncApiDocument } from './document/asyncapi.ts'
 import { type DataOperationId, dataOperations } from './document/data-operations.ts'
-import { generateClientOpenApiDocument } from './document/client-document.ts'
 import { runbookResponse, runbookPaths } from './document/runbooks.ts'
-import { generateOpenApiDocument } from './openapi.ts'
 import {
   fetchRecordValue,
   searchRecords,
@@ -167,11 +164,8 @@ export const routes: readonly Route[] = [
     servesHead: false,
   },
   openRoute('/openapi.json', openApiHandler()),
-  openRoute(
-    '/openapi-client.json',
-    documentHandler(() => generateClientOpenApiDocument(generateOpenApiDocument(routes))),
-  ),
-  openRoute('/asyncapi.json', documentHandler(generateAsyncApiDocument)),
+  openRoute('/openapi-client.json', documentHandler(renderClientOpenApi)),
+  openRoute('/asyncapi.json', documentHandler(renderAsyncApi)),
   ...runbookPaths.map((page) => openRoute(page, () => runbookResponse(page))),
   ...pagePaths.map((page) =>
     openRoute(page, (_edge, _address, { headers }) => staticPageResponse(page, headers['if-none-match'])),
@@ -226,14 +220,30 @@ function handleAtomicProduce(
   return produceToTopicsAtomically(data, call)
 }
 
-/** Returns a function that serves a document. The document is generated on the first request and then cached. */
-function lazyDocumentResponse(text: () => string): () => Response {
-  let cached: Uint8Array | null = null
-  return () => markCompressible(bodyResponse((cached ??= new TextEncoder().encode(text())), 'application/json'))
+// The document generators are imported on first use, because loading them and their examples slows down a start.
+async function renderOpenApi(documented: readonly Route[]): Promise<string> {
+  return (await import('./openapi.ts')).generateOpenApiDocument(documented)
 }
 
-function documentHandler(text: () => string): Route['handle'] {
-  const respond = lazyDocumentResponse(text)
+async function renderClientOpenApi(): Promise<string> {
+  return (await import('./document/client-document.ts')).generateClientOpenApiDocument(await renderOpenApi(routes))
+}
+
+async function renderAsyncApi(): Promise<string> {
+  return (await import('./document/asyncapi.ts')).generateAsyncApiDocument()
+}
+
+/** Returns a function that serves a document. The document is generated on the first request and then cached. */
+function lazyDocumentResponse(render: () => Promise<string>): () => Promise<Response> {
+  let cached: Promise<Uint8Array> | null = null
+  return async () => {
+    cached ??= render().then((text) => new TextEncoder().encode(text))
+    return markCompressible(bodyResponse(await cached, 'application/json'))
+  }
+}
+
+function documentHandler(render: () => Promise<string>): Route['handle'] {
+  const respond = lazyDocumentResponse(render)
   return (_edge, _address, { queryText }) => {
     const query = QueryParams.parse(queryText, [])
     return query instanceof Problem ? problemResponse(query) : respond()
@@ -242,9 +252,9 @@ function documentHandler(text: () => string): Route['handle'] {
 
 /** Serves the OpenAPI document. `streams=false` omits the event stream routes, which some tools cannot process. */
 function openApiHandler(): Route['handle'] {
-  const fullDocument = lazyDocumentResponse(() => generateOpenApiDocument(routes))
+  const fullDocument = lazyDocumentResponse(() => renderOpenApi(routes))
   const withoutStreams = lazyDocumentResponse(() =>
-    generateOpenApiDocument(routes.filter((route) => route.handle !== handleEventStream)),
+    renderOpenApi(routes.filter((route) => route.handle !== handleEventStream)),
   )
   return (_edge, _address, { queryText }) => {
     const query = QueryParams.parse(queryText, ['streams'])
