@@ -15,7 +15,8 @@ import { ScheduledRecordIdSchema } from '../api/schedules/index.ts'
 import { TransactionIdSchema } from '../api/transactions/index.ts'
 import type { ControlOperation, QueryParameter } from '../http/index.ts'
 import type { Route } from './route.ts'
-import type { DataOperation } from './document/data-operations.ts'
+import type { DataEndpoint } from './data-endpoints.ts'
+import { type DataOperation, dataOperations } from './document/data-operations.ts'
 import { annotateOpenApiPaths, type DocumentedPaths } from './document/reference/annotate.ts'
 import { HTTP_INTRODUCTION, openApiTags } from './document/reference/introductions.ts'
 
@@ -40,8 +41,9 @@ const SECURITY_SCHEME_NAME = 'key'
 export function generateOpenApiDocument(routes: readonly Route[]): string {
   const app = new OpenAPIHono()
   for (const route of routes) {
-    const { operation } = route
-    if (operation === null) continue
+    if (route.operation === null) continue
+    const operation =
+      'responses' in route.operation ? route.operation : { ...route.operation, ...dataOperations[route.operation.id] }
     const documented = 'headers' in operation ? dataRoute(operation) : controlRoute(operation)
     const responses = withErrorResponses(
       documented.responses,
@@ -101,7 +103,7 @@ function controlRoute(operation: ControlOperation): RouteConfig {
   }
 }
 
-function dataRoute(operation: DataOperation): RouteConfig {
+function dataRoute(operation: DataEndpoint & DataOperation): RouteConfig {
   const { id, method, path, tag, summary, query, headers, bodies, isBodyOptional = false, answers } = operation
   const responses: Responses = {}
   for (const [status, { about, content }] of Object.entries(answers)) {

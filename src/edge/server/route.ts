@@ -15,7 +15,7 @@ import type {
   PushUpgradeHandler,
 } from '../http/index.ts'
 import type { Problem } from '../wire/index.ts'
-import type { DataOperation } from './document/data-operations.ts'
+import type { DataEndpoint } from './data-endpoints.ts'
 
 /** The dependencies shared by all route handlers. */
 export interface RouteContext {
@@ -31,8 +31,8 @@ export interface Route {
   readonly leader: RouteTarget
   readonly needs: RoutePermissions
   readonly label: RouteLabel
-  /** The route's OpenAPI definition. Null for pages, API documents and WebSockets. */
-  readonly operation: ControlOperation | DataOperation | null
+  /** The operation that the OpenAPI document describes. Null for pages, API documents and WebSockets. */
+  readonly operation: ControlOperation | DataEndpoint | null
   /**
    * True if the client controls the duration of the response. The metrics count such requests, but do not record their
    * latency.

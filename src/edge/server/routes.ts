@@ -34,7 +34,7 @@ import { queueOperations, peekQueue, receiveFromQueue } from '../api/queues/inde
 import { cronOperations, scheduledRecordOperations } from '../api/schedules/index.ts'
 import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
 import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
-import { type DataOperationId, dataOperations } from './document/data-operations.ts'
+import { dataEndpoints, type DataOperationId } from './data-endpoints.ts'
 import { runbookResponse, runbookPaths } from './document/runbooks.ts'
 import {
   fetchRecordValue,
@@ -151,7 +151,7 @@ const controlOperations: readonly ControlOperation[] = [
 
 export const routes: readonly Route[] = [
   ...controlOperations.map(controlRoute),
-  ...dataOperations.map((operation) => {
+  ...dataEndpoints.map((operation) => {
     const { id, method, path } = operation
     const ticket = SCOPED_TICKET_OPERATIONS.has(id) ? ({ acceptsScopedTicket: true } as const) : null
     return { method, path, operation, ...dataRouteBindings[id], ...ticket }

@@ -40,30 +40,10 @@ import {
   queueReceiveParameters,
   searchParameters,
 } from './data-parameters.ts'
-import type { QueryParameter, HttpMethod } from '../../http/index.ts'
-
-export type DataOperationId =
-  | 'produce'
-  | 'produceToPartition'
-  | 'produceBatches'
-  | 'produceTopics'
-  | 'deliverWebhook'
-  | 'fetch'
-  | 'fetchPartition'
-  | 'fetchTopics'
-  | 'stream'
-  | 'streamTopics'
-  | 'fetchBatches'
-  | 'getRecordValue'
-  | 'poll'
-  | 'receive'
-  | 'getQueueRecords'
-  | 'search'
+import type { QueryParameter } from '../../http/index.ts'
+import type { DataOperationId } from '../data-endpoints.ts'
 
 export interface DataOperation {
-  readonly id: DataOperationId
-  readonly method: HttpMethod
-  readonly path: string
   readonly tag: string
   readonly summary: string
   readonly query: readonly QueryParameter[]
@@ -206,11 +186,8 @@ const queueProblems: readonly ProblemCode[] = [
   ...(['loading', 'not-coordinator', 'partition-offline', 'shutting-down'] as const),
 ]
 
-export const dataOperations: readonly DataOperation[] = [
-  {
-    id: 'produce',
-    method: 'POST',
-    path: '/v1/topics/{topic}/records',
+export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = {
+  produce: {
     tag: 'records',
     summary: 'Produce records to a topic',
     query: [...produceAckParameters, ...delayedDeliveryParameters, ...recordFieldParameters],
@@ -219,10 +196,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: produceResponses,
     problems: produceProblems,
   },
-  {
-    id: 'produceToPartition',
-    method: 'POST',
-    path: '/v1/topics/{topic}/partitions/{partition}/records',
+  produceToPartition: {
     tag: 'records',
     summary: 'Produce records to a partition',
     query: [...produceAckParameters, ...delayedDeliveryParameters, ...recordFieldParameters],
@@ -231,10 +205,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: produceResponses,
     problems: produceProblems,
   },
-  {
-    id: 'produceBatches',
-    method: 'POST',
-    path: '/v1/topics/{topic}/partitions/{partition}/batches',
+  produceBatches: {
     tag: 'records',
     summary: 'Produce binary record batches to a partition',
     query: produceAckParameters,
@@ -246,10 +217,7 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: [...produceProblems, 'bad-batch'],
   },
-  {
-    id: 'deliverWebhook',
-    method: 'POST',
-    path: '/hooks/{secret}',
+  deliverWebhook: {
     tag: 'webhooks',
     summary: 'Deliver an event to an inbound webhook',
     query: [],
@@ -260,10 +228,7 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: [...produceProblems, 'unknown-webhook', 'signature-invalid', 'delivery-replayed'],
   },
-  {
-    id: 'produceTopics',
-    method: 'POST',
-    path: '/v1/records',
+  produceTopics: {
     tag: 'transactions',
     summary: 'Produce records to several topics atomically',
     query: [
@@ -285,10 +250,7 @@ export const dataOperations: readonly DataOperation[] = [
       'not-in-time',
     ],
   },
-  {
-    id: 'fetch',
-    method: 'GET',
-    path: '/v1/topics/{topic}/records',
+  fetch: {
     tag: 'records',
     summary: 'Fetch records from a topic',
     query: recordFetchParameters,
@@ -296,10 +258,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: fetchResponses,
     problems: fetchProblems,
   },
-  {
-    id: 'fetchPartition',
-    method: 'GET',
-    path: '/v1/topics/{topic}/partitions/{partition}/records',
+  fetchPartition: {
     tag: 'records',
     summary: 'Fetch records from a partition',
     query: toPartitionRouteParameters(recordFetchParameters),
@@ -307,10 +266,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: fetchResponses,
     problems: fetchProblems,
   },
-  {
-    id: 'fetchTopics',
-    method: 'GET',
-    path: '/v1/records',
+  fetchTopics: {
     tag: 'records',
     summary: 'Fetch records from several topics',
     query: [
@@ -326,10 +282,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: fetchResponses,
     problems: fetchProblems,
   },
-  {
-    id: 'stream',
-    method: 'GET',
-    path: '/v1/topics/{topic}/records/stream',
+  stream: {
     tag: 'records',
     summary: 'Stream records from a topic as server-sent events',
     query: eventStreamParameters,
@@ -337,10 +290,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: eventStreamResponses,
     problems: streamProblems,
   },
-  {
-    id: 'streamTopics',
-    method: 'GET',
-    path: '/v1/records/stream',
+  streamTopics: {
     tag: 'records',
     summary: 'Stream records from several topics as server-sent events',
     query: [
@@ -356,10 +306,7 @@ export const dataOperations: readonly DataOperation[] = [
     answers: eventStreamResponses,
     problems: streamProblems,
   },
-  {
-    id: 'search',
-    method: 'GET',
-    path: '/v1/topics/{topic}/search',
+  search: {
     tag: 'records',
     summary: 'Search a topic for matching records',
     query: searchParameters,
@@ -374,10 +321,7 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: [...fetchProblems, 'busy'],
   },
-  {
-    id: 'fetchBatches',
-    method: 'GET',
-    path: '/v1/topics/{topic}/partitions/{partition}/batches',
+  fetchBatches: {
     tag: 'records',
     summary: 'Fetch binary record batches from a partition',
     query: toPartitionRouteParameters(fetchRangeParameters),
@@ -393,10 +337,7 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: fetchProblems,
   },
-  {
-    id: 'getRecordValue',
-    method: 'GET',
-    path: '/v1/topics/{topic}/partitions/{partition}/records/{offset}',
+  getRecordValue: {
     tag: 'records',
     summary: 'Get the value of one record',
     query: [],
@@ -415,10 +356,7 @@ export const dataOperations: readonly DataOperation[] = [
       'transaction-pending',
     ],
   },
-  {
-    id: 'poll',
-    method: 'POST',
-    path: '/v1/groups/{group}/members/{member}/poll',
+  poll: {
     tag: 'groups',
     summary: 'Poll a group member: heartbeat, commit and fetch in one request',
     query: groupPollParameters,
@@ -431,10 +369,7 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: pollProblems,
   },
-  {
-    id: 'receive',
-    method: 'POST',
-    path: '/v1/topics/{topic}/queues/{queue}/receive',
+  receive: {
     tag: 'queues',
     summary: 'Receive records from a queue',
     query: queueReceiveParameters,
@@ -452,10 +387,7 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: [...queueProblems, 'invalid', 'not-acceptable', 'busy', 'disk-low', 'outcome-unknown'],
   },
-  {
-    id: 'getQueueRecords',
-    method: 'GET',
-    path: '/v1/topics/{topic}/queues/{queue}/records',
+  getQueueRecords: {
     tag: 'queues',
     summary: 'Inspect the dead or unacknowledged records of a queue',
     query: queuePeekParameters,
@@ -468,4 +400,4 @@ export const dataOperations: readonly DataOperation[] = [
     },
     problems: [...queueProblems, 'busy'],
   },
-]
+}

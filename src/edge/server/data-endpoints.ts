@@ -1,0 +1,24 @@
+// The ids, methods and paths of the record routes. Their OpenAPI definitions are in `document/data-operations.ts`, which
+// is loaded only to generate the document, because building its schemas slows down a start.
+
+export const dataEndpoints = [
+  { id: 'produce', method: 'POST', path: '/v1/topics/{topic}/records' },
+  { id: 'produceToPartition', method: 'POST', path: '/v1/topics/{topic}/partitions/{partition}/records' },
+  { id: 'produceBatches', method: 'POST', path: '/v1/topics/{topic}/partitions/{partition}/batches' },
+  { id: 'deliverWebhook', method: 'POST', path: '/hooks/{secret}' },
+  { id: 'produceTopics', method: 'POST', path: '/v1/records' },
+  { id: 'fetch', method: 'GET', path: '/v1/topics/{topic}/records' },
+  { id: 'fetchPartition', method: 'GET', path: '/v1/topics/{topic}/partitions/{partition}/records' },
+  { id: 'fetchTopics', method: 'GET', path: '/v1/records' },
+  { id: 'stream', method: 'GET', path: '/v1/topics/{topic}/records/stream' },
+  { id: 'streamTopics', method: 'GET', path: '/v1/records/stream' },
+  { id: 'search', method: 'GET', path: '/v1/topics/{topic}/search' },
+  { id: 'fetchBatches', method: 'GET', path: '/v1/topics/{topic}/partitions/{partition}/batches' },
+  { id: 'getRecordValue', method: 'GET', path: '/v1/topics/{topic}/partitions/{partition}/records/{offset}' },
+  { id: 'poll', method: 'POST', path: '/v1/groups/{group}/members/{member}/poll' },
+  { id: 'receive', method: 'POST', path: '/v1/topics/{topic}/queues/{queue}/receive' },
+  { id: 'getQueueRecords', method: 'GET', path: '/v1/topics/{topic}/queues/{queue}/records' },
+] as const
+
+export type DataEndpoint = (typeof dataEndpoints)[number]
+export type DataOperationId = DataEndpoint['id']
