@@ -35,8 +35,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions {
   /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
   brokers: string | readonly string[]
   /**
-   * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request
-   * and connection.
+   * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
+   * may be async and is called for each request and connection.
    */
   key?: ApiKeySource
   /** The topic or topics to read. */
@@ -105,7 +105,7 @@ const FEEDS: Readonly<Record<Transport, ConsumerTransportLoop>> = {
   poll: (context, signal) =>
     (context.membership === null ? runLongPollTransport : runHttpGroupTransport)(context, signal),
 }
-/** Error codes that mean a transaction was aborted or its input partitions were reassigned to another member. */
+/** The error codes for a transaction that was aborted, or whose input partitions were reassigned to another member. */
 const TRANSACTION_INVALIDATED_CODES: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
 const DELETED_INPUT_CODES: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
 const REQUEST_TIMEOUT_MS = 30_000
@@ -366,8 +366,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   }
 
   /**
-   * Closes the consumer. The current record or batch may finish processing. The loop or `run` then ends, after
-   * committing offsets if the consumer is in a group.
+   * Closes the consumer. Processing of the current record or batch may finish first. If the consumer is in a group, it
+   * then commits its offsets. Finally, the loop or `run` ends.
    */
   close(): void {
     this.#closing.abort()
@@ -388,8 +388,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
 
   async #run(): Promise<void> {
     await this.#maintainConnection()
-    // If the connection was lost while in the group, leave explicitly, so that other members need not wait for
-    // `sessionMs`.
+    // If the consumer is still a group member after losing its connection, leave the group explicitly. Otherwise the
+    // other members would have to wait for `sessionMs`.
     if (this.#membership?.isJoined === true) await leaveGroup(this.#context, this.#membership)
   }
 

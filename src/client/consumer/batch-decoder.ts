@@ -27,9 +27,12 @@ const BACKSLASH = 0x5c
 const COMMA = 0x2c
 const OPEN_ARRAY = 0x5b
 const CLOSE_ARRAY = 0x5d
-/** From this length, decoding a string separately is faster than parsing it with the other values. */
+/**
+ * Minimum length of a string that is decoded separately. For such strings, this is faster than parsing them together
+ * with the other values.
+ */
 const LONG_STRING_BYTES = 384
-/** From this length, `fill` is faster than a loop. */
+/** Minimum length of a range that is filled with `fill`. For shorter ranges, a loop is faster. */
 const NATIVE_FILL_BYTES = 48
 /** The broker sends only uncompressed batches, so a compressed one is invalid. */
 const NO_DECOMPRESSOR = { inflate: (): null => null }
@@ -145,7 +148,10 @@ class RecordListBuilder {
   }
 }
 
-/** Decodes a long JSON string without escapes, which saves a copy. Returns null for any other JSON value. */
+/**
+ * Decodes a long JSON string directly if it contains no escapes, which saves a copy. Returns null for any other JSON
+ * value.
+ */
 function decodeLongJsonString(bytes: Uint8Array, start: number, end: number): string | null {
   if (end - start < LONG_STRING_BYTES || bytes[start] !== QUOTE || bytes[end - 1] !== QUOTE) return null
   const content = bytes.subarray(start + 1, end - 1)

@@ -23,7 +23,7 @@ export interface ProcessedOffset extends GroupPartition {
 
 /** Processed positions that are waiting to be committed. */
 export interface PendingCommit {
-  /** The cursor of the last batch, if all records up to it were processed. Otherwise null. */
+  /** The cursor of the last batch if all records before that cursor were processed, and null otherwise. */
   readonly cursor: string | null
   /** Per-partition offsets, used if only part of a batch was processed. */
   readonly offsets: readonly ProcessedOffset[]
@@ -110,7 +110,7 @@ export class Membership {
   /** Whether this member is registered in the group. The code that runs the broker connection sets it. */
   isJoined = false
   /**
-   * The latest generation received over HTTP. Null if the member has not joined, or has since joined over another
+   * The latest generation received over HTTP. Null if the member has not joined, or if it later joined over another
    * transport.
    */
   generation: number | null = null
@@ -144,8 +144,8 @@ export class Membership {
   }
 
   /**
-   * Whether the user chose the member name. If so, another process may use the same name, whereas a generated name is
-   * unique.
+   * Whether the user chose the member name. Another process may use the same name in that case. A generated name is
+   * always unique.
    */
   get hasExplicitName(): boolean {
     return this.#options.member !== undefined

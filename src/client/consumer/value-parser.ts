@@ -21,8 +21,8 @@ const CLOSE_ARRAY = 0x5d
 const CLOSE_OBJECT = 0x7d
 
 /**
- * Placeholder for a value that made the user's parser throw. The error is rethrown when the consumer loop reaches that
- * record.
+ * Placeholder for a value that the user's parser rejected with an exception. The exception is rethrown when the
+ * consumer loop reaches that record.
  */
 export class UnreadableValue {
   constructor(readonly error: unknown) {}

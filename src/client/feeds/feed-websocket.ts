@@ -197,9 +197,8 @@ class WebSocketSession {
   }
 
   /**
-   * Converts an error message from the broker to an exception. If the broker rejected a group operation, the error is
-   * retryable, because the operation may belong to an earlier generation. The member then rejoins and receives its
-   * current assignment.
+   * Converts an error message from the broker to an exception. A rejected group operation is retryable, because it may
+   * have been sent in an earlier generation. The member then rejoins and receives its current assignment.
    */
   #failureOf(id: string | undefined, problem: unknown): Error {
     const failure = failureOf(problem)
@@ -232,7 +231,7 @@ class WebSocketSession {
     })
   }
 
-  /** Renews credit in batches, to avoid sending one credit message per small frame. */
+  /** Renews credit for several frames at a time, to avoid sending one credit message per small frame. */
   #renewCredit(records: number, bytes: number): void {
     this.#owedRecords += records
     this.#owedBytes += bytes

@@ -31,8 +31,8 @@ export interface ConsumerTransportContext {
   readonly consumerStopped: Promise<void>
   readonly requestTimeoutMs: number
   /**
-   * Whether a WebSocket asks for stored batches instead of JSON records. False with a custom parser, which needs JSON
-   * text, and after a batch could not be decoded.
+   * Whether a WebSocket requests stored batches instead of JSON records. False if a custom parser is set, because such
+   * a parser needs JSON text. Also false once a batch has failed to decode.
    */
   acceptsBatches: boolean
   /** Parses a message from the broker. */

@@ -61,8 +61,8 @@ const RETRY_FIRST_MS = 50
 const RETRY_LONGEST_MS = 2_000
 
 /**
- * The result of a send attempt. `gone`: the batch is settled. `aside`: it was not appended and will be renumbered.
- * `again`: retry it.
+ * The result of a send attempt. `gone` means that the batch has a final outcome. `aside` means that it was not appended
+ * and will get new sequence numbers. `again` means that it must be retried.
  */
 type AttemptResult = 'gone' | 'aside' | 'again'
 

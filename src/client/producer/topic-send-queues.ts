@@ -243,7 +243,9 @@ export class TopicSendQueues {
     this.resume()
   }
 
-  /** Fetches the topic metadata. Retries across brokers until it succeeds or no record is waiting for it. */
+  /**
+   * Fetches the topic metadata. Retries on other brokers until the request succeeds or no records are waiting any more.
+   */
   async #fetchMetadata(): Promise<Topic> {
     const { brokers, settings, stopping } = this.#context
     const backoff = new Backoff(50, 2_000)
@@ -267,7 +269,7 @@ export class TopicSendQueues {
     const response = await toBrokerResponse<Topic>(getTopic(request))
     const isMissing = response.kind === 'refused' && response.problem.code === 'unknown-topic'
     if (!isMissing || !this.#context.createsTopics) return response
-    // The broker decides whether producing creates a topic, and with which settings.
+    // The broker decides whether a produce request creates the topic, and which settings the topic gets.
     const created = await toBrokerResponse(produce({ ...request, body: { records: [] } }))
     return created.kind === 'done' ? toBrokerResponse<Topic>(getTopic(request)) : created
   }

@@ -1,6 +1,6 @@
-// A client transaction: records for any topics, plus consumed group offsets, that are committed atomically. They are
-// buffered and sent in one request. The request has an idempotency key, so it is retried until its outcome is known and
-// is applied only once.
+// A client transaction. It atomically commits records for any topics together with the offsets that a group has
+// consumed. The records and offsets are buffered and sent in one request. The request has an idempotency key, so it is
+// retried until its outcome is known and is applied only once.
 
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
 import type { RecordFieldSpans } from '../../core/record/index.ts'
@@ -98,8 +98,8 @@ export class Transaction<T = unknown> {
 }
 
 /**
- * Commits a transaction, and creates any of `topics` that do not exist. Rejects if the broker rejects the commit or its
- * outcome is still unknown at the delivery timeout.
+ * Commits a transaction, and creates any of `topics` that do not exist. The promise rejects if the broker returns an
+ * error for the commit, or if the outcome is still unknown when the delivery timeout expires.
  */
 export async function commitClientTransaction(
   body: Uint8Array,

@@ -21,7 +21,7 @@ export class RetryAfterError extends Error {
 }
 
 /**
- * Reports a fault of the worker itself that would make every job fail, such as a wrong database password. The job
+ * Reports a problem in the worker itself that would make every job fail, such as a wrong database password. The job
  * returns to the queue, and the attempt is not counted. The worker then closes, and `run` rejects with this error.
  */
 export class StopWorkerError extends Error {

@@ -1,5 +1,6 @@
-// The HTTP requests that a worker sends to one queue. Settlements are idempotent and are retried here. A receive request
-// is sent once, because the worker decides again how many jobs it needs before it sends another.
+// The HTTP requests that a worker sends to one queue. Requests that settle jobs, such as acknowledgements, are
+// idempotent and are retried here. A receive request is not retried here, because the worker recalculates how many jobs
+// it needs before each one.
 
 import type { Queue, QueueNack, Received } from '../../../openapi/client/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
@@ -20,7 +21,7 @@ export interface ReceiveRequest {
   readonly receipts?: readonly string[]
 }
 
-/** A request that failed, with the time that the broker asked the client to wait before a retry. */
+/** A failed request, and the retry delay that the broker requested. */
 export class FailedRequest {
   constructor(
     readonly error: NaruError,
@@ -60,8 +61,8 @@ export class QueueApiClient {
   }
 
   /**
-   * Acknowledges, rejects, releases or extends leases, and returns the receipts whose leases were lost. Retries on the
-   * available brokers until one of them responds or `shouldGiveUp` returns true.
+   * Acknowledges, rejects or releases jobs, or extends their leases. Returns the receipts whose leases were lost.
+   * Retries on the available brokers until one of them responds or `shouldGiveUp` returns true.
    */
   async settle(
     operation: 'ack' | 'nack' | 'release' | 'extend',

@@ -14,7 +14,10 @@ import { FailedRequest, QueueApiClient } from './queue-calls.ts'
 
 /** How long the `leaseMs` setting of the queue is cached. */
 const SETTINGS_CACHE_MS = 30_000
-/** How long a closed worker retries a settlement, unless the `leaseMs` option is set. */
+/**
+ * How long a closed worker keeps retrying a request that settles a job, such as an acknowledgement. If the `leaseMs`
+ * option is set, it overrides this value.
+ */
 const SETTLE_RETRY_MS = 30_000
 
 /** A job that is leased to this worker. */
@@ -22,7 +25,7 @@ export interface LeasedJob {
   readonly job: Job
   readonly lease: WorkerLease
   readonly session: QueueSession
-  /** Whether the job must run with no other job, because it may have crashed an earlier worker. */
+  /** True if no other job may run at the same time as this one, because this job may have crashed an earlier worker. */
   readonly isExclusive: boolean
 }
 
@@ -34,7 +37,10 @@ export interface QueueSessionOwner {
   readonly abandoning: StopSignal
   /** Returns true if an acknowledgement request may also fetch new jobs from this queue. */
   mayRefill(session: QueueSession): boolean
-  /** Called when a job is settled or cannot be settled, so that it no longer counts towards `concurrency`. */
+  /**
+   * Called when a job has been settled or the attempt to settle it has failed. The job then no longer counts towards
+   * `concurrency`.
+   */
   onSettled(leased: LeasedJob): void
   onReceived(jobs: readonly LeasedJob[]): void
 }
@@ -58,9 +64,12 @@ export class QueueSession {
   #isEnded = false
   readonly #acks: PendingAck[] = []
   #isAcking = false
-  /** Whether the latest receive request returned as many jobs as it asked for, so that more are probably ready. */
+  /** True if the latest receive request returned as many jobs as it requested. More jobs are then probably ready. */
   #hasBacklog = false
-  /** False after a broker has rejected receipts in a receive request, as versions before 0.2.0 do. */
+  /**
+   * False once a broker has rejected a receive request because it also acknowledged jobs. Versions before 0.2.0 reject
+   * such requests.
+   */
   #canAckInReceive = true
 
   constructor(
@@ -89,8 +98,8 @@ export class QueueSession {
   }
 
   /**
-   * Acknowledges a job. Resolves to null on success, and otherwise to the error. Acknowledgements that are made in one
-   * turn of the event loop, or while a request is in flight, share a request.
+   * Acknowledges a job. Resolves to null on success, and otherwise to the error. Acknowledgements are combined into one
+   * request if they are made in the same event-loop tick, or while an earlier request is in flight.
    */
   ack(leased: LeasedJob): Promise<unknown> {
     return new Promise((resolve) => {

@@ -28,8 +28,8 @@ import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-se
 /** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */
 const POLL_WAIT_MS = 1_000
 /**
- * How long the worker keeps trying to settle its jobs once both the deadline of `close` and the handlers' grace period
- * have passed.
+ * How long the worker keeps trying to settle its jobs during `close`. This period starts after the deadline of `close`
+ * and the handlers' grace period have both passed.
  */
 const FINAL_SETTLE_MS = 3_000
 /**
@@ -185,7 +185,8 @@ export class Worker<T = unknown> {
       if (this.#receiveLimit === 0) return true
       if (queue.isPolling) continue
       const received = await queue.session.receive(this.#receiveLimit, 0)
-      // The long poll retries a failed queue with backoff, so that the failure does not delay the other queues.
+      // If the request for a queue failed, a long poll retries it with backoff, so that the failure does not delay the
+      // other queues.
       if (received instanceof FailedRequest) this.#runInBackground(this.#poll(queue))
       else if (received > 0) return true
     }

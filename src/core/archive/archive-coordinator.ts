@@ -83,7 +83,7 @@ export class ArchiveCoordinator {
     return this.#machine?.deadCount ?? 0
   }
 
-  /** Returns the archive start offsets that fall in the middle of an archived object, one for each such partition. */
+  /** Returns the archive start offset of each partition whose archive starts in the middle of an object. */
   starts(): Iterable<ArchivedStartOffset> {
     return this.#machine?.starts() ?? []
   }

@@ -24,8 +24,8 @@ const CALL_TIMEOUT_MS = 60_000
 const READ_ATTEMPTS_MAX = 4
 const READ_RETRY_DELAY_MS = 100
 /**
- * A recorded storage error is cleared after this time if other calls succeed. An operation that keeps failing is
- * retried within a minute, so its error is recorded again before it expires.
+ * A recorded storage error expires after this time, provided that other calls succeed. If an operation keeps failing,
+ * it is retried within a minute, so its error is recorded again before it expires.
  */
 const ERROR_EXPIRY_MS = 150_000
 

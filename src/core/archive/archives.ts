@@ -115,7 +115,9 @@ export class ArchiveService implements CoordinatedService {
   readonly #ownership: ArchiveOwnershipChecker | null
   readonly #backup: MetadataBackup | null
   #restore: ArchiveRestoreJob | null = null
-  /** True if, at any time since its start, this broker has led a partition that may be archived. */
+  /**
+   * True if this broker has led a partition that may be archived. Once set, it stays true until the broker restarts.
+   */
   #hasArchived = false
 
   constructor(options: ArchiveServiceOptions) {

@@ -1,6 +1,6 @@
-// A line-based object format for small, mutable metadata. Each write replaces the entire object. The last line is `end`
-// followed by the CRC-32 of all preceding bytes as eight hexadecimal digits. A bare `end`, written by earlier versions,
-// is also accepted.
+// A line-based object format for small, mutable metadata. Each write replaces the entire object. The last line is the
+// word `end` and a checksum. The checksum is the CRC-32 of all preceding bytes, written as eight hexadecimal digits.
+// Earlier versions wrote `end` without a checksum, which is also accepted.
 
 import { concatBytes, TimeSlicer } from '../base/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'

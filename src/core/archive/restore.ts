@@ -107,13 +107,13 @@ export interface RestoreProgress {
   emptyTopics: number
   groups: number
   /**
-   * Number of objects left untouched because the backup does not describe their topic or because corruption made them
-   * unreachable.
+   * Number of objects that the restore left untouched. Either the backup does not describe their topic, or corruption
+   * made them unreachable.
    */
   unknownObjects: number
   /**
-   * The first objects that the restore skipped because they were corrupt or unreadable and the operator accepted data
-   * loss. The length of this list is limited.
+   * The objects that the restore skipped because they were corrupt or unreadable. Objects are skipped only if the
+   * operator accepted data loss. If there are many, only the first ones are listed.
    */
   skippedObjects: string[]
   /** Wall-clock time at which the lost cluster was last alive, or null if unknown. */
@@ -288,8 +288,8 @@ export class ArchiveRestoreJob {
   }
 
   /**
-   * Reads the metadata of a listed object. `part` is null if the object is corrupt or unreadable. Returns null if it is
-   * not a record object.
+   * Reads the metadata of a listed object. `part` is null if the object is corrupt or unreadable. Returns null if the
+   * object is not one that stores records.
    */
   async #inspectObject({ name, bytes }: ListedObject): Promise<ListedArchiveObject | null> {
     const { store, codec } = this.#context
@@ -430,7 +430,7 @@ export class ArchiveRestoreJob {
     }
   }
 
-  /** Commits group offsets through the transactional path, which reaches the group's coordinator on any broker. */
+  /** Commits group offsets in a transaction, because transactions can reach the group's coordinator on any broker. */
   async #commit(group: string, positions: readonly BackedUpGroupOffset[]): Promise<void> {
     const { groups } = this.#context
     for (let at = 0; at < positions.length; at += limits.COMMIT_OFFSETS_MAX) {

@@ -249,9 +249,9 @@ export class ArchiveUploader {
 }
 
 /**
- * Whether the replica has a sealed segment that is ready for upload. The segment must not be archived yet, and it must
- * be possible to upload all of it. A segment that contains an open transaction has to wait, because uploading it in
- * parts would create many small objects.
+ * Whether the replica has a sealed segment that is ready for upload. A segment is ready if it is not archived yet and
+ * can be uploaded in full. A segment that contains an open transaction has to wait, because uploading it in parts would
+ * create many small objects.
  */
 function isDue(replica: Replica, archive: ArchiveTier): boolean {
   return archive.isKnown && !replica.isRemoved && replica.archivableEnd > nextOffsetOf(replica, archive)

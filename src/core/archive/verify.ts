@@ -10,7 +10,10 @@ import type { ArchivedLogContext } from './archived-log.ts'
 import type { ArchiveStore } from './archive-store.ts'
 
 const READ_BYTES = 4 * 1024 * 1024
-/** A call returns a partial result after this time. The caller then continues the verification from that point. */
+/**
+ * Time limit of one call. When it is reached, the call returns a partial result, and the caller continues the
+ * verification from that point.
+ */
 const VERIFY_TIME_LIMIT_MS = 5_000
 
 export interface ArchiveVerifyResult {

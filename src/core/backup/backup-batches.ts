@@ -31,7 +31,7 @@ export function toBackupBatches(
   codec: Codec,
 ): Uint8Array {
   const parts: Uint8Array[] = []
-  /** The start of the unchanged batches that are not in `parts` yet. */
+  /** The start position of the unchanged batches that have not been added to `parts` yet. */
   let unchangedAt = 0
   let at = 0
   const replaceWith = (batch: Uint8Array): void => {

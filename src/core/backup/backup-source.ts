@@ -16,11 +16,11 @@ import type { BackupCommand, BackupReply, CapturedPartition } from './peer-comma
 import { type BackupRefusal, conflict, describePartition, unavailable } from './refusal.ts'
 
 /**
- * Maximum time for which coordinators pause while a backup takes a consistent cut. They then resume even if the cut is
- * unfinished, for example because the broker that was taking it has crashed.
+ * Maximum time for which coordinators pause while a backup captures a consistent set of partition offsets. They then
+ * resume even if the capture is unfinished, for example because the broker that ran it has crashed.
  */
 const PAUSE_TIMEOUT_MS = 5_000
-/** How long a backup waits for in-progress commits of transactions and batches when it takes a consistent cut. */
+/** How long a backup waits for transactions and batches to finish committing when it captures the partition offsets. */
 const COMMIT_TIMEOUT_MS = 2_000
 const READ_BYTES = 1024 * 1024
 
@@ -36,24 +36,30 @@ export interface BackupSourceContext {
 export interface BackupReadRequest extends TopicPartitionId {
   readonly backup: string
   readonly from: number
-  /** The offset at which the read ends, at most the end offset of the cut. */
+  /** The offset at which the read ends. It is at most the end offset that was captured for the backup. */
   readonly to: number
   /**
-   * If true, the read returns only the batch that contains `from`. Retention still may not delete the records below
-   * that offset.
+   * If true, the read returns only the batch that contains `from`. The records below that offset stay protected from
+   * retention.
    */
   readonly isProbe: boolean
 }
 
 export type BackupReadResult =
   | { readonly kind: 'batches'; readonly bytes: Uint8Array }
-  /** The records at the requested offset were deleted after the cut, for example by a trim request. */
+  /**
+   * The records at the requested offset were deleted after the backup captured the partition's offsets, for example by
+   * a trim request.
+   */
   | { readonly kind: 'deleted'; readonly startOffset: number }
 
 interface CapturedReplica {
   readonly replica: Replica
   readonly endOffset: number
-  /** The transactions that were open at the cut, as returned by `transactionKey`. */
+  /**
+   * The transactions that were open when the backup captured the partition's offsets. Each entry is a result of
+   * `transactionKey`.
+   */
   readonly openTransactions: ReadonlySet<string>
   /** The lowest offset that the backup may still read. */
   requiredOffset: number

@@ -1,5 +1,6 @@
-// The service that the edge calls for backups and restores. Any broker can take a cut or run a restore step. Batches
-// are read and appended only on the leader of their partition.
+// The backup and restore service that the HTTP layer calls. Any broker can take a cut, which is a consistent view of
+// the metadata and of every partition's offset range. Any broker can also run a restore step. Batches are read and
+// appended only on the leader of their partition.
 
 import { RECOVERY_FEATURE_LEVEL, type TopicPartitionId } from '../cluster/index.ts'
 import type { Clock, Random } from '../ports/index.ts'

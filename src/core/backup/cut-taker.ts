@@ -36,7 +36,7 @@ export interface CutTakerContext {
   readonly send: (nodeId: number, command: BackupCommand) => Promise<BackupReply>
 }
 
-/** Thrown if an attempt to take a consistent cut for a backup fails. A later attempt may succeed. */
+/** Thrown if an attempt to capture a consistent cluster state for a backup fails. A later attempt may succeed. */
 class CutError extends Error {}
 
 export class CutTaker {
@@ -45,7 +45,7 @@ export class CutTaker {
   readonly #attempt: number
   readonly #captured = new Map<TopicId, PartitionCut[]>()
 
-  /** `attempt` distinguishes this cut from earlier cuts of the same backup. */
+  /** `attempt` distinguishes this attempt to capture the cluster state from earlier attempts for the same backup. */
   constructor(context: CutTakerContext, backup: string, attempt: number) {
     this.#context = context
     this.#backup = backup
@@ -64,7 +64,7 @@ export class CutTaker {
   /** Returns the metadata image whose topics were captured. */
   async #captureWhilePaused(): Promise<ClusterImage> {
     const before = this.#context.image()
-    // Check for offline partitions first, so that commits are not paused for a cut that would fail.
+    // Check for offline partitions first, so that commits are not paused for a backup attempt that would fail anyway.
     for (const topic of before.topics()) if (isBackedUp(topic)) groupByLeader([topic])
     const transactions = groupByLeader(topicsNamed(before, TRANSACTIONS_TOPIC))
     const schedules = groupByLeader(topicsNamed(before, SCHEDULES_TOPIC))
@@ -155,8 +155,8 @@ function groupByLeader(topics: readonly TopicImage[]): Map<number, TopicPartitio
 }
 
 /**
- * Returns a string that describes the internal topics involved in a cut. The string changes if one of these topics is
- * created or gets a new leader.
+ * Returns a string that describes the internal topics involved in capturing the cluster state for a backup. The string
+ * changes if one of these topics is created or gets a new leader.
  */
 function describeCoordinators(image: ClusterImage): string {
   return topicsNamed(image, TRANSACTIONS_TOPIC, ...STATE_TOPICS)

@@ -18,8 +18,8 @@ export const PARTITION_CUT_SCHEMA = {
   leaderEpoch: isCount,
   startOffset: isCount,
   /**
-   * The first offset of the oldest open transaction, or `endOffset` if none is open. Below this offset, any later
-   * backup contains the same records.
+   * The first offset of the oldest open transaction, or `endOffset` if none is open. Every later backup contains the
+   * same records below this offset.
    */
   stableOffset: isCount,
   endOffset: isCount,

@@ -28,10 +28,7 @@ export class GroupLogRepair {
   readonly #codec: Codec
   readonly #clock: Clock
   readonly #endOffsetOf: (topicId: TopicId, partition: number) => number
-  /**
-   * Maximum number of records per batch. It keeps a batch below the size limit even if every committed offset carries
-   * metadata of the maximum size.
-   */
+  /** The corrected records to append to the log, by record key. */
   readonly #corrections = new Map<string, GroupRecord>()
   #lastBatch = { endOffset: 0, appendedAt: 0, leaderEpoch: 0 }
 

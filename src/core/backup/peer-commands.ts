@@ -1,5 +1,5 @@
-// The commands for taking a backup cut (feature level 6). The broker that takes the cut sends them to every broker,
-// including itself.
+// The commands that capture a consistent set of partition offsets for a backup (feature level 6). The broker that
+// coordinates the capture sends them to every broker, including itself.
 
 import { type InferByKind, schema } from '../base/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'

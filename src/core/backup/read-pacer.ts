@@ -6,9 +6,9 @@ import type { Timers } from '../timers/index.ts'
 const MIB = 1024 * 1024
 const BUSY_READ_BYTES_PER_S = 32 * MIB
 /**
- * After a read, a busy broker waits for the read's duration multiplied by this factor before it returns the next read.
- * Reads take longer if the CPU or the disk is saturated, so the backup then slows down further. The factor is large
- * because sending, checking and writing the batches costs several times as much as reading them.
+ * Determines the pause between reads on a busy broker. The pause is the duration of the previous read multiplied by
+ * this factor. Reads take longer if the CPU or the disk is saturated, so the backup then slows down further. The factor
+ * is large because sending, checking and writing the batches costs several times as much as reading them.
  */
 const IDLE_FACTOR = 30
 /** Limits the wait per read, so that a backup always makes progress. */

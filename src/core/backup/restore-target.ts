@@ -165,7 +165,8 @@ export class RestoreTarget {
     if (!hasArchive && original.archive === 'copy' && original.cleanup === 'delete') {
       const reason = 'this cluster has no archive and stores the archived records locally'
       change('archive', 'off', reason)
-      // Local retention would otherwise delete the records that were only in the archive.
+      // Without this change, local retention would delete the restored records that the original cluster kept only in
+      // its archive.
       change('retentionMs', longerRetention(original.retentionMs, original.archiveRetentionMs), reason)
       change('retentionBytes', longerRetention(original.retentionBytes, original.archiveRetentionBytes), reason)
     }

@@ -14,14 +14,15 @@ type RaftBug =
   /** Install a snapshot that is older than the local commit index. */
   | 'install-over-newer'
   /**
-   * Start a membership change while another is uncommitted, or before the leader has committed an entry of its term.
+   * Start a membership change too early: while another change is uncommitted, or before the leader has committed an
+   * entry of its term.
    */
   | 'two-changes'
   /** Vote for every sufficiently up-to-date candidate in a term. */
   | 'vote-twice'
   /** Vote without checking the candidate's log. */
   | 'vote-blindly'
-  /** Treat a data folder that was rolled back like any other. */
+  /** Ignore that a data folder was rolled back. */
   | 'trust-rolled-back'
 
 type GroupBug =
@@ -29,7 +30,7 @@ type GroupBug =
   | 'commit-without-fencing'
   /** Assigns a partition to its next owner before the current owner has released it. */
   | 'assign-before-revoked'
-  /** Renews the session on a commit that is rejected for its stale generation. */
+  /** Renews a member's session even if its commit is rejected because of a stale generation. */
   | 'session-reset-by-stale-commit'
   /** Commits the pending offsets of an aborted transaction. */
   | 'offsets-applied-on-abort'

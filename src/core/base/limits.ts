@@ -6,13 +6,13 @@ const MIB = 1024 * KIB
 
 // --- Records and batches ---
 
-/** Combined size of a record's key, value and headers. The topic setting `recordBytesMax` can lower it. */
+/** Maximum combined size of a record's key, value and headers. The topic setting `recordBytesMax` can lower it. */
 export const RECORD_BYTES_MAX = MIB
-/** Size of a record key. */
+/** Maximum size of a record key. */
 export const KEY_BYTES_MAX = 32 * KIB
-/** Number of headers in a record. */
+/** Maximum number of headers in a record. */
 export const RECORD_HEADERS_MAX = 64
-/** Combined size of a record's headers. */
+/** Maximum combined size of a record's headers. */
 export const RECORD_HEADERS_BYTES_MAX = 8 * KIB
 /** Size of a tag. */
 export const TAG_BYTES_MAX = 128
@@ -20,15 +20,21 @@ export const TAG_BYTES_MAX = 128
 export const TTL_MS_MAX = 315_360_000_000
 /** Earliest record timestamp: year 0000, the first that RFC 3339 can express. */
 export const TIMESTAMP_MS_MIN = -62_167_219_200_000
-/** Latest record timestamp: year 9999. The range keeps timestamp deltas exact in a record's varint. */
+/**
+ * Latest record timestamp: year 9999. Within this range, the difference between two timestamps can be stored exactly as
+ * a varint.
+ */
 export const TIMESTAMP_MS_MAX = 253_402_300_799_999
-/** Size of a batch. A batch is validated and written in one step, so this bounds an event-loop step. */
+/**
+ * Maximum size of a batch. A batch is validated and written without yielding, so this limits how long it blocks the
+ * event loop.
+ */
 export const BATCH_BYTES_MAX = 2 * MIB
-/** Number of records in a batch. */
+/** Maximum number of records in a batch. */
 export const BATCH_RECORDS_MAX = 10_000
-/** Number of distinct tags in a batch. Each record stores its tags as one bit mask. */
+/** Maximum number of distinct tags in a batch. Each record stores its tags as one bit mask. */
 export const BATCH_TAGS_MAX = 64
-/** Size of a batch's records after decompression. */
+/** Maximum size of a batch's records after decompression. */
 export const BATCH_INFLATED_BYTES_MAX = 8 * MIB
 /** Compression ratio above which a batch is rejected as a decompression bomb. */
 export const INFLATE_RATIO_MAX = 100
@@ -37,16 +43,16 @@ export const INFLATE_RATIO_MAX = 100
  * repetitive.
  */
 export const INFLATE_RATIO_FREE_BYTES = 64 * KIB
-/** Nesting depth of a JSON value. */
+/** Maximum nesting depth of a JSON value. */
 export const JSON_DEPTH_MAX = 256
 
 // --- Topics and partitions ---
 
-/** Number of topics in a cluster. */
+/** Maximum number of topics in a cluster. */
 export const TOPICS_MAX = 10_000
-/** Number of partitions in a topic. */
+/** Maximum number of partitions in a topic. */
 export const PARTITIONS_PER_TOPIC_MAX = 1_024
-/** Number of partition replicas on one broker. A low file descriptor limit reduces it. */
+/** Maximum number of partition replicas on one broker. A low file descriptor limit reduces it. */
 export const PARTITIONS_MAX = 50_000
 /** Longest time for which a retiring partition stays readable. */
 export const PARTITION_RETIRE_MS_MAX = 31_536_000_000
@@ -55,18 +61,18 @@ export const SLOTS = 16_384
 
 // --- Producing ---
 
-/** Body size of a request that does not produce records. */
+/** Maximum body size of a request that does not produce records. */
 export const CONTROL_REQUEST_BYTES_MAX = MIB
-/** Size of one line in a streamed upload. */
+/** Maximum size of one line in a streamed upload. */
 export const LINE_BYTES_MAX = 2 * MIB
 /**
- * Factor by which decompression or CSV conversion may enlarge a streamed upload. It applies after the upload has grown
- * beyond `--request-bytes-max`.
+ * Maximum factor by which decompression or CSV conversion may enlarge a streamed upload. It applies after the upload
+ * has grown beyond `--request-bytes-max`.
  */
 export const BODY_EXPANSION_RATIO_MAX = 250
 /** Longest `timeout` of a produce request. */
 export const PRODUCE_TIMEOUT_MS_MAX = 600_000
-/** Memory for produce request bodies on one broker. Further requests wait, and fail if they wait too long. */
+/** Maximum memory for produce request bodies on one broker. Further requests wait, and fail if they wait too long. */
 export const PRODUCE_BYTES_MAX = 64 * MIB
 /** Length of an `Idempotency-Key`. */
 export const IDEMPOTENCY_KEY_CHARS_MAX = 255
@@ -77,7 +83,7 @@ export const IDEMPOTENCY_RANGES_PER_PARTITION_MAX = 1_000_000
  * 1,000.
  */
 export const IDEMPOTENCY_RANGES_MAX = 4_000_000
-/** Number of producer ids that a partition tracks. */
+/** Maximum number of producer ids that a partition tracks. */
 export const PRODUCERS_PER_PARTITION_MAX = 50_000
 /**
  * Number of recent batches per producer that are tracked to detect duplicates. A client may have this many in flight.
@@ -103,52 +109,54 @@ export const FETCH_WAIT_MS_MAX = 60_000
  * advance the cursor.
  */
 export const FETCH_SCAN_BYTES_MAX = 16 * MIB
-/** Number of topics in one fetch or subscription. */
+/** Maximum number of topics in one fetch or subscription. */
 export const FETCH_TOPICS_MAX = 64
-/** Number of partitions in one fetch or subscription. Their positions must fit in one cursor. */
+/** Maximum number of partitions in one fetch or subscription. Their positions must fit in one cursor. */
 export const FETCH_PARTITIONS_MAX = 1_024
 /** Size of a cursor. */
 export const CURSOR_BYTES_MAX = 16 * KIB
-/** Memory for responses that clients have not received yet. Further fetches are rejected. */
+/** Maximum memory for responses that clients have not received yet. At this limit, new fetches are rejected. */
 export const ANSWER_BYTES_MAX = 256 * MIB
-/** Memory for the undelivered responses of one connection. */
+/** Maximum memory for the undelivered responses of one connection. */
 export const CONNECTION_ANSWER_BYTES_MAX = 32 * MIB
 /** Size of the cache of recently written batches. All partitions share it, and it serves readers near the log end. */
 export const RECENT_BYTES_MAX = 32 * MIB
-/** Number of concurrent searches on one broker. */
+/** Maximum number of concurrent searches on one broker. */
 export const SEARCHES_MAX = 4
 
 // --- WebSockets and event streams ---
 
-/** Size of a WebSocket frame in either direction. The largest record fits in one frame as JSON. */
+/** Maximum size of a WebSocket frame in either direction. The largest record fits in one frame as JSON. */
 export const SOCKET_FRAME_BYTES_MAX = 2 * MIB
-/** Number of subscriptions on one WebSocket. */
+/** Maximum number of subscriptions on one WebSocket. */
 export const SOCKET_SUBSCRIPTIONS_MAX = 100
 /**
  * Maximum size of the unacknowledged produce data on one WebSocket. At this size, the broker stops reading from the
  * socket.
  */
 export const SOCKET_PRODUCE_BYTES_MAX = 8 * MIB
-/** Length of the `id` of a WebSocket operation or subscription. */
+/** Maximum length of the `id` of a WebSocket operation or subscription. */
 export const SOCKET_ID_CHARS_MAX = 64
 /** Maximum flow-control credit of a subscription, in records or bytes. It applies to each grant and to the total. */
 export const CREDIT_MAX = 1_000_000_000
-/** Memory for data that slow subscribers have not read. At this size the slowest are disconnected. */
+/**
+ * Maximum memory for data that slow subscribers have not read. At this limit, the slowest subscribers are disconnected.
+ */
 export const PUSH_BUFFERED_BYTES_MAX = 256 * MIB
 
 // --- Consumer groups ---
 
 /** Maximum number of consumer groups in each of the 16 group coordinators. */
 export const GROUPS_MAX = 5_000
-/** Number of members in a group. */
+/** Maximum number of members in a group. */
 export const GROUP_MEMBERS_MAX = 1_000
-/** Number of topics that a member subscribes to. */
+/** Maximum number of topics that a member subscribes to. */
 export const GROUP_TOPICS_MAX = 64
-/** Number of partitions that one poll reads. Their start and end positions must fit in one cursor. */
+/** Maximum number of partitions that one poll reads. Their start and end positions must fit in one cursor. */
 export const POLL_PARTITIONS_MAX = 200
 /** Heartbeat interval that the broker recommends to members. */
 export const GROUP_HEARTBEAT_MS = 5_000
-/** Shortest `sessionMs`. With less, one slow response could remove a healthy member. */
+/** Shortest `sessionMs`. With a shorter timeout, one slow response could cause a healthy member to be removed. */
 export const GROUP_SESSION_MS_MIN = 6_000
 /** Default `sessionMs`, the time after which a silent member is removed. */
 export const GROUP_SESSION_MS_DEFAULT = 45_000
@@ -156,7 +164,7 @@ export const GROUP_SESSION_MS_DEFAULT = 45_000
 export const GROUP_SESSION_MS_MAX = 300_000
 /** Shortest `pollMs`. */
 export const GROUP_POLL_MS_MIN = 6_000
-/** Default `pollMs`, the time after which a member with uncommitted records is removed unless it polls or commits. */
+/** Default `pollMs`. A member with uncommitted records is removed if it neither polls nor commits for this long. */
 export const GROUP_POLL_MS_DEFAULT = 300_000
 /** Longest `pollMs`. */
 export const GROUP_POLL_MS_MAX = 86_400_000
@@ -166,11 +174,11 @@ export const GROUP_REBALANCE_MS_MIN = 1_000
 export const GROUP_REBALANCE_MS_DEFAULT = 60_000
 /** Longest `rebalanceMs`. */
 export const GROUP_REBALANCE_MS_MAX = 3_600_000
-/** Number of records in one retry request. */
+/** Maximum number of records in one retry request. */
 export const GROUP_RETRIES_MAX = 100
-/** Number of offsets in one commit. A commit must fit in one batch. */
+/** Maximum number of offsets in one commit. A commit must fit in one batch. */
 export const COMMIT_OFFSETS_MAX = 2_000
-/** Size of the metadata of one committed offset. */
+/** Maximum size of the metadata of one committed offset. */
 export const COMMIT_METADATA_BYTES_MAX = 4 * KIB
 /**
  * Maximum combined size of the metadata in one commit. It also applies to all offsets that one transaction commits in a
@@ -195,7 +203,7 @@ export const COUNT_SCAN_BYTES_MAX = 8 << 20
 
 /** Maximum number of queues in each of the 16 queue coordinators. */
 export const QUEUES_MAX = 5_000
-/** Shortest lease. With less, one slow response could count as a failed delivery. */
+/** Shortest lease duration. With a shorter lease, one slow response could count as a failed delivery. */
 export const QUEUE_LEASE_MS_MIN = 1_000
 /** Default lease of a delivered record. */
 export const QUEUE_LEASE_MS_DEFAULT = 30_000
@@ -205,18 +213,18 @@ export const QUEUE_LEASE_MS_MAX = 43_200_000
 export const QUEUE_DELAY_MS_MAX = 86_400_000
 /** Largest `attemptsMax` of a queue. */
 export const QUEUE_ATTEMPTS_MAX = 1_000
-/** Number of entries in `backoffMs`. */
+/** Maximum number of entries in `backoffMs`. */
 export const QUEUE_BACKOFFS_MAX = 32
-/** Number of tags that a queue filters by. */
+/** Maximum number of tags in the filter of a queue. */
 export const QUEUE_TAGS_MAX = 64
 /**
  * Maximum number of delivered but unacknowledged records per queue and partition. Each uses up to about 100 bytes of
  * memory.
  */
 export const QUEUE_HELD_MAX = 10_000
-/** Number of records in one receive, ack, nack, extend or release request. */
+/** Maximum number of records in one receive, ack, nack, extend or release request. */
 export const QUEUE_RECORDS_MAX = 1_000
-/** Memory for records that the queues of a broker have read ahead. Evicted records are read again. */
+/** Maximum memory for records that the queues of a broker have read ahead. Evicted records are read again. */
 export const QUEUE_AHEAD_BYTES_MAX = 64 << 20
 /** Largest `ratePerS` of a queue, in deliveries per second. */
 export const QUEUE_RATE_PER_S_MAX = 1_000_000
@@ -228,11 +236,11 @@ export const QUEUE_IN_FLIGHT_MAX = 1_000_000
  */
 export const QUEUE_RECORDS_PER_KEY_MAX = 100
 /**
- * Maximum number of keys per queue and partition whose later records can stay in the topic untracked. Records of
- * further keys count toward `QUEUE_HELD_MAX`.
+ * Maximum number of deferred keys per queue and partition. The later records of a deferred key stay in the topic, and
+ * the queue does not track them. Records of any further keys count toward `QUEUE_HELD_MAX`.
  */
 export const QUEUE_DEFERRED_KEYS_MAX = 64
-/** Stored length of the `reason` of a nack. A longer reason is truncated. */
+/** Maximum stored length of the `reason` of a nack. A longer reason is truncated. */
 export const QUEUE_REASON_CHARS_MAX = 200
 /** Maximum number of concurrent push requests of one queue. */
 export const QUEUE_PUSH_CONCURRENCY_MAX = 256
@@ -240,11 +248,11 @@ export const QUEUE_PUSH_CONCURRENCY_MAX = 256
 export const QUEUE_PUSH_TIMEOUT_MS_MIN = 100
 /** Longest timeout of a push request. */
 export const QUEUE_PUSH_TIMEOUT_MS_MAX = 900_000
-/** Length of the URL that a queue pushes to. */
+/** Maximum length of the URL that a queue pushes to. */
 export const QUEUE_PUSH_URL_CHARS_MAX = 2_048
-/** Number of entries in `push.headers`. */
+/** Maximum number of entries in `push.headers`. */
 export const QUEUE_PUSH_HEADERS_MAX = 16
-/** Length of one value in `push.headers`. */
+/** Maximum length of one value in `push.headers`. */
 export const QUEUE_PUSH_HEADER_CHARS_MAX = 4_096
 /**
  * Maximum total size of the records that one queue has leased for push requests. A queue can always lease one record.
@@ -284,20 +292,20 @@ export const WEBHOOK_KEPT_HEADERS_MAX = 16
 
 /** Longest delay of a record. */
 export const SCHEDULE_MS_MAX = 31_536_000_000
-/** Number of delayed records in one request. They are stored atomically, in one batch. */
+/** Maximum number of delayed records in one request. They are stored atomically, in one batch. */
 export const SCHEDULED_PER_REQUEST_MAX = 5_000
-/** Combined size of the delayed records in one request. */
+/** Maximum combined size of the delayed records in one request. */
 export const SCHEDULED_BYTES_PER_REQUEST_MAX = 1.5 * MIB
 /** Maximum number of pending delayed records in each of the 16 schedule coordinators. */
 export const SCHEDULED_MAX = 20_000_000
 /**
- * Maximum number of delivered or cancelled records whose ids each schedule coordinator retains. Each id uses about 250
- * bytes.
+ * Maximum number of ids that each schedule coordinator retains for delivered or cancelled records. Each id uses about
+ * 250 bytes.
  */
 export const SCHEDULED_ENDED_MAX = 50_000
 /** Maximum number of recurring schedules in each schedule coordinator. */
 export const CRONS_MAX = 5_000
-/** Size of the record of a recurring schedule. All schedules are held in memory. */
+/** Maximum size of the record that a recurring schedule produces. All schedules are held in memory. */
 export const CRON_RECORD_BYTES_MAX = 16 * KIB
 /** Maximum number of missed occurrences of one schedule that are processed in one step. */
 export const CRON_TIMES_MAX = 100
@@ -312,16 +320,17 @@ export const TRANSACTION_MS_MIN = 1_000
 export const TRANSACTION_MS_DEFAULT = 60_000
 /** Longest transaction timeout. Partitions remember an ended transaction this long, to reject late batches. */
 export const TRANSACTION_MS_MAX = 900_000
-/** Number of partitions that one transaction writes to. */
+/** Maximum number of partitions that one transaction writes to. */
 export const TRANSACTION_PARTITIONS_MAX = 1_000
-/** Number of groups whose offsets one transaction commits. */
+/** Maximum number of groups for which one transaction commits offsets. */
 export const TRANSACTION_GROUPS_MAX = 100
-/** Number of offsets that one transaction commits in one group. They must fit in one batch. */
+/** Maximum number of offsets that one transaction commits in one group. They must fit in one batch. */
 export const TRANSACTION_OFFSETS_MAX = 1_000
 /** Maximum number of offsets that open transactions can have pending in one group. */
 export const PENDING_OFFSETS_MAX = 10_000
 /**
- * Maximum number of producer ids for which a group retains the last ended transaction. The oldest are evicted first.
+ * A group retains the last ended transaction of each producer id. This is the maximum number of such ids. The oldest
+ * are evicted first.
  */
 export const SETTLED_TRANSACTIONS_MAX = 10_000
 /**
@@ -349,13 +358,13 @@ export const TRANSACTION_REQUESTS_PER_COORDINATOR_MAX = 50_000
 // --- Requests between brokers ---
 
 /**
- * Maximum size of the unread data of one streaming fetch from another broker. Credit is renewed when half has been
- * read.
+ * Maximum size of the unread data of one streaming fetch from another broker. The reader grants new flow-control credit
+ * when it has read half of this amount.
  */
 export const PLACE_CREDIT_BYTES_MAX = 256 * KIB
-/** Combined credit of all streaming fetches from other brokers. Further fetches are rejected. */
+/** Maximum combined flow-control credit of all streaming fetches from other brokers. Further fetches are rejected. */
 export const PLACE_READ_BYTES_MAX = 256 * MIB
-/** Number of streaming fetches that one other broker may have open on this broker. */
+/** Maximum number of streaming fetches that one other broker may have open on this broker. */
 export const PLACE_READS_MAX = 20_000
 /** Maximum total size of the unacknowledged batches that are forwarded to one other broker. Further batches wait. */
 export const PLACE_APPEND_BYTES_MAX = 4 * MIB
@@ -386,5 +395,5 @@ export const BACKUPS_RUNNING_MAX = 8
  * compaction.
  */
 export const BACKUP_LEASE_MS = 60_000
-/** Size of the batches in one request of a restore. */
+/** Maximum total size of the batches in one restore request. */
 export const RESTORE_REQUEST_BYTES_MAX = 2 * MIB

@@ -11,7 +11,7 @@ export class WeightedSemaphore {
   readonly limit: number
   readonly #waiting = new Deque<BudgetWaiter>()
   /**
-   * The caller that already holds an amount and is waiting to acquire more. At most one caller may wait in this way.
+   * The caller that is waiting to increase an amount that it already holds. At most one such caller may wait at a time.
    */
   #growing: BudgetWaiter | null = null
   #used = 0
@@ -40,8 +40,8 @@ export class WeightedSemaphore {
   }
 
   /**
-   * Acquires a further `amount` without waiting, for a caller that has already acquired `acquired`. Returns false on
-   * failure. Unlike `tryTake`, it takes priority over waiting callers that hold nothing.
+   * Tries to acquire `amount` more without waiting. `acquired` is the amount that the caller already holds. Returns
+   * false on failure. Unlike `tryTake`, it takes priority over waiting callers that hold nothing.
    */
   tryGrow(acquired: number, amount: number): boolean {
     if (this.#growing !== null || !this.#fits(amount, acquired)) return false
@@ -69,9 +69,9 @@ export class WeightedSemaphore {
   }
 
   /**
-   * Waits for a further `amount`, for a caller that has already acquired `acquired`. It takes priority over waiting
-   * callers that hold nothing. Returns null if another caller is already waiting in this way, because the two could
-   * deadlock. The caller must then release the amount that it holds.
+   * Waits to acquire `amount` more. `acquired` is the amount that the caller already holds. It takes priority over
+   * waiting callers that hold nothing. Returns null if another caller is already waiting to increase its amount,
+   * because the two could deadlock. The caller must then release the amount that it holds.
    */
   waitToGrow(acquired: number, amount: number): BudgetWaiter | null {
     if (this.#growing !== null) return null

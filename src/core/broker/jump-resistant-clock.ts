@@ -27,7 +27,7 @@ export class JumpResistantClock implements Clock {
   #offsetAcceptedAtMs: number
   /**
    * The unconfirmed clock jump, or null if there is none. `course` is the new difference between the wall clock and the
-   * monotonic clock, and `sinceMs` is the time at which it was first observed.
+   * monotonic clock. `sinceMs` is the time at which that difference was first observed.
    */
   #jump: { course: number; sinceMs: number } | null = null
 

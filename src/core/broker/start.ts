@@ -111,9 +111,11 @@ export interface BrokerSettings {
   trackedGroupsMax?: number
   /** Maximum number of open partitions on this broker. Defaults to 50,000. */
   partitionsMax?: number
-  /** Combined rate limit for replicas that are catching up or being moved. Unlimited if 0 or absent. */
+  /**
+   * The total rate limit for all replicas that are catching up or being moved. There is no limit if it is 0 or absent.
+   */
   replicationBytesPerS?: number
-  /** The background scrub is off if this is absent. */
+  /** Settings for the background verification of log checksums. If absent, that verification is disabled. */
   scrub?: ScrubSettings
   /** The object storage to which closed segments are copied. If absent, archiving is disabled. */
   archive?: ArchiveStorageOptions
@@ -467,8 +469,8 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
     hasLease: () => member.hasLease,
   })
 
-  // The archive service comes first, so that the replicas can serve a topic's archived records before another service
-  // reads that topic.
+  // The archive service comes first, so that a topic's archived records are readable before any other service reads the
+  // topic.
   const services: readonly CoordinatedService[] = [archives, groups, queues, schedules, transactions]
 
   const retries = new GroupRetryService({

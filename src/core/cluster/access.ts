@@ -176,8 +176,9 @@ function decideMode(access: AccessImage, command: SetAccessPolicyCommand, now: n
   if (command.isFirst === true && access.mode !== null) {
     return { records: [], reply: { ...reply, mode: access.mode, anonymous: access.anonymous } }
   }
-  // Switching to `required` must not lock everyone out. The caller must have the `access` permission. In addition, a
-  // credential that never expires must have it: either the admin key file or an API key without an expiry time.
+  // Switching to `required` must not lock everyone out, so the caller must have the `access` permission. At least one
+  // credential that never expires must have that permission too. This can be the admin key file or an API key without
+  // an expiry time.
   const isLasting = by === ADMIN_PRINCIPAL || lastAdminKeyExpiry(access, now) === Infinity
   const isProven =
     isLasting && by !== ANONYMOUS_PRINCIPAL && isClusterActionAllowed(grantsOf(access, by, now) ?? [], 'access')

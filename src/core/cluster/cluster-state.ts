@@ -35,8 +35,8 @@ import { WebhookImage } from './webhooks/webhook-image.ts'
 import type { WebhookRecord } from './webhooks/webhook-records.ts'
 
 /**
- * The metadata retains topic deletions for a limited time and up to a limited count. If a broker finds a topic's folder
- * after the deletion has expired, it moves the folder aside instead of deleting it.
+ * The metadata retains topic deletions for a limited time and up to a limited count. If a broker finds the folder of a
+ * topic whose deletion is no longer recorded, it moves the folder aside instead of deleting it.
  */
 const DELETION_RETENTION_MS = 30 * 24 * 60 * 60_000
 const RETAINED_DELETIONS_MAX = 10_000
@@ -51,8 +51,8 @@ export class ClusterState {
   readonly #deletionsInOrder = new Deque<TopicDeletion>()
   #deletedAtByName: PersistentMap<number>
   /**
-   * Maps each producer id prefix to the end (exclusive) of its allocated ids. The map is small, so it is copied on each
-   * change.
+   * Maps each producer id prefix to the exclusive upper bound of the ids allocated with it. The map is small, so it is
+   * copied on each change.
    */
   #producerIdEnds: ReadonlyMap<number, number> = new Map()
   #brokers: ReadonlyMap<number, BrokerImage> = new Map()

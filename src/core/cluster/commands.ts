@@ -163,7 +163,7 @@ export interface FenceBrokerCommand {
   brokerEpoch: number
 }
 
-/** Sent by a controller timer to add replicas to partitions below their replication factor. */
+/** Sent by a controller timer to add replicas to partitions that have fewer replicas than their replication factor. */
 export interface AddMissingReplicasCommand {
   kind: 'grow-replicas'
 }

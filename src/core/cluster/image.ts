@@ -41,7 +41,7 @@ export interface PartitionImage {
   /** The last leader of a partition whose `isr` is empty. An operator may elect it again. Requires feature level 2. */
   readonly lastKnownLeader: number | null
   /**
-   * The leader epoch at which an operator last accepted data loss. This allows the leader to continue even if other
+   * The leader epoch at which an operator last accepted data loss. In that epoch, the leader may continue even if other
    * replicas have records that it lacks. Requires feature level 6.
    */
   readonly lossAcceptedEpoch?: number
@@ -165,7 +165,7 @@ export class ClusterImage {
     return this.#parts.nextEpoch
   }
 
-  /** The current feature level. No format of a higher level is written or sent. */
+  /** The current feature level. Formats that require a higher level are never written or sent. */
   get featureLevel(): number {
     return this.#parts.featureLevel
   }

@@ -56,8 +56,8 @@ export interface ResignLeadershipsCommand {
 }
 
 /**
- * How far a broker is drained. With `leaders`, it leads only the partitions that no other broker can lead. With
- * `replicas`, its replicas also move to other brokers. `none` ends the drain.
+ * Specifies what is moved off a broker. With `leaders`, the broker keeps the leadership only of partitions that no
+ * other broker can lead. With `replicas`, its replicas also move to other brokers. `none` ends the drain.
  */
 export type DrainMode = 'none' | 'leaders' | 'replicas'
 
@@ -82,8 +82,9 @@ export interface UnregisterBrokerCommand {
   nodeId: number
   isLost: boolean
   /**
-   * Removes the broker even if it holds the last replica that is eligible to lead some partition. If that partition has
-   * no other replica, it restarts empty. Otherwise it stays offline until an operator elects one of the other replicas.
+   * Removes the broker even if it holds the last replica that is eligible to lead a partition. If that partition has no
+   * other replica, the partition restarts empty. Otherwise the partition stays offline until an operator elects one of
+   * the other replicas.
    */
   acceptDataLoss: boolean
   /**

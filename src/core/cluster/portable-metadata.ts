@@ -35,8 +35,9 @@ export function parsePortableRecord(text: string): ClusterRecord | null {
 }
 
 /**
- * Appends the portable records of a backup. The access mode never changes: a restore must neither open a protected
- * cluster nor lock out the operator who runs it. Anonymous grants are restored only if both clusters require keys.
+ * Appends the portable records of a backup. The access mode never changes. A restore must not disable authentication on
+ * a protected cluster, or lock out the operator who runs the restore. Anonymous grants are restored only if both
+ * clusters require keys.
  */
 export function decideRestoreMetadata(
   image: ClusterImage,

@@ -82,15 +82,15 @@ export const TTL_FEATURE_LEVEL = 5
 export const REMOTE_SCHEDULING_FEATURE_LEVEL = 5
 
 /**
- * The feature level from which a resource such as a producer id can be used only by the principal to which it was
- * issued.
+ * The feature level that binds resources, such as producer ids, to principals. A resource can then be used only by the
+ * principal that received it.
  */
 export const PRINCIPAL_BINDING_FEATURE_LEVEL = 5
 
 /** The feature level at which a group stores the time when it started consuming. */
 export const GROUP_START_TIME_FEATURE_LEVEL = 5
 
-/** The feature level at which a single-request transaction records the broker that runs it. */
+/** The feature level from which a single-request transaction stores the id of the broker that runs it. */
 export const BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL = 5
 
 /**
@@ -108,7 +108,7 @@ export const TRANSACTION_OUTCOME_COUNT_FEATURE_LEVEL = 5
 export const SHARED_HEADERS_FEATURE_LEVEL = 5
 
 /**
- * Maximum number of partitions that a topic can create over its lifetime, because key routing stores partition numbers
+ * Maximum number of partitions that can be created in a topic over its lifetime. Key routing stores partition numbers
  * in 16 bits.
  */
 export const LIFETIME_PARTITIONS_MAX = 65_535
@@ -162,8 +162,8 @@ const RECORD_SCHEMAS = {
   'topic-deleted': { id: isTopicIdField, name: isResourceName, deletedAt: isCount },
   'producer-ids-allocated': {
     /**
-     * The first producer id that is not allocated yet. Each producer id prefix is counted separately, and this value
-     * applies to the ids that share its prefix. A value without a prefix applies to the ids without one.
+     * The first producer id that is not allocated yet. Each producer id prefix has its own counter. This value updates
+     * the counter for its own prefix. If the value has no prefix, it updates the counter for ids without a prefix.
      */
     nextProducerId: isPositiveInteger,
   },

@@ -1,5 +1,5 @@
-// Converts an image into records that rebuild it when applied to an empty state machine, so snapshots and the log share
-// one codec.
+// Converts an image into metadata records. Applying them to an empty state machine rebuilds the image, so snapshots and
+// the log can share one codec.
 
 import type { TopicId } from '../base/index.ts'
 import { accessSnapshotRecords } from './access/access-image.ts'

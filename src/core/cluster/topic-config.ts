@@ -263,8 +263,8 @@ export function resolveTopicConfig(
 }
 
 /**
- * Returns the effective `minInSyncReplicas` of a topic. If the setting comes from the built-in default, it is capped by
- * the replica count. A configured value is returned unchanged.
+ * Returns the effective `minInSyncReplicas` of a topic. The built-in default is capped by the replica count. A
+ * configured value is returned unchanged.
  */
 export function effectiveMinInSyncReplicas(resolved: ResolvedTopicConfig, replicasInForce: number): number {
   const wanted = resolved.config.minInSyncReplicas

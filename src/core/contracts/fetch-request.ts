@@ -54,15 +54,15 @@ export type FetchEndBound =
   | { kind: 'cursor'; entries: readonly CursorEntry[] }
 
 /**
- * A cursor's position in one partition. `topicId` is null in a hand-written cursor on a single-topic URL. `epoch` is
- * null if it is unknown.
+ * A cursor's position in one partition. `topicId` is null if the user wrote the cursor by hand, which is possible on a
+ * single-topic URL. `epoch` is null if it is unknown.
  */
 export interface CursorEntry {
   topicId: TopicId | null
   partition: number
   offset: number
   epoch: number | null
-  /** Number of offsets that the poll consumed in this partition before it returned this cursor entry. */
+  /** Number of offsets that were read from this partition by the poll that returned this cursor. */
   read?: number
 }
 

@@ -8,11 +8,11 @@
 import type { Clock } from '../ports/index.ts'
 import type { GroupCommit } from '../volume/index.ts'
 
-/** Controls how much time readers yield to producers. */
+/** Controls how often and how long readers pause so that producers can run. */
 export interface ReaderPacing {
   /**
-   * How long readers may run between two pauses. All readers share this time, and the last one may overrun it. If it is
-   * 0, a single reader runs a single step.
+   * How long readers may run between two pauses. All readers share this time, and the last reader may exceed it. If it
+   * is 0, only one reader runs between two pauses, and only for one step.
    */
   readonly workMs: number
   readonly restMs: number
@@ -26,8 +26,8 @@ export interface ReaderPacing {
 /** Pacing for readers that have a large backlog and may need to keep up with producers. */
 export const CATCH_UP_READER_PACING: ReaderPacing = { workMs: 1, restMs: 1, quietMs: 0 }
 /**
- * Pacing for readers of the archive. They have a lower priority than readers at the end of the log, and may run for
- * about a tenth of the time.
+ * Pacing for reads from the archive. These reads have a lower priority than reads at the end of the log, and may use
+ * about a tenth of the event loop's time.
  */
 export const ARCHIVE_READER_PACING: ReaderPacing = { workMs: 0, restMs: 4, quietMs: 20 }
 

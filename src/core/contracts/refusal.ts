@@ -69,7 +69,10 @@ export type ProduceRefusal =
   /** The batch was appended, but was not acknowledged before the timeout. */
   | { kind: 'ack-timeout'; timeoutMs: number }
 
-/** The records of a request that one partition stored. The offsets are those of the first and the last record. */
+/**
+ * Describes the records that one partition stored for a produce request. It includes the offsets of the first and the
+ * last of those records.
+ */
 export interface PartitionProduceResult {
   partition: number
   baseOffset: number

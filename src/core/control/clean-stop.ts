@@ -41,9 +41,9 @@ export class CleanShutdownMarker {
   }
 
   /**
-   * Durably writes the marker file for this process. Call it before acknowledging any write. Do not call it until the
-   * controller knows whether the previous shutdown was clean: it overwrites the previous marker, so a crash at that
-   * point would lose this information.
+   * Durably writes the marker file for this process. Call it before acknowledging any write, but only after the
+   * controller has been informed whether the previous shutdown was clean. The call overwrites the previous marker, so
+   * an earlier call followed by a crash would lose that information.
    */
   async begin(): Promise<void> {
     const file = this.#disk.open(PATH, 'create')

@@ -49,8 +49,8 @@ export class BrokerFailureDetector {
   }
 
   /**
-   * Probes all live brokers. Called when this broker becomes the controller. Until then, it probed only the controller
-   * and ignored other broken connections.
+   * Probes all live brokers. Called when this broker becomes the controller, because before that it probes only the
+   * controller and ignores other broken connections.
    */
   checkAllBrokers(): void {
     for (const { nodeId } of this.#context.metadata.image.liveBrokers()) this.checkBroker(nodeId)

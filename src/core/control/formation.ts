@@ -9,7 +9,10 @@
 
 import type { Clock } from '../ports/index.ts'
 
-/** How long an empty broker listens for members of an existing cluster. It must exceed their longest probe interval. */
+/**
+ * How long a broker with an empty data folder listens for members of an existing cluster. It must exceed their longest
+ * probe interval.
+ */
 export const CLUSTER_DISCOVERY_WAIT_MS = 750
 const PROBE_INTERVAL_MS = 250
 

@@ -56,7 +56,7 @@ const TEXT_CHARS_MAX = 512
 const LEVEL_MAX = 1_000_000
 /** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */
 const CONFIG_FIELDS_MAX = 64
-/** Maximum epoch that a restore may set. The limit leaves half of the epoch range for the restored cluster to use. */
+/** Maximum epoch that a restore may set. The limit leaves the upper half of the epoch range for later use. */
 const EPOCH_MAX = 0x7fff_ffff
 /** Maximum length of a replica list. It must fit both the old and the new replicas of a reassignment. */
 const REPLICAS_MAX = 64

@@ -173,7 +173,8 @@ export class CommandForwarder implements PeerListener {
   onMessage(from: Peer, bytes: Uint8Array): void | Promise<void> {
     const decoded = forwardMessageCodec.decode(bytes)
     if (decoded.kind === 'malformed') throw new InvalidPeerMessageError(decoded.why)
-    // Ignore a kind from a newer version. The sender times out and reports an unknown outcome.
+    // Ignore a message of an unknown kind, which comes from a newer version. The sender times out and reports an
+    // unknown outcome.
     if (decoded.kind === 'unknown') return
     const { message } = decoded
     if ('command' in message) return this.#handleRequest(from, message.id, validateSender(from, message.command))
@@ -199,7 +200,8 @@ export class CommandForwarder implements PeerListener {
   }
 
   /**
-   * Waits for the local image to reach `end`. Returns false if it lags too far for the client to read its own write.
+   * Waits for the local metadata image to reach the offset `end`. Returns false if the image still lags, so that the
+   * client could not read its own write.
    */
   async #waitForLocalImage(command: ControllerCommand, end: number): Promise<boolean> {
     const reached = this.#deps.metadata.reached(end).then(() => true)

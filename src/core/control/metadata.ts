@@ -1,7 +1,7 @@
-// The local copy of the cluster metadata, which is the cluster state machine running on a Raft log. The Raft leader is
-// the controller and decides commands. Every broker has an image of the committed state. Local replicas are reconciled
-// with the latest image, one change at a time. When the `followed` promise resolves, the replicas match an image that
-// is at least as new as the one that was current when the promise was obtained.
+// The local copy of the cluster metadata. It is the cluster state machine running on a Raft log. The Raft leader is the
+// controller and decides commands. Every broker has an image of the committed state. Local replicas are reconciled with
+// the latest image, one change at a time. The `followed` promise resolves when the replicas match the current image or
+// a newer one.
 
 import { topicIdFromRandomBytes } from '../base/index.ts'
 import {
@@ -157,7 +157,8 @@ export class MetadataService {
   }
 
   /**
-   * Whether this process found evidence that its data folder was copied or rolled back, even if it has caught up since.
+   * Whether this process found evidence that its data folder was copied or rolled back. It stays true after the broker
+   * has caught up.
    */
   get wasRestored(): boolean {
     return this.quorum.wasRolledBack
@@ -200,8 +201,8 @@ export class MetadataService {
 
   /**
    * True if the image includes an entry of the current Raft term, and therefore all entries of earlier terms. A new
-   * controller accepts commands even before this is true. After a restart, its image can be outdated or empty until
-   * this becomes true.
+   * controller accepts commands while this is still false. After a restart, its image can be outdated or empty during
+   * that time.
    */
   get isImageOfCurrentTerm(): boolean {
     const { raft } = this.quorum

@@ -37,7 +37,7 @@ export interface QuorumRecoveryOptions {
   readonly context: LogContext
   readonly random: Random
   readonly isDryRun: boolean
-  /** Files that list the old members. They are removed. */
+  /** The files that list the old members. The recovery deletes them. */
   readonly peerFiles: readonly string[]
 }
 

@@ -76,7 +76,7 @@ export function nextVoterChange(
 }
 
 /**
- * Chooses the voter to remove. Prefers a voter that is down. Otherwise takes the rack with the most voters, and in it a
+ * Chooses the voter to remove. Prefers a voter that is down, then a voter in the rack with the most voters, and then a
  * voter on the host with the most voters.
  */
 function surplusVoter(voters: readonly VoterCandidate[]): VoterCandidate {

@@ -23,8 +23,8 @@ export class VoterManager {
    */
   readonly #dismissed = new Map<number, number>()
   /**
-   * The number of brokers when an operator last added a voter. No voter is moved or removed automatically until the
-   * number of brokers changes.
+   * The number of brokers at the time when an operator last added a voter. No voter is moved or removed automatically
+   * until the number of brokers changes.
    */
   #brokerCountAtManualAdd: number | null = null
 

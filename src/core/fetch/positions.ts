@@ -263,7 +263,7 @@ function buildPosition(
   const jump =
     refusal === null ? null : { topic: topic.name, partition: replica.partition, from: asked, to: offset, refusal }
   // Resolve `until` against the high watermark, so that the fetch covers all acknowledged records. If an open
-  // transaction hides some of them, the fetch waits for it to end.
+  // transaction hides some of them, the fetch waits for that transaction to end.
   const untilOffset = untilOf(topic, replica, request.until, { found: found.until, end: replica.highWatermark })
   const untilMs = untilOffset === Infinity && request.until?.kind === 'future' ? request.until.ms : Infinity
   const { start } = request

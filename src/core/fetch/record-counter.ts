@@ -21,8 +21,8 @@ import {
 import { type FetchSessionDependencies, FetchSession } from './session.ts'
 
 /**
- * An offset range, together with the filters of the reader for which it is counted. `from` is inclusive. `end` is
- * exclusive and must be a batch boundary.
+ * An offset range to count, together with the reader's filters. `from` is inclusive. `end` is exclusive and must be a
+ * batch boundary.
  */
 export interface CountedRange {
   readonly topicId: TopicId
@@ -87,7 +87,7 @@ export class RecordCounter {
     session.includesExpired = range.includesExpired === true
     const { reader } = position
     try {
-      // Archived records are not read, because each count would then download them again.
+      // Do not read archived records, because every count would download them again.
       const isAffordable =
         position.offset >= reader.sealedEnd && reader.bytesBetween(position.offset, end) <= this.#bytesLeft
       while (isAffordable && position.offset < end && !this.isExhausted) {

@@ -134,8 +134,8 @@ export class FetchSession {
   }
 
   /**
-   * Adds positions for new partitions and removes the positions of retired partitions. Only this method removes
-   * positions. `availableBytes` calls it, so that method can remove positions too.
+   * Adds positions for new partitions and removes the positions of retired partitions. No other method removes
+   * positions directly. Note that `availableBytes` calls this method, so it can remove positions too.
    */
   refreshPartitions(): void {
     const remaining = this.positions.filter((position) => !this.#isDropped(position))
@@ -264,7 +264,9 @@ export class FetchSession {
     return isAny
   }
 
-  /** Returns and clears the offset jumps since the last call, so that each is reported to the client once. */
+  /**
+   * Returns and clears the out-of-range offset resets since the last call, so that each is reported to the client once.
+   */
   takeJumps(): readonly OutOfRangeOffsetReset[] {
     let jumps: OutOfRangeOffsetReset[] | null = null
     for (const position of this.positions) {

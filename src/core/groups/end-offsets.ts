@@ -46,7 +46,7 @@ export async function fetchOffsetBounds(
 }
 
 /**
- * Fetches the end offsets of these topics in all partitions that other brokers lead. The result is keyed by `<topic
+ * Fetches the end offset of every partition of these topics that another broker leads. The result is keyed by `<topic
  * id>/<partition>`. See `JoinCommand.ends`.
  */
 export async function fetchRemoteEndOffsets(

@@ -31,7 +31,7 @@ export interface GroupCoordinatorContext {
   readonly pen: StateBatchEncoder
   readonly timers: Timers
   readonly topics: GroupTopicLookup
-  /** Returns the number of groups across all coordinators of this broker, which is subject to a limit. */
+  /** Returns the total number of groups in all coordinators of this broker. This number is limited. */
   readonly groupCount: () => number
   readonly offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
@@ -47,8 +47,8 @@ const NO_GROUPS: GroupsView['groups'] = new Map()
 const CONCURRENT_REFRESHES_MAX = 64
 const REFRESH_RETRY_MS = 1_000
 /**
- * Reply kinds after which a refresh is not retried: it succeeded, the group no longer exists, or this coordinator
- * cannot perform it.
+ * The reply kinds that end the retries of a refresh. They mean that the refresh succeeded, that the group no longer
+ * exists, or that this coordinator cannot perform the refresh.
  */
 const FINAL_REFRESH_REPLIES = new Set([
   'refreshed',
@@ -226,8 +226,8 @@ export class GroupCoordinator implements TimerListener {
   }
 
   /**
-   * Wakes all parked polls and heartbeats, so that they return an error after leadership ended or the state machine
-   * failed.
+   * Wakes all waiting polls and heartbeats, so that they return an error. Called after leadership has ended or the
+   * state machine has failed.
    */
   #wakeAll(): void {
     for (const watchers of this.#watchers.values()) for (const watcher of watchers) this.#wake(watcher)
@@ -298,7 +298,7 @@ export class MembershipWatcher {
 /** The current view of a group, or undefined if the group no longer exists. */
 type CurrentGroup = ReturnType<GroupsView['groups']['get']>
 
-/** Whether the membership has changed in a way that a parked request must report. */
+/** Whether the membership has changed in a way that a waiting poll or heartbeat must report. */
 function hasChanged({ member: told, plan }: Membership, group: CurrentGroup): boolean {
   const member = group?.members.get(told.member)
   if (group === undefined || member === undefined) return true

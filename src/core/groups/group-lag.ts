@@ -21,7 +21,10 @@ const TOPIC_LAGS_MAX = 500
 /** Maximum number of partitions on other brokers that one lag measurement queries. */
 const REMOTE_LOOKUPS_MAX = 1_000
 const CONCURRENT_LOOKUPS_MAX = 64
-/** Maximum number of group and partition pairs for which the age of the oldest unread record is reported. */
+/**
+ * Maximum number of entries in the report of oldest unread records. Each entry has the record age for one group in one
+ * partition.
+ */
 const UNREAD_MAX = 1_000
 /** How long `refresh` reuses a measurement. */
 const MEASUREMENT_CACHE_MS = 2_000
@@ -71,7 +74,7 @@ export interface GroupLagContext {
     topicId: TopicId,
     partition: number,
   ): Promise<Pick<ConsumerOffsetBounds, 'logStartOffset' | 'visibleEnd'> | FetchRefusal>
-  /** Determines how long each position has had unread records. */
+  /** For each group position, determines how long its unread records have been waiting. */
   agesOf(unread: readonly GroupFirstUnreadOffset[]): Promise<readonly UnreadOffsetWithAppendTime[]>
   createCounter(): RecordCounter
   readonly clock: Clock
@@ -83,7 +86,7 @@ export interface GroupLagContext {
 
 export class GroupLagTracker {
   readonly #context: GroupLagContext
-  /** The last use of each tracked group, least recently used first. */
+  /** The time at which each tracked group was last used, least recently used first. */
   readonly #usedAtMs = new Map<string, number>()
   #measuring: Promise<void> | null = null
   #lags: readonly TopicLag[] = []
@@ -108,7 +111,10 @@ export class GroupLagTracker {
     return this.#totalRecords
   }
 
-  /** Number of per-topic lag series that the last measurement omitted from `lags` because of `TOPIC_LAGS_MAX`. */
+  /**
+   * Number of per-topic lag series that exceeded `TOPIC_LAGS_MAX` in the last measurement. They are omitted from
+   * `lags`.
+   */
   get untrackedLags(): number {
     return this.#untrackedLags
   }
@@ -124,7 +130,7 @@ export class GroupLagTracker {
   }
 
   /**
-   * The first unread offset and its age for each partition in which a group lagged at the last measurement. Limited to
+   * The first unread offset and its age, for each group and partition that had lag at the last measurement. Limited to
    * `UNREAD_MAX` entries.
    */
   get unread(): readonly UnreadOffsetWithAppendTime[] {
@@ -194,8 +200,8 @@ export class GroupLagTracker {
   }
 
   /**
-   * Yields each group's position in every partition of its topics. These are the topics to which it subscribes or for
-   * which it has committed offsets.
+   * Yields each group's position in every partition of its topics. A group's topics include its subscribed topics and
+   * all topics in which it has committed offsets.
    */
   *#positionsOf(coordinator: CommittedOffsetSource): Iterable<LagPosition> {
     const { image } = this.#context.routes
@@ -206,7 +212,8 @@ export class GroupLagTracker {
       members,
     } of coordinator.groups.values()) {
       const committedIn = new Map<TopicId, Set<number>>()
-      // If a partition has no committed offset, measure the age of its lag from the group's last commit or member join.
+      // If a partition has no committed offset, measure the age of its lag from the time of the group's last commit or
+      // last join.
       let activeAt = 0
       for (const committed of offsetsByGroup.get(group) ?? []) {
         const { topicId, partition, nextOffset, committedAt } = committed

@@ -9,7 +9,10 @@ export class GroupMetrics {
   commits = 0
   /** Number of requests rejected because the member has to rejoin. */
   fenced = 0
-  /** Number of new group epochs. Each is a reassignment after a membership or topic change. */
+  /**
+   * Number of new group epochs. A new epoch starts whenever partitions are reassigned after a membership or topic
+   * change.
+   */
   rebalances = 0
 
   recordReply(command: GroupCommand, { kind }: GroupReply | CoordinatorRefusal): void {

@@ -1,6 +1,6 @@
-// Provides topics to the group state machines, based on the metadata image and the offsets of locally open partitions.
-// A partition is omitted if this broker leads it but has not opened it yet. A long poll that waited on such a partition
-// would miss its records.
+// Provides topic information to the group state machines. It comes from the metadata image and from the offsets of
+// locally open partitions. A partition is omitted if this broker leads it but has not opened it yet. A long poll that
+// waited on such a partition would miss its records.
 
 import { isInternalName, type TopicId } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'

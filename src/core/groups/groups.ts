@@ -223,7 +223,7 @@ export class GroupService implements CoordinatedService {
    * remote partitions.
    */
   async join(request: Omit<JoinCommand, 'kind'>): Promise<MembershipResult> {
-    // An invalid name has no coordinator, so reject it here instead of redirecting the request.
+    // A group with an invalid name has no coordinator, so reject the request here instead of redirecting it.
     if (!isValidResourceName(request.group)) return { kind: 'invalid-name', field: 'group', name: request.group }
     const coordinator = await this.coordinators.of(request.group, true)
     if (coordinator !== null && 'kind' in coordinator) return coordinator

@@ -20,7 +20,7 @@ export interface MemberPollDependencies {
   hasLease(): boolean
 }
 
-/** Signals a change of the membership to a poll. */
+/** Notifies a poll when the group membership changes. */
 export type PollWatcher = Pick<MembershipWatcher, 'waitList' | 'isChanged' | 'end'>
 
 export class MemberPoll {
@@ -38,7 +38,7 @@ export class MemberPoll {
   readonly #watcher: PollWatcher
   /** Whether the request may wait for records. If so, the member's session timer restarts when the response is sent. */
   readonly #isParked: boolean
-  /** The initial offset of each position in the session. */
+  /** The offset at which the fetch session started in each partition. */
   readonly initialOffsets: readonly number[]
 
   constructor(

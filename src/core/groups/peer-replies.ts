@@ -1,5 +1,5 @@
 // Field validators for the replies that a group coordinator sends to other brokers. `peer-commands.ts` defines the
-// commands. An error reply can repeat values that the client sent.
+// commands. An error reply can contain values from the client's request.
 
 import { schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'

@@ -126,8 +126,8 @@ export interface OffsetCommitRequest extends CallerIdentity {
 }
 
 /**
- * A request to commit offsets in a transaction. They are validated like a normal commit and stay pending until
- * `settle`.
+ * A request to commit offsets in a transaction. The offsets are validated as in a normal commit and stay pending until
+ * `settle` is called.
  */
 export interface TransactionalOffsetCommitRequest extends OffsetCommitRequest {
   transaction: GroupTransaction

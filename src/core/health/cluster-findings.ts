@@ -40,7 +40,7 @@ export async function collectClusterFindings(
 
 /**
  * Returns one finding per topic and health state. If more than `FINDINGS_PER_CODE_MAX` topics are affected, the
- * remaining topics share one finding. The subject of that finding is the first of those topics.
+ * remaining topics share one finding. That finding names the first of the remaining topics as its subject.
  */
 async function partitionFindings(broker: Broker, image: ClusterImage): Promise<HealthFinding[]> {
   const found = new Map<Exclude<PartitionHealth, 'ok'>, Map<string, PartitionImage[]>>()

@@ -5,7 +5,7 @@ import type { Broker } from '../broker/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../fetch/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
 
-/** Age at which an open transaction is reported. Most transactions end within their one-minute timeout. */
+/** An open transaction is reported once it reaches this age. Most transactions end within their one-minute timeout. */
 const TRANSACTION_HANG_MS = 5 * 60_000
 /** A group is reported as stuck if it has unread records and has not committed for this long. */
 const GROUP_STUCK_MS = 10 * 60_000
@@ -60,7 +60,7 @@ function groupFindings(broker: Broker): HealthFinding[] {
   return findings
 }
 
-/** Returns the time since which the group has had unread records and has not committed. */
+/** Returns the start of the period in which the group has had unread records without committing. */
 function stuckSince({ appendedAt, committedAt }: UnreadOffsetWithAppendTime): number {
   return Math.max(appendedAt, committedAt)
 }

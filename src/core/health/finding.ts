@@ -23,8 +23,8 @@ export interface HealthFinding {
   /** A description of the problem, including the measured values. */
   readonly what: string
   /**
-   * Advice that replaces the default from the catalogue, for a case in which the default does not apply. It may use the
-   * same placeholders as the catalogue.
+   * Advice that replaces the catalogue's default advice when the default does not apply. It may use the same
+   * placeholders as the catalogue.
    */
   readonly doNext?: string
   /** For a partition finding: the brokers whose replicas are needed to resolve it. Used to group findings by cause. */

@@ -1,5 +1,5 @@
-// Conditions that are visible only in the metrics over time. The alert rules detect them, but the health report does
-// not. Each condition has a runbook page, as each health finding does.
+// Defines conditions that can be detected only by observing metrics over time. The alert rules detect them, but the
+// health report does not. Like a health finding, each condition has a runbook page.
 
 import type { HealthFindingDefinition } from './catalogue.ts'
 

@@ -28,8 +28,8 @@ export class WebhookMonitor {
   onDelivery: (outcome: WebhookOutcome) => void = () => {}
   readonly #broker: Broker
   /**
-   * The consecutive rejections of each webhook. The key is the webhook's metadata object, so changing its settings
-   * resets the count.
+   * The consecutive rejections of each webhook. The map is keyed by the webhook's metadata object. Changing the
+   * webhook's settings replaces that object and therefore resets the count.
    */
   readonly #streaks = new Map<Webhook, RejectionStreak>()
 

@@ -17,10 +17,14 @@ export interface LogContext {
 }
 
 export interface LogListener {
-  /** Called at most once per round when all offsets below `end` are synced (or written, if `flush` is `os`). */
+  /**
+   * Called when all offsets below `end` are synced (or written, if `flush` is `os`). It is called at most once per
+   * group commit round.
+   */
   onDurable(end: number): void
   /**
-   * Called when a full disk caused the batches from `from` on to be discarded. The log end offset is reset to `from`.
+   * Called when the disk is full and the batches starting at offset `from` have been discarded. The log end offset is
+   * reset to `from`.
    */
   onRefused(from: number): void
   /** Called when a segment is sealed. All offsets below `end` are written. */

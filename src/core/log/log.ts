@@ -374,8 +374,8 @@ export class Log implements CompactableLog, RepairableLog {
   }
 
   /**
-   * Replaces the adjacent segments `group`, which end at `end`, with the synced segment `fresh`. Called by the
-   * compactor.
+   * Replaces the adjacent segments in `group` with the segment `fresh`, which must be synced. `end` is the end offset
+   * of the group. Called by the compactor.
    */
   swap(group: readonly Segment[], end: number, fresh: Segment): Promise<boolean> {
     return this.#exclusive.run(async () => {

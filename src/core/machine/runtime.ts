@@ -59,8 +59,7 @@ export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'clos
 
 /**
  * The result of a command or read. `refused` means that nothing was changed. `lost` means that the reply depended on an
- * append, and that this append was lost. In that case, `outcome` indicates whether the append may nevertheless have
- * been committed.
+ * append that was lost. In that case, `outcome` indicates whether the append may still have been committed.
  */
 export type SubmitResult<Reply> =
   | { kind: 'committed'; reply: Reply }
@@ -113,7 +112,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   #savedBytes = 0
   /** Monotonic time at which the last snapshot was taken or loaded. */
   #savedMs = 0
-  /** Cancels the timer that fires when the snapshot becomes too old. */
+  /** Cancels the timer that fires when the last snapshot reaches its maximum age. */
   #cancelSnapshotTimer: (() => void) | null = null
 
   private constructor(options: StateMachineRuntimeOptions<Command, Rec, Reply, View>) {
@@ -201,7 +200,8 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     this.#cancelSnapshotTimer?.()
     if (!wasActive) return
     this.#writer.flush()
-    // Drop the records that could not be flushed. They belong to lazy decisions, which are allowed to be lost.
+    // Drop the records that could not be flushed. They belong to decisions with `isLazy` set, whose records are allowed
+    // to be lost.
     this.#writer.clear()
     await this.#replyWhenCommitted(null, null)
   }
@@ -344,7 +344,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   #onTimer(timer: string, command: Command): void {
     const timers = this.#timers
     void this.submit(command).then((submitted) => {
-      // Do not retry after a reload, which creates new timers with their full duration.
+      // Do not retry if the state was reloaded in the meantime. A reload restarts the timers with their full duration.
       const isRefused = submitted.kind === 'refused' && submitted.reason !== 'undecided'
       if (isRefused && timers === this.#timers) timers.set({ timer, afterMs: TIMER_RETRY_MS, command })
     })

@@ -25,7 +25,7 @@ export class StateLogWriter {
   #postponedBytes = 0
   #cancelWrite: (() => void) | null = null
 
-  /** `onWritten` is called when buffered records are written by a flush instead of by an append. */
+  /** `onWritten` is called when a flush writes the buffered records. It is not called when an append writes them. */
   constructor(journal: StateLog, clock: Clock, onWritten: () => void) {
     this.#stateLog = journal
     this.#clock = clock

@@ -28,7 +28,10 @@ export type AppendRefusal =
   | { kind: 'sequence-gap'; expectedSequence: number; isAhead: boolean }
   /** The producer has no state in this partition, or its state has expired, so it must start at sequence 0. */
   | { kind: 'producer-unknown' }
-  /** A marker has ended the transaction in this partition. Only the coordinator knows who ended it. */
+  /**
+   * A transaction marker has already ended the transaction in this partition. `by` is null, because only the
+   * coordinator has the information about who ended it.
+   */
   | { kind: 'transaction-ended'; isCommitted: boolean; by: null }
   /**
    * The partition has reached the maximum number of transactions that it tracks, counting both open and recently ended

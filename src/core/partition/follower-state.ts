@@ -22,8 +22,8 @@ export interface FetchPosition {
   readonly offset: number
   readonly lastEpoch: number
   /**
-   * Number of bytes of the leader's producer state that the follower has received so far in order to reset its log. It
-   * is 0 if none have been received.
+   * Number of bytes of the leader's producer state that the follower has received so far, or 0 if it has received none.
+   * The follower needs this state before it resets its log.
    */
   readonly stateBytes: number
 }
@@ -36,7 +36,10 @@ export interface LeaderLogOffsets {
   readonly stableEnd: number
 }
 
-/** The end offset of `epoch`, or of the latest earlier epoch, in the leader's log. */
+/**
+ * The offset at which a leader epoch ends in the leader's log. If the log does not contain the requested epoch, this
+ * describes the latest epoch before it.
+ */
 export interface EpochEndOffset {
   readonly epoch: number
   readonly endOffset: number
@@ -51,7 +54,10 @@ export interface FollowerStateDeps {
   /** The leader epoch at which an operator last accepted data loss, or -1. */
   readonly lossAcceptedEpoch: number
   highWatermark(): number
-  /** Copies the log from this offset on to a file. Resolves to its path, or to null if that failed. */
+  /**
+   * Copies the part of the log that starts at offset `from` to a file. Resolves to the file's path, or to null if the
+   * copy failed.
+   */
   setAside(from: number): Promise<string | null>
   /** Called after the log was truncated below the high watermark. */
   onCommittedLost(): void
@@ -251,9 +257,9 @@ export class FollowerState {
   }
 
   /**
-   * Stops replication because following this leader would truncate committed records. A cleanly elected leader has all
-   * records below the high watermark, so this one was elected uncleanly or has lost data. This replica may have the
-   * last copy of the records.
+   * Stops replication, because following this leader would truncate committed records. A cleanly elected leader has all
+   * records below the high watermark, so this leader was elected uncleanly or has lost data. The local replica may have
+   * the last copy of those records.
    */
   #stop(offset: number, highWatermark: number): void {
     const { log, events } = this.#context

@@ -22,7 +22,7 @@ export interface CommitWaiter {
 export class HighWatermark {
   #value: number
   /**
-   * The waiters in offset order. Waiters for retries of earlier batches arrive out of order, so they are stored in
+   * The waiters in offset order. A retry of an earlier batch would break that order, so its waiter is stored in
    * `#outOfOrder` instead.
    */
   readonly #waiters = new Deque<CommitWaiter>()

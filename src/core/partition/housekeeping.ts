@@ -1,6 +1,6 @@
-// Runs the maintenance tasks of one partition one at a time: segment rolling by age, retention, trimming and closing.
-// Producer state must outlive the records that it was derived from, so a snapshot is synced before records are deleted.
-// Only `Partition` uses this class.
+// Runs the maintenance tasks of a partition sequentially: segment rolling by age, retention, trimming and closing.
+// Producer state must remain after its source records are deleted, so a snapshot is synced before any deletion. Only
+// `Partition` uses this class.
 
 import { SerialExecutor } from '../base/index.ts'
 import type { Log, LogConfig, LogContext } from '../log/index.ts'
@@ -9,7 +9,7 @@ import type { ProducerStateManager } from './producer-state-manager.ts'
 
 export interface PartitionConfig extends LogConfig {
   idempotencyMs: number
-  /** With `copy`, retention deletes no record until it is archived. Ignored for compacted topics. */
+  /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
   archive?: 'off' | 'copy'
 }
 

@@ -18,7 +18,8 @@ export interface IdempotencyKeyRange {
   lastOffset: number
   appendedAt: number
   /**
-   * Cumulative digest of the request's records in this partition. It covers all of them up to the end of this range.
+   * A cumulative digest of the records that the request has written to this partition, up to and including the last
+   * record of this batch.
    */
   digest: bigint
 }
@@ -27,7 +28,9 @@ export interface IdempotencyKeyState {
   /** The topic's partition count when the key was first seen. */
   partitionCount: number
   nextOrdinal: number
-  /** The stored ranges, ordered and contiguous. The earliest ones may have expired. */
+  /**
+   * The batches stored under the key, in order and without gaps. The entries of the earliest batches may have expired.
+   */
   ranges: readonly IdempotencyKeyRange[]
 }
 
@@ -113,7 +116,7 @@ export class IdempotencyKeys {
     return { partitionCount: this.#ring.word(latest, 11) >>> 16, nextOrdinal: last.firstOrdinal + last.count, ranges }
   }
 
-  /** Removes the ranges appended before `beforeMs`. */
+  /** Removes the entries of batches that were appended before `beforeMs`. */
   expire(beforeMs: number): void {
     while (this.#ring.count > 0 && this.#ring.number(this.#ring.first, 6) < beforeMs) this.#evictOldest()
   }
@@ -127,7 +130,10 @@ export class IdempotencyKeys {
     return this.#ring.capture()
   }
 
-  /** Restores one range from a snapshot. Ranges must be restored in the order of `capture`. */
+  /**
+   * Restores the entry of one batch from a snapshot. Entries must be restored in the order in which `capture` returned
+   * them.
+   */
   restore(words: ArrayLike<number>): void {
     const range = this.#ring.push()
     for (let i = 0; i < SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE; i++) this.#ring.set(range, i, words[i])

@@ -36,7 +36,7 @@ export interface IsrChangeProposal {
   readonly isr: readonly number[]
 }
 
-/** The outcome of an ISR proposal. `told-later` means that the result will arrive with the metadata. */
+/** The outcome of an ISR proposal. `told-later` means that a later metadata update will contain the result. */
 export type IsrProposalOutcome = 'told-later' | 'refused' | 'unknown'
 
 /** The log offsets that a follower reports to its leader. */
@@ -172,8 +172,8 @@ export class InSyncReplicaTracker {
   }
 
   /**
-   * Returns the broker epoch of a follower's latest fetch. Returns null for the leader or if the follower has not
-   * fetched.
+   * Returns the broker epoch of a follower's latest fetch. Returns null if `nodeId` is the leader or the follower has
+   * not fetched yet.
    */
   brokerEpochOf(nodeId: number): number | null {
     return this.#followers.get(nodeId)?.brokerEpoch || null

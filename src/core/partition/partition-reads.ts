@@ -133,7 +133,7 @@ export abstract class ReadablePartition {
     return this.log.bytes
   }
 
-  /** The wall-clock time of the last append, or null if the log has never had a batch. */
+  /** The wall-clock time of the last append, or null if no batch has ever been appended. */
   get lastAppendedAt(): number | null {
     const { appendedAtMax } = this.log
     return appendedAtMax > 0 ? this.wallMsOf(appendedAtMax) : null
@@ -268,8 +268,8 @@ export abstract class ReadablePartition {
   }
 
   /**
-   * Returns a function that replaces control batches and aborted batches with empty ones. Returns null if the log has
-   * no transactional data at or after `from`. The function stays valid even if the read completes later.
+   * Returns a function that replaces control batches and aborted batches with empty batches. Returns null if the log
+   * has no transactional data at or after `from`. The function can also be used for a read that completes later.
    */
   #createMask(
     from: number,
@@ -299,8 +299,8 @@ export abstract class ReadablePartition {
     // The follower's log is empty. All records below its start offset are committed, so the leader has them too and the
     // logs cannot have diverged. This holds even if the leader's log starts earlier.
     if (lastEpoch < 0 && offset <= endOffset) return GOOD
-    // The leader's log was reset to this offset and never had the earlier records, so the leader cannot check whether
-    // the follower's earlier records match.
+    // The leader's log was reset to this offset and never contained the earlier records. The leader therefore cannot
+    // validate the follower's records below this offset.
     if (offset === startOffset && log.epochAt(offset - 1) < 0) return { kind: 'below-start' }
     // If the leader's log is empty, it has no epoch history. Treat every epoch as ending at the log end offset.
     const latestEpoch = log.latestEpoch < 0 ? lastEpoch : log.latestEpoch
@@ -326,7 +326,7 @@ export abstract class ReadablePartition {
     return this.keeper.state?.keys.lookup(keyHash) ?? null
   }
 
-  /** Counts `count` visible records back from the end of the partition, and returns the offset of the earliest one. */
+  /** Returns the offset at which the last `count` visible records of the partition begin. */
   offsetOfLast(count: number, isUncommitted = false): number | Promise<number> {
     const end = this.readableEnd(isUncommitted)
     const { transactions } = this.keeper

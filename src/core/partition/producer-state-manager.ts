@@ -1,6 +1,6 @@
 // Manages the producer state of one open partition and its snapshots. The state is loaded at startup, updated by each
 // append, reloaded after a truncation, and saved to speed up the next start. Snapshots cover only committed batches, so
-// a normal truncation never goes below one. Only `Partition` owns this class.
+// a normal truncation never removes batches that a snapshot covers. Only `Partition` owns this class.
 
 import { assert, SerialExecutor } from '../base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'
@@ -173,8 +173,8 @@ export class ProducerStateManager {
   }
 
   /**
-   * Captures the producer state for a snapshot after a segment roll. Does nothing if the data appended since the last
-   * snapshot is smaller than that snapshot.
+   * Captures the producer state for a snapshot after a segment roll. Does nothing if the number of bytes appended since
+   * the last snapshot is less than the size of that snapshot.
    */
   rolled(): void {
     const state = this.#state
@@ -210,8 +210,8 @@ export class ProducerStateManager {
   }
 
   /**
-   * Saves a final snapshot if the log is intact and fully committed and has advanced since the last one. Call it after
-   * closing the log.
+   * Saves a final snapshot. The snapshot is skipped if the log is corrupt, has uncommitted batches, or has not grown
+   * since the last snapshot. Call this after closing the log.
    */
   async close(highWatermark: number): Promise<void> {
     await this.#saves.idle()

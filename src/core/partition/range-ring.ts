@@ -8,14 +8,20 @@
 import { assert, Deque } from '../base/index.ts'
 
 const RANGE_WORDS = 13
-/** The number of words per range in a snapshot. The last word is recomputed on restore. */
+/**
+ * Number of 32-bit words that a snapshot stores for each entry. The entry's last word is omitted and is recomputed on
+ * restore.
+ */
 export const SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE = 12
 const RANGES_PER_PAGE = 256
 const TWO_32 = 0x1_0000_0000
 
 export class IdempotencyRangeRingBuffer {
   readonly #pages = new Deque<Uint32Array>()
-  /** `first` is the number of the oldest range, and `next` is the number of the next one to be added. */
+  /**
+   * Entries of this FIFO are numbered in the order in which they are added. `first` is the number of the oldest entry,
+   * and `next` is the number that the next entry will receive.
+   */
   first = 0
   next = 0
 
@@ -23,7 +29,7 @@ export class IdempotencyRangeRingBuffer {
     return this.next - this.first
   }
 
-  /** Adds a range and returns its number. The caller must set its words. */
+  /** Adds an entry for one batch and returns the entry's number. The caller must fill in the entry's 32-bit words. */
   push(): number {
     if (this.next % RANGES_PER_PAGE === 0) this.#pages.push(new Uint32Array(RANGES_PER_PAGE * RANGE_WORDS))
     return this.next++
@@ -55,7 +61,7 @@ export class IdempotencyRangeRingBuffer {
     this.set(range, word + 1, (value - low) / TWO_32)
   }
 
-  /** Captures the current ranges. Later changes to the ring do not affect the capture. */
+  /** Returns a snapshot of the current entries. Later changes to the ring buffer do not affect the snapshot. */
   capture(): IdempotencyRangeSnapshot {
     const pages: Uint32Array[] = []
     for (let i = 0; i < this.#pages.count; i++) pages.push(this.#pages.at(i))
@@ -69,12 +75,12 @@ export class IdempotencyRangeRingBuffer {
 
 export interface IdempotencyRangeSnapshot {
   pages: readonly Uint32Array[]
-  /** The index of the first range within the first page. */
+  /** The index of the snapshot's first entry within the first page. */
   firstAt: number
   count: number
 }
 
-/** Counts the captured ranges whose base offset is below `offset`, using binary search. */
+/** Counts the entries in the snapshot whose base offset is below `offset`, using binary search. */
 export function countRangesBelowOffset(capture: IdempotencyRangeSnapshot, offset: number): number {
   let low = 0
   let high = capture.count
@@ -87,7 +93,7 @@ export function countRangesBelowOffset(capture: IdempotencyRangeSnapshot, offset
   return low
 }
 
-/** The page and position of the `index`th captured range. */
+/** Returns the page that contains the snapshot entry at `index`, and the entry's position in that page. */
 export function locateIdempotencyRangeInSnapshot(
   capture: IdempotencyRangeSnapshot,
   index: number,

@@ -87,15 +87,18 @@ export class ProducerSnapshotStore {
     const loaded = state ?? new ProducerState(0, budget)
     if (from < log.endOffset)
       await log.scan(from, log.endOffset, (bytes, at) => {
-        // Skip a batch that starts below the snapshot's end offset. It can only be an empty batch that compaction left
-        // in place of removed records.
+        // Skip a batch that starts below the snapshot's end offset. Such a batch is always an empty placeholder for
+        // records that compaction removed.
         if (baseOffsetOf(bytes, at) >= loaded.nextOffset) loaded.apply(bytes, at, expiryMs)
       })
     loaded.nextOffset = log.endOffset
     return loaded
   }
 
-  /** Writes a snapshot. All captured batches must be durable in the log. With `durably`, the snapshot is synced too. */
+  /**
+   * Writes a snapshot. All batches that it covers must be durable in the log. If `durably` is true, the snapshot is
+   * synced too.
+   */
   async save(capture: ProducerStateSnapshot, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
     if (nextOffset > this.newestOffset) {
@@ -176,7 +179,10 @@ export class ProducerSnapshotStore {
     }
   }
 
-  /** Whether the log or a later synced snapshot makes the oldest snapshot redundant. */
+  /**
+   * Whether the oldest snapshot is redundant, because its state is also available from the log or from a later synced
+   * snapshot.
+   */
   #mayDropOldest(log: Log): boolean {
     return log.startOffset === 0 || this.#offsets[0] < this.durableOffset
   }

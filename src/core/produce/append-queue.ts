@@ -1,6 +1,7 @@
 // Appends the finished batches of one produce request in order, stops at the first error, and tracks the commit of each
 // batch. Appends to a local replica are synchronous unless a batch must wait for its predecessor in the producer's
-// sequence. If an error reveals the state of the log, the request ends only after that state is durable.
+// sequence. Some errors contain information about the state of the log. The request returns such an error only after
+// that state is durable.
 
 import { limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
@@ -18,8 +19,8 @@ import type { PartitionBuffer } from './partition-buffers.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceRequest } from './request.ts'
 
 /**
- * Maximum size of a request's records if they are to share a batch with other requests. For larger requests, the extra
- * copy costs more than the shared batch saves.
+ * A request may share a batch with other requests only if its records are at most this size. For larger requests, the
+ * extra copy costs more than the shared batch saves.
  */
 const JOINED_REQUEST_BYTES_MAX = 2 * 1024
 
@@ -92,8 +93,8 @@ export class AppendQueue {
   }
 
   /**
-   * Checks that all target partitions accept appends before any of them is written to. Skips partitions with no records
-   * to append, which occurs if an earlier attempt has already stored them.
+   * Checks that all target partitions accept appends, before the request writes to any partition. Skips partitions that
+   * have no records to append, because an earlier attempt has already stored them.
    */
   checkPartitions(): void {
     for (const buffer of this.#buffers) {
@@ -249,7 +250,7 @@ export class AppendQueue {
     this.#trackAppend(buffer, buffer.firstRecords!.shift()!, batchBytesOf(batch, 0), appended)
   }
 
-  /** Records the error of a local append, or waits for its commit. */
+  /** Stores the error if a local append failed. Otherwise waits for the batch to commit. */
   #trackAppend(buffer: PartitionBuffer, firstRecord: number, bytes: number, appended: PartitionAppendResult): void {
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
       this.refuse(appendResultToRefusal(appended, this.#topic, buffer.writer.partition), firstRecord)

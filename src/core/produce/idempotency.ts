@@ -43,8 +43,8 @@ export async function findRecordsByIdempotencyKey(
 export class PreviousProduceAttempt {
   readonly hasStoredRecords: boolean
   /**
-   * The topic's partition count when the key was first used. The records of a retry are partitioned with this count,
-   * even if the topic's count has changed since.
+   * The topic's partition count at the time when the key was first used. A retry uses this count to partition its
+   * records, even if the topic's count has changed since.
    */
   readonly partitionCount: number
   readonly firstAppendedAt: number

@@ -91,7 +91,7 @@ export class PartitionBuffers {
     return true
   }
 
-  /** Refreshes the route of a streaming request, because partitions may have been added or be retiring. */
+  /** Refreshes the routing table of a streaming request, because partitions may have been added or may be retiring. */
   refreshRoute(): void {
     if (!this.#request.streaming || this.#request.partition !== null || this.#previousAttempt !== null) return
     const route = this.#host.route(this.#route.topic.id)

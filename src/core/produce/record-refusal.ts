@@ -31,7 +31,8 @@ export function validateTtlSupport(
   record: number,
   featureLevel: number,
 ): RecordRefusal | null {
-  // After the record expired, readers would mistake the previous record for the key's latest value.
+  // Compacted topics do not support TTLs. Once a record had expired, readers would mistake the previous record for the
+  // key's latest value.
   if (cleanup !== 'delete') return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
   return featureLevel < TTL_FEATURE_LEVEL ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
 }

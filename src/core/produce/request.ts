@@ -65,7 +65,9 @@ export interface RecordAuthor {
 export interface IdempotencyKeyInfo {
   /** A 16-byte hash of the topic, the principal and the key. */
   keyHash: Uint8Array
-  /** The seed of each partition's digest: a hash of the full body if that is available, and 0 otherwise. */
+  /**
+   * The seed for the digest of each partition. It is a hash of the full body if the body is available, and 0 otherwise.
+   */
   bodySeed: bigint
 }
 

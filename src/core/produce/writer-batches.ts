@@ -32,8 +32,8 @@ import { WRITER_HEADER } from './writer-policy.ts'
 /** Records to copy before yielding to the event loop. */
 const YIELD_AFTER_RECORDS = 4_096
 /**
- * Maximum number of bytes by which a request may grow. Its batches grow if they have shared headers, because those are
- * copied to each record.
+ * Maximum number of bytes by which adding the writer header may enlarge a request. Batches with shared headers grow,
+ * because those headers are copied to each record.
  */
 const GROWTH_BYTES_MAX = limits.BATCH_INFLATED_BYTES_MAX
 

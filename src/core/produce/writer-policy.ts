@@ -9,8 +9,8 @@ import type { ProduceRequest, RecordAuthor } from './request.ts'
 
 export const WRITER_HEADER = 'naru-writer'
 /**
- * The writer name for records that the broker copies, such as dead letters. The source record of a copy may contain any
- * header.
+ * The writer name for records that the broker copies, such as dead letters. The writer header of the original record is
+ * not trusted, because that record may contain any header.
  */
 const BROKER_WRITER = 'broker'
 

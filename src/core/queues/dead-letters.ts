@@ -40,7 +40,7 @@ export class DeadLetterWriter {
     this.#copier = new RecordCopier(context)
   }
 
-  /** Starts copying a queue's dead records. Called when records of the queue have died. */
+  /** Starts copying a queue's dead records. Called when records of the queue have been marked as dead. */
   copy(key: string, name: QueueId): void {
     const isCopying = this.#copying.has(key)
     this.#copying.set(key, isCopying)

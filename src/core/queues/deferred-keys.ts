@@ -34,7 +34,8 @@ export function findResumableKeys({ keyOrder, partitions }: QueueState): Resumab
 }
 
 /**
- * Performs one read at a deferred key's offset. Returns the command that stores the result, or null if the read failed.
+ * Reads the topic once, starting at the offset where a deferred key resumes. Returns the command that stores the
+ * result, or null if the read failed.
  */
 export async function readDeferredKey(
   host: FetchSessionDependencies,

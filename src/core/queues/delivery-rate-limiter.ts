@@ -5,8 +5,8 @@
 import { isBugInjected } from '../base/index.ts'
 
 /**
- * The bucket's capacity is one token plus the tokens that accrue in this time, so that short delays do not lower the
- * rate.
+ * Determines the bucket's capacity, which is one token plus the tokens that accrue in this time. The extra capacity
+ * prevents short delays from lowering the rate.
  */
 const BURST_MS = 100
 
@@ -28,7 +28,7 @@ export class DeliveryRateLimiter {
     return Math.max(0, Math.floor(this.#tokens))
   }
 
-  /** Charges delivered records against the tokens that `available` last returned. */
+  /** Deducts delivered records from the token count that `available` last returned. */
   consume(count: number): void {
     this.#tokens -= count
   }

@@ -1,5 +1,5 @@
-// Generates random names for leases and their timers. The names must be unguessable, because the lease name is what
-// proves that a receipt is valid.
+// Generates random names for leases and their timers. The names must be unguessable, because a receipt is validated by
+// its lease name.
 
 import { toBase32Letters } from '../base/index.ts'
 import type { Random } from '../ports/index.ts'

@@ -1,4 +1,4 @@
-// The command with which `AcknowledgedRecordTrimmer` queries a group or queue coordinator on another broker.
+// Defines the command that `AcknowledgedRecordTrimmer` sends to query a group or queue coordinator on another broker.
 
 import { schema } from '../base/index.ts'
 import type {

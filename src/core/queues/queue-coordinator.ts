@@ -88,7 +88,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
       records: queueRecordCodec,
       onView: () => this.#wakeReady(),
       onLoaded: () => {
-        // The previous coordinator may have just used up the tokens of a queue's rate limiter.
+        // The previous coordinator may have just used up a queue's rate limit, so each rate limiter starts without
+        // tokens.
         for (const view of this.views()) {
           if (view.settings.ratePerS !== null)
             this.#rateLimiters.set(queueKey(view), new DeliveryRateLimiter('empty', timers.nowMs()))
@@ -132,8 +133,8 @@ export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListen
   }
 
   /**
-   * Returns the lowest offset in each partition of a topic that any of its queues has not acknowledged. Dead records
-   * count as unacknowledged, because they can be redriven.
+   * Returns, for each partition of a topic, the lowest offset that is still unacknowledged in at least one of the
+   * topic's queues. Dead records count as unacknowledged, because they can be redriven.
    */
   async needed({ id, partitions }: TopicImage): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     const listed = await this.submit({ kind: 'list', topicId: id })

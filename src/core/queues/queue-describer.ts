@@ -101,8 +101,8 @@ export class QueueDescriber {
   }
 
   /**
-   * For each queue, looks up the append time of the oldest record that is neither acknowledged nor dead, and adds it to
-   * the description.
+   * Adds to each queue's description the append time of its oldest outstanding record. A record is outstanding if it is
+   * neither acknowledged nor dead.
    */
   async #withOldestTime<Counted extends CountedQueue>(
     queues: readonly Counted[],

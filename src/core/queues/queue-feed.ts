@@ -1,7 +1,7 @@
-// Delivers the records of one queue to its receivers in arrival order. In each round, it reads records for the waiting
-// receivers, proposes the leases to the state machine, and responds once they are committed. Receivers that arrive
-// during a round share the commit of the next one. The dispatcher parks while no records are available, or
-// while the queue is paused or at its rate or in-flight limit.
+// Delivers the records of one queue to its receivers in arrival order. In each round, the dispatcher reads records for
+// the waiting receivers, proposes the leases to the state machine, and responds once they are committed. Receivers that
+// arrive during a round are served together in the next round, with one commit. The dispatcher waits while no records
+// are available, or while the queue is paused or at its rate or in-flight limit.
 
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Random } from '../ports/index.ts'
@@ -36,7 +36,7 @@ const READ_RETRY_INTERVAL_MS = 1_000
 const REOPEN_DELAY_MS = 100
 const NO_PARTS: readonly LeasedPartitionRecords[] = []
 
-/** A receive request that waits first for records and then for its leases to commit. */
+/** A pending receive request. It first waits for records, and then waits until their leases are committed. */
 interface Receiver {
   readonly ask: QueueReceiveRequest
   readonly respond: (respond: QueueDelivery | QueueServiceRefusal) => void
@@ -166,7 +166,8 @@ export class QueueDispatcher {
     }
     if (leasing.length > 0) return (await Promise.all(leasing)).find((refusal) => refusal !== null) ?? null
     if (resumed === 'advanced' || (resumed === 'none' && findResumableKeys(queue).length > 0)) return null
-    // Store the position after skipped records, so that they count as processed.
+    // Store the offset that follows the skipped records as the queue's position, so that those records count as
+    // processed.
     await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped, settings.leaseMs, false)))
     return this.#source === source
       ? this.#park(source, resumed === 'failed')
@@ -270,7 +271,10 @@ export class QueueDispatcher {
     }
   }
 
-  /** Waits until records may be available. `mustRetry` limits the wait, because some records could not be read. */
+  /**
+   * Waits until records may be available. Pass `mustRetry` if some records could not be read. The wait then ends in
+   * time to retry the read.
+   */
   async #park(source: QueueRecordPrefetcher, mustRetry: boolean): Promise<QueueServiceRefusal | null> {
     const { problem } = source
     if (problem !== null) {

@@ -45,7 +45,10 @@ const SKIPPED_OFFSETS_MAX = 10_000
 const READ_AHEAD_AGE_MS_MAX = 1_000
 /** The search yields to the event loop after this many reads that found no matching record. */
 const READS_PER_YIELD = 4
-/** Factor by which the next scan grows if per-key ordering blocked every record of the previous scan. */
+/**
+ * In a key-ordered queue, all records of a scan may be blocked by earlier records with the same key. The next scan is
+ * then larger by this factor.
+ */
 const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
 const NO_RECORDS: RecordSlice = { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
@@ -63,7 +66,9 @@ export class QueueRecordPrefetcher {
   readonly full = new Set<number>()
   readonly #host: FetchSessionDependencies
   readonly #session: FetchSession
-  /** For each partition, the queue's position once all proposed records are accepted. */
+  /**
+   * For each partition, the position that the queue will have once the state machine has accepted all proposed records.
+   */
   readonly #expectedOffsets: Map<number, number>
   /** The unconsumed remainder of the last read at each position. */
   readonly #buffers = new Map<FetchPosition, RecordSlicer>()
@@ -120,7 +125,7 @@ export class QueueRecordPrefetcher {
 
   /**
    * Updates this prefetcher from the queue's current state and settings. Call it only after the state machine has
-   * decided all leases proposed earlier.
+   * processed all earlier lease proposals.
    */
   syncWithQueue(queue: QueueState, { tags, order, deadLetterExpired }: QueueSettings, recordsMax: number): void {
     this.#isOrdered = order === 'key'
@@ -282,8 +287,8 @@ export class QueueRecordPrefetcher {
 
   /**
    * Reads the records that are ready for redelivery, starting at the lowest offset. Returns null if there are none or
-   * they are currently unreadable. If a record's last delivery failed without a response from the receiver, that record
-   * is never returned together with others.
+   * they are currently unreadable. If a receiver never responded to the last delivery of a record, that record is
+   * returned without any other record.
    */
   async #findRedeliveries(
     queue: QueueState,

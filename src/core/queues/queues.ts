@@ -68,7 +68,8 @@ export interface QueueServiceOptions
   readonly fetchPath: FetchSessionDependencies & Pick<FetchService, 'trim'>
   readonly groups: MinRequiredOffsetProviders
   /**
-   * Whether a backup is running. The queue state in that backup may refer to records that `deleteDone` would delete.
+   * Whether a backup is running. The queue state in the backup may refer to records that the `deleteDone` setting would
+   * delete in the meantime.
    */
   readonly hasRunningBackup: () => boolean
   readonly callRemoteCoordinator: QueueCommandSender
@@ -173,8 +174,8 @@ export class QueueService implements CoordinatedService {
   }
 
   /**
-   * Returns the lowest offsets of a topic that its queues still require. Considers only the queues in one partition of
-   * `__queues`, which this broker coordinates.
+   * For each partition of a topic, returns the lowest offset that the topic's queues still require. Considers only the
+   * queues that are stored in one partition of `__queues`. This broker must be the coordinator of that partition.
    */
   localMinRequiredOffsets(request: MinRequiredOffsetsRequest): Promise<MinRequiredOffsets | CoordinatorRefusal> {
     return queryMinRequiredOffsets(this.#coordinators, this.#routes, request)
@@ -190,7 +191,7 @@ export class QueueService implements CoordinatedService {
 
   // --- queues --------------------------------------------------------------------------------------------------------
 
-  /** Creates a queue, or updates the given settings of an existing one. */
+  /** Creates a queue. If the queue already exists, updates the settings that the request specifies. */
   async put(request: PutQueueRequest): Promise<PutQueueResult | QueueServiceRefusal> {
     const name = this.#nameOf(request)
     if ('kind' in name) return name
@@ -198,8 +199,8 @@ export class QueueService implements CoordinatedService {
     const { featureLevel } = this.#routes.image
     if ((request.push ?? null) !== null && featureLevel < PUSH_FEATURE_LEVEL)
       return queueUpgradeRefusal(featureLevel, PUSH_FEATURE_LEVEL)
-    // Workers declare their queue on every start. Reading the current settings avoids contacting other brokers if
-    // nothing changes.
+    // Workers declare their queue on every start. Read the current settings first, so that no other broker is contacted
+    // if they are unchanged.
     const known = await this.#submit(name, { kind: 'describe', ...name })
     const previousDeleteDone = known.kind === 'described' ? known.view.settings.deleteDone : null
     const unfit = await this.#validateSettings(name, request.settings, previousDeleteDone)
@@ -335,7 +336,7 @@ export class QueueService implements CoordinatedService {
     return (await this.#coordinators.localCoordinator(queueKey(name))?.earliestTimerExpiry(name, partitions)) ?? null
   }
 
-  /** Describes local queues for metrics, stopping before their total partition count exceeds `partitionsMax`. */
+  /** Describes local queues for metrics. The described queues have at most `partitionsMax` partitions in total. */
   measure(partitionsMax: number): Promise<readonly (DescribedQueue & { readonly topic: string })[]> {
     return this.#describer.measure(this.localQueues(), partitionsMax)
   }
@@ -379,8 +380,8 @@ export class QueueService implements CoordinatedService {
   }
 
   /**
-   * Settles the leased records that the receipts identify. Resolves to the indexes of the receipts whose lease was
-   * lost. All other receipts were settled.
+   * Settles the leased records that the receipts identify. Resolves to the indexes of the receipts that failed because
+   * their lease was lost. All other records were settled.
    */
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
@@ -397,7 +398,7 @@ export class QueueService implements CoordinatedService {
 
   /**
    * Redrives or discards dead records after they have been copied to the dead-letter topic. A redrive resets their
-   * attempt counts. Resolves to the number of records affected and to whether more dead records remain.
+   * attempt counts. The result contains the number of affected records, and reports whether more dead records remain.
    */
   async settleDead(
     address: QualifiedQueueName,
@@ -441,7 +442,10 @@ export class QueueService implements CoordinatedService {
     return true
   }
 
-  /** Finds the dead records in a redrive range that can no longer be delivered. */
+  /**
+   * Finds the dead records that cannot be redriven because they are no longer deliverable. Searches only the range that
+   * the redrive selects.
+   */
   async #findUndeliverable(
     address: QualifiedQueueName,
     range: DeadRecordRange,
@@ -496,8 +500,8 @@ export class QueueService implements CoordinatedService {
     const isEarliest = request.from.kind === 'earliest'
     if (isEarliest && !mayBeNew) return []
     const offsets = await this.#offsetsAt(request, request.from)
-    // A queue that starts at the earliest offsets can be created even if the lookup fails. It needs those offsets only
-    // so that previously deleted records do not count as lost.
+    // If the queue starts at the earliest offsets, create it even if the offset lookup fails. It uses those offsets
+    // only to avoid counting previously deleted records as lost.
     if ('kind' in offsets) return isEarliest ? [] : offsets
     const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
     return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
@@ -530,8 +534,8 @@ function groupOffsetsByPartition(records: readonly RecordLocation[]): Map<number
 }
 
 /**
- * How long a request waits for dead records to be copied to the dead-letter topic. It must stay below 15 s, which is
- * the timeout of a broker that forwards the request.
+ * How long a request waits for dead records to be copied to the dead-letter topic. It must stay below 15 s, because a
+ * forwarded request times out after that.
  */
 const DEAD_LETTER_WAIT_MS = 10_000
 const DEAD_LETTER_POLL_INTERVAL_MS = 20

@@ -80,8 +80,8 @@ export interface QueueReceiveRequest {
   /** Monotonic time until which to wait for a record. */
   readonly deadlineMs: number
   /**
-   * Called once with a function that ends the wait early if the client disconnects. Records taken for that client are
-   * released.
+   * Called once to pass the caller a function that cancels the wait. The caller uses it if the client disconnects. Any
+   * records that were already leased for that client are then released.
    */
   readonly onPark: (cancel: () => void) => void
 }
@@ -101,7 +101,10 @@ export interface LeasedPartitionRecords {
 export interface QueueDelivery {
   readonly kind: 'delivery'
   readonly parts: readonly LeasedPartitionRecords[]
-  /** Partitions that deliver no new records because they have reached the limit of leased, waiting and dead records. */
+  /**
+   * The partitions that have reached the maximum number of leased, waiting and dead records. They deliver no new
+   * records.
+   */
   readonly full: readonly number[]
   /**
    * Number of records currently available to other receivers. For records that were never delivered, the number is
@@ -111,8 +114,8 @@ export interface QueueDelivery {
   /** Number of records that are waiting for their next attempt. */
   readonly waiting: number
   /**
-   * Whether the delivery consists of one record whose previous receiver never responded. That record may crash its
-   * receiver, so the receiver should process no other record at the same time.
+   * Whether the delivery consists of a single record that may crash its receiver. The previous receiver of that record
+   * never responded. The receiver should process no other record at the same time.
    */
   readonly isAlone: boolean
 }

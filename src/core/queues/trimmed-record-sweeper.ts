@@ -1,7 +1,8 @@
-// Periodically removes a queue's state for records that were trimmed, were compacted or have expired. It also moves the
-// queue's position to the log start offset if retention has passed that position. Such records can no longer be
-// delivered. Without the sweep, they would stay in the queue's counts, block later records with the same key and count
-// toward the limit of unacknowledged records. The state machine counts trimmed records as lost.
+// Periodically removes a queue's state for records that no longer exist or have expired. Records cease to exist through
+// trimming or compaction, and can then no longer be delivered. Without the sweep, these records would stay in the
+// queue's counts, block later records with the same key and count toward the limit of unacknowledged records. The sweep
+// also moves the queue's position to the log start offset if retention has passed that position. The state machine
+// counts trimmed records as lost.
 
 import { limits } from '../base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../timers/index.ts'
@@ -20,8 +21,8 @@ export interface TrimmedRecordSweeperContext {
 
 const SWEEP_INTERVAL_MS = 10_000
 /**
- * Number of sweeps per full sweep. A full sweep also checks partitions in which a queue has no ready, waiting or dead
- * records.
+ * One in this many sweeps is a full sweep. A full sweep also checks partitions in which a queue has no ready, waiting
+ * or dead records.
  */
 const SWEEPS_PER_FULL_SWEEP = 3
 /**
@@ -120,7 +121,7 @@ export class TrimmedRecordSweeper implements TimerListener {
     for (const one of SWEPT_STATES) {
       const offsets = state.offsetsIn(one, Infinity)
       gone.push(...offsets.filter((offset) => offset < logStartOffset))
-      // An expired record stays if it is dead or will become dead, so that it can be inspected.
+      // Keep an expired record if it is dead or will be marked as dead, so that users can inspect it.
       const takesExpired = one === 'dead' || deadLetterExpired
       if (takesExpired && !isCompacted) continue
       const stored = offsets.filter((offset) => offset >= logStartOffset)

@@ -54,7 +54,8 @@ const CONFIG: LogConfig = {
   cleanup: 'delete',
   deleteRetentionMs: 0,
   flush: 'group',
-  // A voter must detect the loss of acknowledged entries, because it may not participate after that.
+  // A voter must detect the loss of acknowledged entries, because it must not take part in the quorum after such a
+  // loss.
   syncsCheckpoint: true,
 }
 
@@ -67,8 +68,8 @@ export interface DiskRaftStoreOptions {
   readonly folder: string
   readonly replica: ReplicaId
   /**
-   * The initial voters if the data folder is new. This is the replica itself if it forms a cluster, and an empty list
-   * if it joins an existing one.
+   * The initial voters if the data folder is new. If this replica forms a cluster, the list contains only this replica.
+   * If it joins an existing cluster, the list is empty.
    */
   readonly forms: readonly ReplicaId[]
   /** Whether the replica has run before, in which case its log or a snapshot must exist. */
@@ -201,8 +202,8 @@ export class DiskRaftStore implements RaftStore, LogListener {
   }
 
   /**
-   * Decodes the entries of a read. Returns null if the read failed or they have been trimmed, in which case a snapshot
-   * must be sent.
+   * Decodes the entries of a read. Returns null if the read failed or the entries have been trimmed. A snapshot must
+   * then be sent instead.
    */
   #entriesOf(read: Awaited<ReturnType<Log['read']>>): readonly RaftEntry[] | null {
     if (read.kind === 'below-start') return null

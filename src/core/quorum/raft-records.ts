@@ -5,7 +5,7 @@ import { assert } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
 import { type BatchBuilder, RecordAttribute, RecordFieldSpans, assignLeaderHeader } from '../record/index.ts'
 
-/** The values for a batch's leader-assigned header. */
+/** The header fields that the leader assigns to a batch. */
 export interface RaftBatchHeader {
   readonly index: number
   readonly term: number

@@ -238,7 +238,9 @@ export class RaftSnapshots {
   }
 }
 
-/** Validates a snapshot and returns its head, or null if it is incomplete or corrupt. */
+/**
+ * Validates a snapshot and returns the metadata in its header. Returns null if the snapshot is incomplete or corrupt.
+ */
 function parseSnapshotHead(bytes: Uint8Array, codec: Codec): RaftSnapshotMetadata | null {
   let head: RaftSnapshotMetadata | null = null
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {

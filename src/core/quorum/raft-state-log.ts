@@ -38,7 +38,10 @@ const LEADER_TRANSFER_TIMEOUT_MS = 1_000
 export interface RaftStateLogOptions {
   readonly folder: string
   readonly replica: ReplicaId
-  /** If true, a new folder waits to be added to an existing cluster. Otherwise it forms a cluster as the only voter. */
+  /**
+   * If true, a broker with a new data folder waits to be added to an existing cluster. Otherwise it forms a cluster as
+   * the only voter.
+   */
   readonly joins: boolean
   /** Whether this data folder has been used before. */
   readonly isUsed: boolean
@@ -90,8 +93,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   }
 
   /**
-   * Opens the log. A sole voter is already the leader when this resolves, and its term is durable. That does not apply
-   * if its folder was copied or rolled back. Rejects with `StartupRefusedError` if the folder is unusable.
+   * Opens the log. A sole voter is already the leader when this resolves, and its term is durable. The exception is a
+   * sole voter whose folder was copied or rolled back. Rejects with `StartupRefusedError` if the folder is unusable.
    */
   static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup

@@ -24,8 +24,8 @@ import {
 const ORIGIN = 'origin'
 const WITNESS = 'witness'
 /**
- * The value written to the `origin` file, instead of the file id, until a rolled-back replica has caught up. It ensures
- * that the replica is still treated as rolled back after a restart.
+ * While a rolled-back replica is catching up, the `origin` file contains this value instead of the file id. The replica
+ * is therefore still treated as rolled back after a restart.
  */
 const ROLLED_BACK = 'rolled-back'
 const FILE_BYTES_MAX = 16_384
@@ -92,7 +92,7 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
     const known = this.#witnessed.get(voter)
     if (known !== undefined && !isPositionBefore(known, stored)) return
     // Delete all entries of this node before inserting, so that the map stays ordered by the time of the last report.
-    // This also drops the node's earlier data folders, which never rejoin.
+    // This also removes the entries for the node's earlier data folders, which never rejoin the cluster.
     for (const other of this.#witnessed.keys()) if (nodeIdOf(other) === nodeIdOf(voter)) this.#witnessed.delete(other)
     this.#witnessed.set(voter, stored)
     if (this.#witnessed.size > WITNESSED_MAX) this.#witnessed.delete(this.#witnessed.keys().next().value!)
@@ -131,7 +131,10 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
     }
   }
 
-  /** Returns null if the file is absent, unreadable or corrupt. The tail of a longer earlier version is ignored. */
+  /**
+   * Reads a file. Returns null if it is absent, unreadable or corrupt. Ignores any trailing bytes that remain from
+   * longer, earlier contents.
+   */
   #read(name: string): unknown {
     const { disk } = this.#context
     const path = `${this.#folder}/${name}`
@@ -154,8 +157,8 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
 }
 
 /**
- * Deletes the files that are used to detect a rollback of this folder or of another voter. The folder is then trusted
- * at the next start.
+ * Deletes the files that detect rollbacks, both of this folder and of other voters' folders. At the next start, this
+ * folder is then not treated as rolled back.
  */
 export async function removeRollbackFiles(folder: string, { disk }: Context): Promise<void> {
   for (const name of [ORIGIN, WITNESS]) disk.remove(`${folder}/${name}`)

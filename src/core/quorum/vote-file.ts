@@ -23,7 +23,7 @@ export class VoteFile {
   readonly #folder: string
   readonly #context: LogContext
   #file: DiskFile | null = null
-  /** Increases with each save and identifies the newer of two valid copies. */
+  /** A counter that increases with each save. If both copies are valid, the one with the higher value is newer. */
   #sequence = 0
   #vote: VoteState = { term: 0, votedFor: null }
   readonly #saves = new SerialExecutor()

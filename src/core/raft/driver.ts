@@ -48,13 +48,13 @@ export interface RaftDriverListener {
   onSoftState(softState: RaftSoftState): void
   /** All entries below `end` are committed and locally durable. */
   onCommitted(end: number): void
-  /** An installed snapshot has replaced the log. All entries up to its head are committed. */
+  /** An installed snapshot has replaced the log. All entries that the snapshot covers are committed. */
   onRestored(head: RaftSnapshotMetadata): void
   /** The disk is full. If `mayBeReplicated`, the proposed entries may have reached another voter. */
   onRefused(mayBeReplicated: boolean): void
 }
 
-/** Delay before a sole voter campaigns again after a full disk. */
+/** How long a sole voter waits before it starts another election after the disk was full. */
 const DISK_FULL_RETRY_MS = 1_000
 
 const ELECTION_KINDS: ReadonlySet<RaftMessage['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
@@ -353,7 +353,8 @@ export class RaftDriver implements RaftStoreListener {
     const { id, rollback } = this.#dependencies
     const raft = this.#raft
     const seen = rollback.witnessed(to)
-    // A voter that has sent a witness message can decode one, even if this broker has not loaded the feature level yet.
+    // If a voter has sent a `witness` message, it can also decode one. Such a voter may receive one even if this broker
+    // has not loaded the feature level yet.
     if (raft === null || (seen === null && !this.#reportsToWitnesses)) return
     if (to === id || !raft.voters.includes(to) || !raft.voters.includes(id)) return
     this.#send({ from: id, to, term: 0, kind: 'witness', stored: raft.committedPosition, seen: seen ?? LOG_START })

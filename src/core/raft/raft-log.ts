@@ -54,7 +54,7 @@ export class RaftLog {
     return this.#applied
   }
 
-  /** The last index that survives a power loss, or 0 while a snapshot installation is not yet stored. */
+  /** The last index that would survive a power loss. It is 0 while an installed snapshot has not been stored yet. */
   get durable(): number {
     return this.#installing === null ? this.#durable : 0
   }

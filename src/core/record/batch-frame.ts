@@ -11,7 +11,10 @@ export const BATCHES_SUBPROTOCOL = 'naru.v1.batches'
 export const FRAME_SECTION_HEADER_BYTES = 12
 export const FRAME_LENGTH_BYTES = 4
 
-/** A run of stored batches from one partition. `start` and `end` are byte positions in the frame. */
+/**
+ * A section of the message: consecutive stored batches from one partition. `start` and `end` are byte positions in the
+ * frame.
+ */
 export interface BatchFrameSection {
   readonly partition: number
   readonly recordsBefore: number
@@ -29,7 +32,10 @@ export function writeFrameSectionHeader(
   writeU32(into, at + 8, length)
 }
 
-/** Splits a frame into its JSON message and its sections. Returns null if the frame is truncated. */
+/**
+ * Splits a frame into its JSON message and its sections. Each section holds stored batches from one partition. Returns
+ * null if the frame is truncated.
+ */
 export function splitBatchFrame(frame: Uint8Array): { message: Uint8Array; sections: BatchFrameSection[] } | null {
   if (frame.length < FRAME_LENGTH_BYTES) return null
   let at = FRAME_LENGTH_BYTES + readU32(frame, 0)

@@ -45,7 +45,8 @@ export class BatchRecordFilter {
   readonly #runs: number[] = []
 
   /**
-   * Starts on the batch at `at`. Pass `records` if they are already decompressed. Returns false if decompression fails.
+   * Begins reading the batch at `at`. Pass `records` if the batch's records are already decompressed. Returns false if
+   * decompression fails.
    */
   open(bytes: Uint8Array, at: number, codec: Codec, records: Uint8Array | null = null): boolean {
     const metaAt = at + BATCH_HEADER_BYTES

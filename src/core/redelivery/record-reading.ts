@@ -50,7 +50,7 @@ const emptySlice = (): RecordSlice => ({ offsets: [], keyHashes: [], batches: []
 
 /**
  * Performs one read that starts at the first of `offsets`, which must be in ascending order. Returns the requested
- * records that this read contains, and the offset at which it ended. Returns null if the records are currently
+ * records that were found, and the offset at which the read ended. Returns null if the records are currently
  * unreadable.
  */
 export function readRecordsAtOffsets(

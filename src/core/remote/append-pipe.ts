@@ -204,7 +204,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     }
     const to = location.kind === 'led' && peers.isUp(location.nodeId) ? location.nodeId : null
     if (to === null || to !== this.#pipeTo || this.#pipeId < 0) {
-      // Start a new pipe only after every batch sent through the previous pipe has received a response.
+      // Start a new ordered stream of batches only after every batch of the previous stream has received a response.
       if (this.#batches.some(({ state }) => state === 'sent')) return false
       if (to === null) {
         this.#scheduleRetry()
@@ -380,7 +380,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
   }
 }
 
-/** Whether the leader returns this error before it checks for duplicates. */
+/** Whether the leader returns this kind of error before it has checked the batch for being a duplicate. */
 function precedesDuplicateCheck({ kind }: ProduceRefusal): boolean {
   return kind === 'busy' || kind === 'disk-low' || kind === 'damaged' || kind === 'not-enough-replicas'
 }

@@ -1,5 +1,5 @@
-// Validators for the fields of peer items whose types are declared in `contracts`: fetch bounds and errors. Unknown
-// fields are ignored, so that a newer broker can add one.
+// Validators for two types of field in messages between brokers: fetch bounds and errors. Both types are declared in
+// `contracts`. Unknown fields are ignored, so that a newer broker can add one.
 
 import { limits, type Schema, schema, type Validator } from '../base/index.ts'
 import type { BatchValidationError } from '../record/index.ts'

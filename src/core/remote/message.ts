@@ -75,7 +75,7 @@ const OFFSETS_SCHEMA = {
   readableEnd: optional(isCount),
   /** The offset after the last visible record. Omitted if it equals `readableEnd`. */
   visibleEnd: optional(isCount),
-  /** All records below this offset are archived. Omitted if none is. */
+  /** All records below this offset are archived. Omitted if no record is archived. */
   sealedEnd: optional(isCount),
   /** Present while the high watermark of a new leader is only a lower bound. Older brokers ignore it. */
   isEndUnknown: optional(isBoolean),
@@ -90,7 +90,7 @@ const KEY_RECORDS_SCHEMA = {
   nextOrdinal: isCount,
   /** The wall-clock append time of the first record. */
   firstAppendedMs: isTimestampMs,
-  /** The stored ranges, with each digest as a decimal string. */
+  /** The batches stored under the key. Each digest is encoded as a decimal string. */
   ranges: nonEmptyListOf(
     objectWith({
       firstOrdinal: isCount,
@@ -117,10 +117,13 @@ const REQUEST_SCHEMAS = {
     /** How long the leader waits for the commit. */
     timeoutMs: integerBetween(0, limits.PRODUCE_TIMEOUT_MS_MAX),
     expectOffset: nullable(isCount),
-    /** The batch's position in its pipe, or null if it is the request's only batch for this partition. */
+    /**
+     * The batch's position in the ordered stream of batches that the request forwards to this partition. Null if it is
+     * the request's only batch for the partition.
+     */
     pipe: nullable(objectWith(STREAM_POSITION_SCHEMA)),
   },
-  /** Ends a pipe, because its request has no more batches to forward to the leader. */
+  /** Ends an ordered stream of forwarded batches, because the produce request has no more batches for the leader. */
   'end-pipe': { pipe: isCount },
   /** Opens a streaming fetch of one partition. */
   open: {
@@ -136,7 +139,7 @@ const REQUEST_SCHEMAS = {
     isUncommitted: optional(isBoolean),
     creditBytes: isCredit,
   },
-  /** Grants a streaming fetch credit for this many more bytes. */
+  /** Grants a streaming fetch more flow-control credit. `bytes` is the number of additional bytes that may be sent. */
   grant: { id: isCount, bytes: isCredit },
   /**
    * Moves a streaming fetch to `offset` and resets its credit. `turn` is the seek generation. Responses echo it, so

@@ -103,7 +103,9 @@ export class PeerDataTransport implements PeerListener {
     this.#server = server
   }
 
-  /** Adds kinds of coordinator replies to accept. A peer that sends any other reply is disconnected. */
+  /**
+   * Registers additional kinds of coordinator reply as valid. A peer that sends an unregistered kind is disconnected.
+   */
   acceptReplies(replies: SchemasByKind): void {
     for (const [kind, schema] of Object.entries(replies)) {
       assert(!Object.hasOwn(this.#replies, kind), `the reply ${kind} is registered twice`)
@@ -159,8 +161,8 @@ export class PeerDataTransport implements PeerListener {
   }
 
   /**
-   * Queues an item. It is dropped if the broker is not connected, in which case earlier requests have received
-   * `onLost`.
+   * Queues an item. If the broker is not connected, the item is dropped. In that case, `onLost` has already been called
+   * for earlier requests.
    */
   send(to: number, item: PeerDataItem, bytes: Uint8Array = NO_BYTES): void {
     const outbox = this.#outboxes.get(to)
@@ -170,7 +172,7 @@ export class PeerDataTransport implements PeerListener {
     this.#flushSoon(outbox)
   }
 
-  /** Queues a non-urgent item. It keeps its order, and is sent with the next message or after a short delay. */
+  /** Queues a non-urgent item. The item is sent with the next message or after a short delay, and is not reordered. */
   sendLowPriority(to: number, item: PeerDataItem): void {
     const outbox = this.#outboxes.get(to)
     if (outbox === undefined) return

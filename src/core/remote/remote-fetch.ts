@@ -63,7 +63,7 @@ export type RemoteFetchOptions = Pick<FetchRequest, 'start' | 'until' | 'clamp'>
 /** The fields of a fetch position that are set from the leader's response. */
 type ResolvedPositionFields = Pick<FetchPosition, 'offset' | 'untilOffset' | 'jump'>
 
-/** The start and end offsets that the leader resolved. */
+/** The start and end offsets of the fetch, as determined by the leader. */
 export type ResolvedFetchRange = Readonly<Pick<FetchPosition, 'offset' | 'untilOffset'>>
 
 export class RemoteFetch implements PartitionReader, PeerResponseListener, TopicChangeListener, TimerListener {
@@ -97,7 +97,10 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   #leader = -1
   #retry: TimerHandle | null = null
   #openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
-  /** Resolves the promise of `open` with the first response. Null afterwards. */
+  /**
+   * Resolves the promise that `open` returned, using the leader's first response. The field is null after that
+   * response.
+   */
   #onPositioned: ((placed: ResolvedFetchRange | FetchRefusal) => void) | null = null
   /** The session's position, which is updated with the offsets that the leader resolves. */
   #position: ResolvedPositionFields | null = null
@@ -355,7 +358,10 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#scheduleRetry(this.#openTimeoutMs)
   }
 
-  /** The credit to offer when opening. Bytes that are still buffered count against it. */
+  /**
+   * The flow-control credit to grant the leader when the fetch is opened. Bytes that are still buffered are deducted
+   * from it.
+   */
   get #creditBytes(): number {
     return Math.max(1, limits.PLACE_CREDIT_BYTES_MAX - this.#buffer.bytes)
   }
@@ -370,7 +376,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
       if (jump !== null) this.#jump = { topic: this.#topic, partition: this.partition, to: offset, ...jump }
       if (this.#position !== null) this.bindPosition(this.#position)
     } else if (offset !== this.#streamOffset) {
-      // The position moved while the leader was resolving it.
+      // The session's position moved while the leader was determining the start offset.
       this.#seek(this.#streamOffset)
     }
     this.#setEndOffset(untilOffset)

@@ -1,5 +1,5 @@
-// Creates the streaming fetches from other brokers. They draw their credit from one budget, which bounds the buffered
-// bytes regardless of the number of sessions.
+// Creates the streaming fetches that read from other brokers. All fetches take their flow-control credit from one
+// budget, which bounds the buffered bytes regardless of the number of sessions.
 
 import { WeightedSemaphore, limits } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'

@@ -1,4 +1,5 @@
-// Messages of the peer subject `repair` (feature level 6): u32 length of the JSON header, the header, then batch bytes.
+// Encodes and decodes the repair messages between brokers (feature level 6). A message consists of the length of its
+// JSON header (u32), the header and the batch bytes.
 
 import { readU32, schema, type TopicId, writeU32 } from '../base/index.ts'
 
@@ -21,7 +22,7 @@ export interface RepairRequest {
   readonly topicId: TopicId
   readonly partition: number
   readonly offset: number
-  /** For `read`: the response carries the leader epoch at this offset. */
+  /** Used by `read` requests. The response reports the leader epoch at this offset. */
   readonly anchorOffset?: number
 }
 
@@ -37,7 +38,7 @@ export interface VerifyResponse {
   readonly nextOffset: number | null
   /** Number of corrupt ranges that were repaired during this request. */
   readonly repaired: number
-  /** The ranges that are still corrupt anywhere in the log. Only the first ones are listed. */
+  /** The ranges in the entire log that are still corrupt. If there are many, only the first ones are listed. */
   readonly corrupt: readonly OffsetRange[]
   /** Whether the replica is being copied from its leader, and so is incomplete. */
   readonly isRebuilding: boolean

@@ -13,8 +13,8 @@ import { NO_PAYLOAD, RepairTransport, type RepairReply, UNAVAILABLE_REPLY } from
 /** A corrupt replica stays in the ISR for this long, so that a quick repair causes no failover. */
 const ISR_GRACE_MS = 2_000
 /**
- * If the last eligible replica is corrupt and another replica is unreachable, readers wait this long for the repair
- * before they get an error.
+ * How long readers wait for a repair before they get an error. This applies if the last replica that is eligible to
+ * lead is corrupt and another replica is unreachable.
  */
 const READER_WAIT_MS = 30_000
 const RETRY_MS_MIN = 250
@@ -243,8 +243,8 @@ export class ReplicaRepairManager {
       const isIntact = body.kind === 'verified' && body.corrupt.length === 0 && !body.isRebuilding
       return isIntact && replica.leader === leader ? body : null
     }
-    // First verify an offset past the log end, which reads nothing and only reports known corruption. This avoids
-    // scanning a corrupt leader's entire log at every retry.
+    // First ask the leader to verify an offset past the log end. That request reads nothing and only reports known
+    // corruption. This avoids scanning a corrupt leader's entire log at every retry.
     if ((await verifyLeader(Number.MAX_SAFE_INTEGER)) === null) return false
     for (let offset: number | null = 0; offset !== null;) {
       const step = await verifyLeader(offset)

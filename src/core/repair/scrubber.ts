@@ -11,7 +11,10 @@ import type { LocalPartition } from '../replicas/index.ts'
  * that interval is used instead.
  */
 const FIRST_PASS_DELAY_MS = 10 * 60_000
-/** Each step counts as at least this many bytes, which limits the rate of disk requests for small segments. */
+/**
+ * Each step is charged at least this many bytes against the rate limit. This limits the rate of disk requests for small
+ * segments.
+ */
 const STEP_BYTES_MIN = 64 * 1024
 /** Longer waits are split, because platform timers overflow after 24 days. */
 const SLEEP_MS_MAX = 60 * 60_000
@@ -70,8 +73,8 @@ export class Scrubber {
     const { clock, timers, events, random } = this.#context
     const startedMs = timers.nowMs()
     const replicas = [...this.#context.localPartitions()]
-    // Progress is not persisted, so each pass starts at a random replica. A broker that often restarts during a pass
-    // then does not always scrub the same replicas.
+    // Progress is not persisted, so each pass starts at a random replica. Otherwise a broker that restarts often would
+    // scrub only the first few replicas.
     const seed = new Uint8Array(4)
     random.fill(seed)
     const first = readU32(seed, 0)
@@ -89,8 +92,8 @@ export class Scrubber {
   }
 
   /**
-   * Verifies one replica up to the end offset that it had when this verification began, because producers may append
-   * faster than the scrub reads.
+   * Verifies one replica. Stops at the log end offset as of the start of this call, because producers may append faster
+   * than the scrub reads.
    */
   async #scrub(localPartition: LocalPartition): Promise<{ bytes: number; isCorrupt: boolean }> {
     const { live } = localPartition

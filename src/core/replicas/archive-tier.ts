@@ -10,7 +10,10 @@ export interface ArchiveTier {
   readonly startOffset: number
   /** The offset after the last archived record. 0 if nothing is archived or the list is not loaded. */
   readonly endOffset: number
-  /** Waits a limited time for the list of archived parts to load. Resolves to true if it is loaded. */
+  /**
+   * Whether a reader may continue from the end of the archive into the local log. Also true while the list of archived
+   * parts is not loaded yet.
+   */
   readonly mayAdjoin: boolean
   /** Waits a limited time for the list of archived parts. Resolves to whether it is loaded. */
   known(): Promise<boolean>

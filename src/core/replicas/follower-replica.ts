@@ -1,5 +1,5 @@
-// Serves nearest-replica reads from a local follower. It exposes the records that it knows to be committed, which may
-// be fewer than the leader has. Readers wait for the missing records instead of getting an error.
+// Serves nearest-replica reads from a local follower. The follower exposes only the records below its own high
+// watermark, which may be lower than the leader's. Readers wait for the missing records instead of getting an error.
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Partition } from '../partition/index.ts'

@@ -49,8 +49,8 @@ export function checkLocalLeadershipOfTopic(
 }
 
 /**
- * Returns the leader that a routing error refers to. Returns null if the error has no leader, and undefined if there is
- * no error.
+ * Returns the node id of the leader that a routing error names. Returns null if the error names no leader, and
+ * undefined if there is no error.
  */
 function leaderIn(refusal: RoutingRefusal | null): number | null | undefined {
   if (refusal === null) return undefined

@@ -72,8 +72,8 @@ export class LocalPartition {
   followed: FollowerReplica | null = null
   isClosed = false
   /**
-   * The number of times that this leader has checked its followers' logs in the current leader epoch. See
-   * `isComparingLogs`.
+   * Number of times in the current leader epoch that this leader has compared its log with the logs of its followers.
+   * See `isComparingLogs`.
    */
   comparisonChecks = 0
   /** The maximum lag of an in-sync follower. */
@@ -112,7 +112,7 @@ export class LocalPartition {
 
   /**
    * Whether this replica replaces a corrupt one and has not yet caught up with the leader. It must not become the
-   * leader, even if the metadata still lists this broker in the ISR from before the replacement.
+   * leader, even if the metadata still lists this broker in the ISR because of the old replica.
    */
   get isRebuilding(): boolean {
     if (this.#isRebuilding && this.live.following?.hasAllCommitted === true) this.#isRebuilding = false
@@ -165,14 +165,17 @@ export class LocalPartition {
     return this.#mayLackTail
   }
 
-  /** Whether the data folder may be an older copy, and this log has not been checked against another replica since. */
+  /**
+   * Whether the data folder may have been replaced by an older copy, and this log has not yet been checked against
+   * another replica.
+   */
   get isUnverified(): boolean {
     return this.#folderState !== 'current'
   }
 
   /**
-   * Whether the data folder is known to be an older copy, and this log has not been checked against another replica
-   * since.
+   * Whether the data folder is known to have been replaced by an older copy, and this log has not yet been checked
+   * against another replica.
    */
   get isRolledBack(): boolean {
     return this.#folderState === 'rolled-back'

@@ -64,8 +64,8 @@ export class PartitionLimitEnforcer {
   }
 
   /**
-   * Counts the partitions that have been requested but are not open yet. Counts only those of the topic `only`, or
-   * those of all topics if it is null.
+   * Counts the partitions that have been requested but are not open yet. `only` limits the count to one topic. If it is
+   * null, all topics are counted.
    */
   #countPending(open: OpenPartitionCounts, only: string | null): number {
     let count = 0

@@ -62,8 +62,8 @@ export class CreatedPartitionRegistry {
 
   /**
    * Removes the entry of a folder that was moved or will be deleted. The folder is then recreated when the partition is
-   * next opened. If the disk is too full to persist the removal and the broker restarts before that, the folder is
-   * treated as lost.
+   * next opened. If the disk is too full, the removal is not persisted. If the broker then restarts before the folder
+   * is recreated, the folder is treated as lost.
    */
   async forget(topicId: TopicId, partition: number): Promise<void> {
     if (this.#known.delete(nameOf(topicId, partition))) await this.#rewriteUnlessDiskFull()

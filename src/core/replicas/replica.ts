@@ -51,8 +51,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   onMove: (() => void) | null = null
   readonly #context: ReplicaContext
   /**
-   * A batch that is still collecting the records of produce requests, or null. It is appended before any later batch,
-   * and before the replica stops accepting records.
+   * The batch to which the records of produce requests are still being added, or null. It is appended before any later
+   * batch, and before the replica stops accepting records.
    */
   openBatch: { append(): void } | null = null
   #isRetiring = false
@@ -81,7 +81,7 @@ export class Replica extends ReadableReplica implements PartitionWriter {
     this.#isRetiring = isRetiring
   }
 
-  /** `requestCount` is the number of produce requests whose records were joined into `batch`. */
+  /** Appends a batch. `requestCount` is the number of produce requests whose records were combined into `batch`. */
   append(
     batch: Uint8Array,
     expectOffset: number | null,
@@ -310,8 +310,8 @@ export class Replica extends ReadableReplica implements PartitionWriter {
   }
 
   /**
-   * Notifies `waiter` when the outcome of a batch is known. Use it for a batch that is not yet as durable as `acks`
-   * requires.
+   * Notifies `waiter` when the outcome of a batch is known. Call this only if the batch has not yet reached the
+   * durability that `acks` requires.
    */
   notifyWhenAcknowledged(waiter: CommitWaiter, acks: 'all' | '1' | '0'): void {
     if (waitsForAllReplicas(acks)) this.live.notifyWhenCommitted(waiter)

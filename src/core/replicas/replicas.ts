@@ -78,8 +78,8 @@ export class ReplicaManager {
   readonly #changes = new SerialExecutor()
   readonly #checkpoint: WatermarkCheckpoint
   /**
-   * The partitions that have not been opened yet and to which `folderState` still applies. Each entry has the form
-   * "<topic id> <partition>".
+   * The partitions that have not been opened since startup. `folderState` still applies to them. Each entry has the
+   * form "<topic id> <partition>".
    */
   readonly #unverified = new Set<string>()
   /** The partitions that `activateLeader` has queued for a route update, grouped by topic. */
@@ -331,8 +331,8 @@ export class ReplicaManager {
   }
 
   /**
-   * Closes the partitions that are no longer assigned to this broker, and deletes the data of those that were removed
-   * or have moved.
+   * Closes the partitions that are no longer assigned to this broker. If a partition was removed or has moved to other
+   * brokers, also deletes its data.
    */
   async #closeUnassigned({ topic, wanted, held: localPartitions, replicates }: TopicUpdate): Promise<void> {
     // Fast path: usually all open partitions are still assigned.
@@ -486,8 +486,8 @@ export class ReplicaManager {
 }
 
 /**
- * Returns true if a partition that is no longer assigned to this broker has a leader. The local copy can then be
- * deleted.
+ * Returns true if the partition has a leader. If the partition is no longer assigned to this broker, the local copy can
+ * then be deleted.
  */
 function hasLeader({ partitions }: TopicImage, partition: number): boolean {
   const image = partitions.find((one) => one.partition === partition)

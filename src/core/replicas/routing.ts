@@ -48,7 +48,7 @@ export class TopicRoutingTable {
 
   /**
    * Returns the route as it was at time `ms`. At that time, the topic had only the partitions with numbers below `end`.
-   * A partition counts as active if its retirement began after that time.
+   * A partition that was retired later counts as active.
    */
   asOf(end: number, ms: number): TopicRoutingTable {
     const active = this.topic.partitions

@@ -20,7 +20,8 @@ export interface TopicRouterContext {
 }
 
 /**
- * The feature level from which brokers forward reads and writes per partition. Below it they forward entire requests.
+ * At this feature level and above, brokers forward reads and writes separately for each partition. At lower levels,
+ * they forward entire requests.
  */
 const PARTITION_FORWARDING_LEVEL = 2
 
@@ -68,7 +69,10 @@ export class TopicRouter {
       : followerReplica
   }
 
-  /** Returns the route over the topic's locally led partitions, or an error if there are none. */
+  /**
+   * Returns a route that contains the partitions of the topic that this broker leads. Returns an error if it leads
+   * none.
+   */
   routeOf(topic: string): TopicRoutingTable | RoutingRefusal {
     const { image } = this
     const found = image.topicNamed(topic)
@@ -122,7 +126,10 @@ export class TopicRouter {
     return this.route(topic.id) ?? new TopicRoutingTable(topic, this.#context.topicDefaults.config, [])
   }
 
-  /** Returns the topic's name if one other broker leads all of its partitions. Otherwise returns null. */
+  /**
+   * Returns the topic's name if all of its partitions have the same leader, and that leader is another broker.
+   * Otherwise returns null.
+   */
   remoteTopicName(topicId: TopicId): string | null {
     const topic = this.image.topicById(topicId)
     const other = topic === null ? null : this.checkLocalLeadership([topic.name], null)

@@ -21,7 +21,8 @@ export type ElectionKind = 'clean' | 'moved' | 'unclean'
 export const ELECTION_KINDS: readonly ElectionKind[] = ['clean', 'moved', 'unclean']
 
 /**
- * Counts, for one topic, the records and bytes that this broker has appended as leader and has delivered to readers.
+ * Throughput counters of one topic. They count the records and bytes that this broker has appended as leader or
+ * delivered to readers.
  */
 export interface TopicThroughputCounters {
   readonly producedRecords: number
@@ -46,7 +47,10 @@ export class TopicThroughputMetrics implements TopicThroughputCounters {
   fetchedBytes = 0
   /** The rates per second between the last two calls of `sample`. */
   rates: TopicThroughputCounters = ZERO_COUNTS
-  /** An exponentially decaying sum of the bytes produced and fetched. The time constant of the decay is ten minutes. */
+  /**
+   * The number of bytes produced and fetched recently. Older bytes count less: their weight decays exponentially, with
+   * a time constant of ten minutes.
+   */
   recentBytes = 0
   #before: TopicThroughputCounters = ZERO_COUNTS
 

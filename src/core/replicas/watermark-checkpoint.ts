@@ -31,7 +31,7 @@ export class WatermarkCheckpoint {
     })
   }
 
-  /** Removes and returns the stored commit point of a partition that is being opened. */
+  /** Removes and returns the stored high watermark and leader epoch of a partition that is being opened. */
   take(topicId: TopicId, partition: number): HighWatermarkWithEpoch | undefined {
     const key = `${topicId} ${partition}`
     const point = this.#loaded.get(key)

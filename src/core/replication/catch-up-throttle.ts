@@ -12,7 +12,9 @@ export class CatchUpThrottle {
     this.#bytesPerS = bytesPerS
   }
 
-  /** Maximum size of one send: a tenth of a second's quota, but at least `BYTES_MIN`. */
+  /**
+   * Maximum size of one send. It is the number of bytes that the rate limit allows in 100 ms, but at least `BYTES_MIN`.
+   */
   get bytesMax(): number {
     return this.#bytesPerS === 0 ? Number.POSITIVE_INFINITY : Math.max(BYTES_MIN, this.#bytesPerS / 10)
   }

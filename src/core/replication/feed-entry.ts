@@ -5,7 +5,7 @@ import type { LocalPartition } from '../replicas/index.ts'
 import type { ReplicaResponseEntry, ReplicaFetchEntry, TopicPartitionId } from './fetch-codec.ts'
 
 export const NO_OFFSETS_SENT: LeaderLogOffsets = { highWatermark: -1, startOffset: -1, stableEnd: -1 }
-/** The result of validating the position of a follower that is still receiving the leader's producer state. */
+/** The result that position validation returns while a follower is still receiving the leader's producer state. */
 const STATE_TRANSFER_RESULT: FetchPositionCheck = { kind: 'below-start' }
 
 export class FollowerPartitionState {

@@ -64,15 +64,16 @@ const RESPONSE_BYTES_MAX = 1 << 20
 const CATCH_UP_BYTES_WHEN_BUSY_MAX = 64 << 10
 const BUSY_WINDOW_MS = 20
 /**
- * Maximum number of unconfirmed responses for an in-sync replica. The follower syncs one while it receives the other.
+ * Maximum number of unconfirmed responses for an in-sync replica. The follower syncs one response to disk while it
+ * receives the next.
  */
 const RESPONSES_IN_FLIGHT_MAX = 2
-/** Maximum unconfirmed bytes for all out-of-sync replicas of this follower together. */
+/** Maximum total number of unconfirmed bytes across all of this follower's out-of-sync replicas. */
 const CATCH_UP_IN_FLIGHT_BYTES_MAX = 4 << 20
 const SEND_RETRY_INTERVAL_MS = 20
 /**
- * A new high watermark is sent with the next batches, or after this delay if there are none, because clients may read
- * from the follower.
+ * Maximum delay before a new high watermark is sent. It is normally sent with the next batches. If there are none, it
+ * is sent after this delay, because clients may read from the follower.
  */
 const WATERMARK_DELAY_MS = 20
 
@@ -89,8 +90,8 @@ export class FollowerFetchSession {
    */
   #ready = new Set<FollowerPartitionState>()
   /**
-   * The state transfers in progress, by partition. They survive a session change, because a large transfer takes a
-   * while.
+   * The producer state transfers in progress, by partition. They continue across a session change, because a large
+   * transfer takes a long time.
    */
   readonly #states = new Map<string, ProducerSnapshotStream>()
   /**
@@ -107,7 +108,7 @@ export class FollowerFetchSession {
   #catchUpBytesInFlight = 0
   #busyUntilMs = 0
   #brokerEpoch = 0
-  /** The number of the fetch that is waiting for a response, or 0 if there is none. */
+  /** The sequence number of the fetch request that is waiting for a response, or 0 if there is none. */
   #parked = 0
   #isResponseScheduled = false
   #isGathering = false
@@ -241,8 +242,8 @@ export class FollowerFetchSession {
   }
 
   /**
-   * Queues partitions again after their response failed to reach the follower. Skips entries that have since been
-   * replaced.
+   * Queues partitions again after their response failed to reach the follower. Skips a partition if its replication
+   * state has been replaced in the meantime.
    */
   #requeue(entries: readonly FollowerPartitionState[]): void {
     for (const entry of entries) {
@@ -400,8 +401,8 @@ export class FollowerFetchSession {
   }
 
   /**
-   * Validates the follower's position. Returns null if replication can continue from it, and the response entry
-   * otherwise.
+   * Validates the follower's position. Returns null if replication can continue from that position. Otherwise returns
+   * the entry to send to the follower in the response.
    */
   #validatePosition(entry: FollowerPartitionState): ReplicaResponseEntry | null {
     const { topicId, partition } = entry.position
@@ -462,7 +463,8 @@ export class FollowerFetchSession {
       pieces.push(read.bytes)
       left -= read.bytes.length
       end = read.nextOffset
-      // Stop if another read of the same size would exceed the limit, because its data could not be sent.
+      // Stop if another read of the same size would exceed the limit, because the data from that read could not be
+      // sent.
       if (left < read.bytes.length) break
     }
     const response = this.#buildEntry(entry, next, end, pieces, includesOffsets)

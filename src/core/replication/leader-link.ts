@@ -53,7 +53,7 @@ const FETCH_RETRY_INTERVAL_MS = 50
 /** Delay before retrying after the disk was full. */
 const DISK_FULL_RETRY_MS = 1_000
 
-/** Marks a partition for which the leader has no valid fetch position from this follower. */
+/** Marks a partition whose fetch position at the leader is missing or invalid. */
 const NO_POSITION = Infinity
 
 const EMPTY_POSITION = { leaderEpoch: 0, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
@@ -68,7 +68,7 @@ export class ReplicaFetcher {
   readonly #changed = new Set<LocalPartition>()
   /** The partitions to remove from the session in the next fetch. */
   readonly #removed: LocalPartition[] = []
-  /** For each partition, the number of the latest fetch request that carried the partition's position. */
+  /** For each partition, the sequence number of the latest fetch request that included its position. */
   readonly #positionFetchNumbers = new Map<LocalPartition, number>()
   #session = 0
   #isStreamed = false
@@ -191,8 +191,8 @@ export class ReplicaFetcher {
       if (localPartition !== null && this.#followed.has(localPartition) && this.#applyEntry(localPartition, entry))
         mustWait = true
     }
-    // After a partition has appended batches, its next fetch waits until they are synced. The timer sends a fetch even
-    // if a sync is still pending, so that one slow sync does not delay the other partitions.
+    // After batches have been appended to a partition, its next fetch waits until they are synced. The timer sends a
+    // fetch even if a sync is still pending, so that one slow sync does not delay the other partitions.
     if (!mustWait || this.#changed.size > 0) this.#scheduleFetch()
     else this.#arm(FETCH_RETRY_INTERVAL_MS, () => this.#sendFetch())
   }

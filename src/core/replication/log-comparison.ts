@@ -49,9 +49,9 @@ export function compareLogs(
   const needsWitness = localPartition.isUnverified && cluster.featureLevel >= RECOVERY_FEATURE_LEVEL
   const isLossAccepted = partition.lossAcceptedEpoch === partition.leaderEpoch
 
-  // If crash recovery truncated this log, it may have truncated the logs of other replicas too. A report from one
-  // replica is therefore not enough. Also wait for replicas outside the ISR and ELR. After an outage, the controller
-  // first fences the absent brokers, which can exclude a replica that has the records.
+  // If crash recovery truncated this log, it may have truncated the logs of other replicas too, so a report from one
+  // replica is not enough. Also wait for replicas outside the ISR and ELR. After an outage, the controller first fences
+  // the absent brokers. That can remove a replica from both lists even though it has the records.
   const holders = followers.filter((nodeId) => !partition.adding.includes(nodeId))
   const mayHaveTail = needsWitness && !isLossAccepted ? holders : eligible
   const required = live.wasTruncatedByRecovery

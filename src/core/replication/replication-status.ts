@@ -1,5 +1,5 @@
-// Replication lag and throughput for metrics. The values are collected at scrape time from the leaders' view of their
-// followers.
+// Collects replication lag and throughput for metrics. The values are read at scrape time from the state that each
+// leader tracks for its followers.
 
 import { forEachTimeSliced } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'

@@ -36,8 +36,8 @@ export interface ReplicationContext {
   readonly catchUpBytesPerS: number
   readonly forwarding: Pick<ClusterMember['forwarding'], 'submit'>
   /**
-   * Called for a partition that this broker leads, once it has confirmed that its log is not missing any records that
-   * another replica has.
+   * Called when this broker, as the leader of a partition, has confirmed that its log is complete. This means that no
+   * other replica has records that the leader lacks.
    */
   onLogConfirmed(partition: LocalPartition): void
   /** Whether this broker has a valid lease and may act as a leader. */
@@ -50,13 +50,13 @@ export interface ReplicationContext {
 /** Interval at which lagging followers are checked and ISR proposals with an unknown outcome are retried. */
 const ISR_CHECK_INTERVAL_MS = 500
 /**
- * Maximum wait for all followers to report their logs, counted in periodic checks. Only a leader that may be missing
- * records waits for these reports.
+ * Maximum number of periodic checks during which a leader waits for all followers to report their logs. A leader waits
+ * for these reports only if it may be missing records.
  */
 const COMPARISON_CHECKS_MAX = 10
 /**
- * Maximum time without a lease. After this time, the quorum is assumed to be down or this broker isolated, because a
- * controller election takes much less time. Requests that are waiting for a commit then fail with an unknown outcome.
+ * How long the broker may be without a lease before it assumes that the quorum is down or unreachable. A controller
+ * election takes much less time. Requests that are waiting for a commit then fail with an unknown outcome.
  */
 const LEASE_LOSS_TIMEOUT_MS = 10_000
 

@@ -1,4 +1,5 @@
-// Derives the outcome of a sequenced batch of scheduled records from the response of its target partition.
+// Derives the outcome of a batch of scheduled records from the response of its target partition. The batch carries a
+// producer sequence number.
 
 import type { PartitionAppendResult } from '../contracts/index.ts'
 

@@ -30,9 +30,9 @@ export function nextCronOccurrences(times: CronEvaluator, rule: CronRule, afterM
 }
 
 /**
- * Returns true if the schedule's stored next occurrence is too late because it was computed with a clock that ran
- * ahead. The check ignores occurrences within the next minute, because a small clock correction could otherwise make an
- * occurrence fire twice.
+ * Returns true if the stored time of the next occurrence would skip an earlier occurrence. This happens if the stored
+ * time was computed with a clock that ran ahead. The check ignores occurrences within the next minute, because a small
+ * clock correction could otherwise make an occurrence fire twice.
  */
 export function skipsFutureOccurrence(
   times: CronEvaluator,

@@ -40,7 +40,7 @@ export type CronScheduleRefusal =
 
 /** A recurring schedule with the derived fields that the API returns. */
 export interface CronScheduleView extends Omit<CronScheduleRecord, 'record'> {
-  /** Whether the topic exists. If not, occurrences produce no record. */
+  /** Whether the topic exists. If it does not, the schedule produces no record when it fires. */
   readonly hasTopic: boolean
   /** Whether the topic's current settings reject the record. */
   readonly isRefused: boolean
@@ -52,7 +52,7 @@ export interface CronScheduleView extends Omit<CronScheduleRecord, 'record'> {
 
 const LISTED_OCCURRENCES = 5
 /**
- * Matches a cron step such as `0/15`, in which the slash follows neither `*` nor a range. Earlier broker versions
+ * Matches a cron step such as `0/15`, in which the slash is not preceded by `*` or by a range. Earlier broker versions
  * cannot evaluate such a step.
  */
 const OPEN_ENDED_STEP = /(^|[\s,])\w*\//

@@ -66,8 +66,9 @@ export class ScheduledDeliveries {
   }
 
   /**
-   * Waits until the state machine is loaded and this broker holds the lease, then checks every topic for work that a
-   * previous coordinator left unfinished. It polls, because on an idle cluster no change would wake it again.
+   * Waits until the state machine is loaded and this broker holds the lease. Then checks every topic for unfinished
+   * deliveries of a previous coordinator. The wait uses polling, because an idle cluster produces no change that could
+   * end it.
    */
   async #begin(): Promise<void> {
     if (this.#isBeginning) return

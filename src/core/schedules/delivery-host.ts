@@ -1,4 +1,4 @@
-// The dependencies of the code that delivers scheduled records: broker services and coordinator state.
+// Defines the broker services and coordinator state that the delivery of scheduled records depends on.
 
 import type { ProducerIdAllocator } from '../control/index.ts'
 import type { Timers } from '../timers/index.ts'

@@ -8,14 +8,16 @@ import type { CoordinatorRefusal } from '../coordinator/index.ts'
 export type ScheduleServiceRefusal =
   | ScheduleRefusal
   | CoordinatorRefusal
-  /** The topic of a recurring schedule does not exist. */
+  /** The error that is returned if the topic of a recurring schedule does not exist. */
   | { readonly kind: 'cron-without-topic'; readonly topic: string }
   /** The request has too many records or bytes to be stored atomically. */
   | { readonly kind: 'too-many-at-once'; readonly recordsMax: number; readonly bytesMax: number }
   /** The cluster's feature level is too low for scheduled records. */
   | { readonly kind: 'schedules-need-upgrade'; readonly featureLevel: number; readonly needed: number }
 
-/** A request to a topic's schedule coordinator on another broker to store records atomically. */
+/**
+ * A request to store scheduled records atomically. It is sent to the topic's schedule coordinator on another broker.
+ */
 export interface StoreScheduledRecordsRequest {
   readonly topicId: TopicId
   readonly records: readonly ForwardedScheduledRecord[]

@@ -64,8 +64,8 @@ export class DelayedProduceSession {
   }
 
   /**
-   * Validates and buffers a record. The caller must have validated `deliverAt`. `delayMs` is the delay from the
-   * record's arrival at the coordinator, or `NO_DELAY` if `deliverAt` applies.
+   * Validates and buffers a record. The caller must have validated `deliverAt`. `delayMs` is measured from the time at
+   * which the record arrives at the coordinator. If it is `NO_DELAY`, `deliverAt` applies instead.
    */
   add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs?: number): void {
     if (this.refusal !== null) return

@@ -54,7 +54,7 @@ export interface ScheduleServiceOptions
 
 const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
 /**
- * Number of records that a listing reads at a time. The number is small, because each record may have the maximum size.
+ * Maximum number of records to read at a time when listing. It is small, because each record may have the maximum size.
  */
 const RECORDS_PER_LIST_READ = 16
 

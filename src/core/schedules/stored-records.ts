@@ -22,7 +22,7 @@ export class ScheduledRecordReader {
     this.#yieldToEventLoop = yieldToEventLoop
   }
 
-  /** Positions below this offset are committed and readable. */
+  /** The end of the committed log. Positions below this offset are committed and readable. */
   get committedEnd(): number {
     return this.#replica.highWatermark
   }

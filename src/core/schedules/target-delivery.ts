@@ -47,7 +47,7 @@ export interface PartitionDeliveryListener {
 interface SequencedBatch {
   readonly bytes: Uint8Array
   readonly sequence: number
-  /** Number of records in the batch, out of those assigned to the partition in this round. */
+  /** Number of records in this batch. The records of one delivery round may be split across several batches. */
   readonly count: number
 }
 
@@ -62,7 +62,7 @@ export class ScheduledPartitionDelivery {
   /** The data of the scheduled records, cached by log position. The cache is cleared while delivery keeps failing. */
   readonly #values = new Map<number, Uint8Array>()
   readonly #record = new RecordFieldSpans()
-  /** The batch that was most recently marked as delivered. */
+  /** The batch whose delivery was recorded most recently. */
   #marked: DeliveryPartitionRecord | null = null
   #isRunning = false
   #failures = 0
@@ -185,8 +185,8 @@ export class ScheduledPartitionDelivery {
   }
 
   /**
-   * Whether a round may have several batches. After a failover, a broker of an earlier version would send only the
-   * first batch.
+   * Whether a delivery round may have several batches. This is unsafe if a broker of an earlier version could take over
+   * after a failover, because it would send only the first batch.
    */
   get #allowsSeveralBatches(): boolean {
     return this.#host.routes.image.featureLevel >= RECOVERY_FEATURE_LEVEL
@@ -272,8 +272,8 @@ export class ScheduledPartitionDelivery {
           builder.add(this.#record, 0)
           continue
         }
-        // A broker of an older version assigned a record that does not fit in the batch. Skip the record, because that
-        // broker may already have sent the batch without it.
+        // A broker of an older version assigned this record to the batch, although it does not fit. Skip the record,
+        // because that broker may already have sent the batch without it.
         events.error('delivery-failed', {
           topicId: this.#name.topicId,
           why: `record ${position} did not fit its batch`,

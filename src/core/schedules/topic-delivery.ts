@@ -13,7 +13,7 @@ import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './ta
 const DUE_RECORDS_PER_STEP = 1_000
 /**
  * Maximum number of due records queued for healthy partitions. The limit is needed because millions of records may be
- * due after downtime. The others stay in the timing wheel.
+ * due after downtime. Due records beyond the limit stay in the timing wheel.
  */
 const QUEUED_MAX = 5_000
 const RETRY_INTERVAL_MS = 100
@@ -99,8 +99,8 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
   }
 
   /**
-   * Removes the entries of records that are no longer pending from the timing wheel. They would accumulate if most
-   * records are cancelled, which is typical for records that implement timeouts.
+   * Cleans up the timing wheel by removing the entries of records that are no longer pending. These entries would
+   * accumulate if most records are cancelled, which is typical for records that implement timeouts.
    */
   async #sweep(): Promise<void> {
     const topic = this.#topic

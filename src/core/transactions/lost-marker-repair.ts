@@ -1,7 +1,7 @@
-// Repairs transaction markers that a partition has lost, either in a power failure with `flush` set to `os` or through
-// the manual election of a replica that lacked them. The coordinator considers such a transaction complete and never
-// resends the marker, so readers would be blocked forever. The partition leader therefore queries the coordinators
-// about long-running open transactions.
+// Repairs transaction markers that a partition has lost. A marker can be lost in a power failure if `flush` is set to
+// `os`, or if an operator elects a replica that lacks it. The coordinator considers such a transaction complete and
+// never resends the marker, so readers would be blocked forever. The partition leader therefore queries the
+// coordinators about long-running open transactions.
 
 import { forEachTimeSliced, type TopicId } from '../base/index.ts'
 import { TRANSACTIONS_TOPIC } from '../cluster/index.ts'
@@ -31,8 +31,8 @@ export interface LostMarkerRepairContext {
 const CHECK_INTERVAL_MS = 60_000
 
 /**
- * The outcome of a transaction. `open` means that it is not complete, and `not-known` that the coordinators are
- * unavailable.
+ * The outcome of a transaction. `open` means that the transaction is not complete. `not-known` means that the
+ * coordinators are unavailable.
  */
 type TransactionOutcome = 'committed' | 'aborted' | 'open' | 'not-known'
 

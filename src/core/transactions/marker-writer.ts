@@ -1,6 +1,6 @@
 // Sends the outcome of a decided transaction to its participants. A partition gets a marker in its log, which unblocks
-// its readers, and a group settles its pending offsets. Both operations are idempotent, so they are retried until
-// confirmed. Deleted participants are skipped.
+// its readers. A group commits or discards its pending offsets. Both operations are idempotent, so they are retried
+// until confirmed. Deleted participants are skipped.
 
 import type { TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
@@ -22,7 +22,10 @@ export interface TransactionMarkerWriterContext {
   readonly pipes: RemoteAppendStreamContext
   /** Checks that this broker's metadata includes all committed changes. */
   isUpToDate(): Promise<boolean>
-  /** Settles the transaction in a group. Resolves to true if it is settled or the group no longer exists. */
+  /**
+   * Applies the transaction's outcome to a group's pending offsets. Resolves to true if the outcome is applied or the
+   * group no longer exists.
+   */
   readonly settleGroup: (
     group: string,
     transaction: { readonly producerId: number; readonly producerEpoch: number; readonly isCommitted: boolean },

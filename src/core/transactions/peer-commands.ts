@@ -52,7 +52,8 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
       request: nullable(strictObject({ keyHash: isString, digest: isString })),
       // Sent only at feature levels at which transactions have owners.
       owner: optional(isString),
-      // Sent only if the cluster's feature level supports recording which broker runs a one-shot transaction.
+      // Identifies the broker that runs a single-request transaction. Sent only if the cluster's feature level supports
+      // this field.
       runner: optional(strictObject({ nodeId: isCount, epoch: isCount, attempt: optional(isCount) })),
     },
     'join-transaction': {

@@ -6,7 +6,7 @@ import type { EndTransactionCommand, TransactionPartition, IdempotentRequestDige
 import type { TransactionOwnerBroker, TransactionStateRecord } from './machine/records.ts'
 import type { TransactionHandle } from '../contracts/index.ts'
 
-/** Wraps the error with which a group rejected the offsets of a transaction. */
+/** Reports that a group rejected the offsets of a transaction, and contains the group's error. */
 export interface TransactionOffsetsRefusal {
   readonly kind: 'offsets-refused'
   readonly refusal: GroupServiceRefusal

@@ -327,7 +327,7 @@ export class TransactionCoordinator {
     this.#wake(producerId, producerEpoch)
   }
 
-  /** Resolves the waiters for this epoch and all earlier ones. */
+  /** Resolves the requests that are waiting for a transaction with this producer epoch or an earlier one. */
   #wake(producerId: number, producerEpoch: number): void {
     for (const waiter of this.#waiters.get(producerId) ?? []) {
       if (waiter.producerEpoch <= producerEpoch) waiter.settle(true)

@@ -90,7 +90,8 @@ export class TransactionService implements CoordinatedService {
   }
 
   /**
-   * Called when brokers are fenced or restart. Aborts the single-request transactions that those brokers were running.
+   * Called when brokers are fenced or when they restart. Aborts the single-request transactions that those brokers were
+   * running.
    */
   brokersChanged(): void {
     for (const coordinator of this.#coordinators.all()) coordinator.abortOrphaned()

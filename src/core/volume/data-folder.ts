@@ -42,8 +42,8 @@ export class DataFolder {
   readonly #dependencies: DataFolderDependencies
   #isUsed: boolean
   /**
-   * True if the folder was created to form a new cluster and the broker's first startup was still incomplete when the
-   * folder was opened.
+   * True if the folder was created to form a new cluster, and the broker had not yet completed its first startup when
+   * it opened the folder.
    */
   readonly isFounder: boolean
 
@@ -77,8 +77,8 @@ export class DataFolder {
    */
   async replaceClusterId(clusterId: string): Promise<void> {
     const { disk } = this.#dependencies
-    // Delete the second identity file first. If a crash left two files that differ, the folder would be unusable,
-    // whereas a missing copy is restored at the next start.
+    // Delete the second identity file first. If a crash left two files that differ, the folder would be unusable. A
+    // missing file, in contrast, is restored at the next start.
     disk.remove(FILES[1])
     await disk.syncFolder(ROOT)
     for (const name of FILES) await write(this.#dependencies, name, { ...this.identity, clusterId }, true)

@@ -1,6 +1,7 @@
 // Monitors free disk space against three watermarks. Below `soft`, retention runs sooner. Below `hard`, produce
-// requests are rejected, while reads and deletions continue. Below `critical`, even data that other brokers accepted
-// should be rejected. Leaving a level requires a margin above its watermark, to prevent flapping.
+// requests are rejected, while reads and deletions continue. Below `critical`, the broker should also reject data that
+// other brokers have already accepted. To prevent flapping, a level ends only when the free space exceeds its watermark
+// by a margin.
 
 import type { Disk, EventLogger } from '../ports/index.ts'
 
@@ -75,7 +76,7 @@ export class DiskSpaceMonitor {
     return this.#watermark('hard')
   }
 
-  /** Rejected produce requests are accepted again when the free space has risen to this many bytes. */
+  /** The amount of free space, in bytes, at which the broker starts to accept produce requests again. */
   get resumeAtFreeBytes(): number {
     return this.#exitWatermark('hard')
   }

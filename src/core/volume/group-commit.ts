@@ -26,7 +26,10 @@ export interface GroupCommitMember {
   beginSync(round: GroupCommitRound): boolean
   /** Called when the round's sync has succeeded, so that the member can acknowledge its batches. */
   onSynced(): void
-  /** Called in the tick after all members have acknowledged, for work that should not delay responses. */
+  /**
+   * Called one event-loop tick after all members have acknowledged their batches. Use it for work that should not delay
+   * responses.
+   */
   settle(): void
   /** Called after a fatal error. No further round will run. */
   abandon(error: unknown): void
@@ -54,12 +57,12 @@ export class GroupCommit {
   /** Members with pending writes, in arrival order. */
   #dirty = new Set<GroupCommitMember>()
   #spare = new Set<GroupCommitMember>()
-  /** Members that have written and are waiting for the next sync. */
+  /** Members whose batches are written to the page cache and are waiting for the next sync. */
   #written = new Set<GroupCommitMember>()
   #syncing: GroupCommitMember[] = []
   #isSyncing = false
   #syncEndedMs = -Infinity
-  /** Members that have acknowledged and are waiting for their `settle` call. */
+  /** Members that have acknowledged their batches and are waiting for their `settle` call. */
   #acknowledged: GroupCommitMember[] = []
   #isTickScheduled = false
   #isImmediate = false

@@ -19,7 +19,7 @@ export const JOURNAL_LOSSES_FILE = 'lost'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** Adds each loss to the record in its log's folder. Resolves when the records are durable. */
+/** Adds each loss to the `lost` file in the folder of the affected log. Resolves when those files are durable. */
 export async function recordJournalLosses(losses: readonly JournalDataLoss[], disk: Disk, codec: Codec): Promise<void> {
   for (const [folder, fresh] of Map.groupBy(losses, ({ path }) => folderOf(path))) {
     if (!disk.exists(folder)) continue
@@ -46,7 +46,10 @@ export function readJournalLosses(folder: string, disk: Disk, codec: Codec): rea
   return sum === formatChecksum(line, codec) ? (JSON.parse(line) as JournalDataLoss[]) : [{ path: folder, end: null }]
 }
 
-/** Deletes the folder's loss record. Resolves when the deletion is durable. */
+/**
+ * Deletes the folder's `lost` file, which lists the writes that the journal lost. Resolves when the deletion is
+ * durable.
+ */
 export async function clearJournalLosses(folder: string, disk: Disk, commits: GroupCommit): Promise<void> {
   if (!disk.exists(`${folder}/${JOURNAL_LOSSES_FILE}`)) return
   disk.remove(`${folder}/${JOURNAL_LOSSES_FILE}`)

@@ -12,8 +12,8 @@ export class StorageRefusal extends Error {
 }
 
 /**
- * Advice appended to errors about an unusable data folder. It lists a backup last, because a backup lacks the newest
- * records.
+ * Advice that is appended to errors about an unusable data folder. It lists restoring a backup as the last option,
+ * because a backup lacks the newest records.
  */
 export const UNUSABLE_FOLDER_ADVICE =
   'if the cluster has other brokers, copy their data to an empty folder: naru rejoin --as-new. ' +

@@ -34,7 +34,7 @@ export interface AuthenticatorDeps {
   readonly image: { readonly access: AccessImage; readonly featureLevel: number }
   /** Sets the callback that runs whenever the access metadata changes. */
   set onAccess(listener: () => void)
-  /** Cluster membership. While the broker holds its lease, it is receiving metadata changes. */
+  /** The broker's cluster membership. A valid lease shows that the broker is receiving metadata changes. */
   readonly member: {
     readonly hasLease: boolean
     /** Resolves when this broker has applied all metadata changes acknowledged before the call. */
@@ -65,7 +65,7 @@ export class RequestAuthenticator {
   #isMonitoringLease = false
   readonly #latest: AccessMetadataRefresher
   readonly #tokens: JwtVerifier | null
-  /** Signs tickets for JWT callers on a standalone broker that has no admin key file. */
+  /** The key that signs tickets for JWT callers. It is used on a standalone broker that has no admin key file. */
   readonly #ticketKey = randomBytes(32).toString('hex')
   /** Incremented whenever the admin key file or the issuer file changes. */
   #trustEpoch = 0
@@ -113,7 +113,8 @@ export class RequestAuthenticator {
     if (!this.isOpen || this.#callerCache.has(authorization)) return false
     if (/^bearer +naru_/i.test(authorization)) return false
     const credential = parseCredential(authorization) ?? ''
-    // The password for a proxy's own Basic authentication can also start with `naru_`, so the checksum must match.
+    // The header may contain a Basic password that is meant for a proxy. Such a password can also start with `naru_`,
+    // so treat it as an API key only if its checksum matches.
     if (parseApiKey(credential) !== null) return false
     return this.#tokens === null || !JWT_PATTERN.test(credential)
   }
@@ -142,8 +143,8 @@ export class RequestAuthenticator {
   }
 
   /**
-   * Verifies a JWT's signature and caches its caller, so that `authenticate` accepts it afterwards. Call this before
-   * rejecting a credential. Returns null if the JWT is valid or the credential is not a JWT.
+   * Verifies a JWT's signature and caches its caller, so that `authenticate` accepts the JWT afterwards. Call this
+   * before rejecting a credential. Returns null if the JWT is valid or the credential is not a JWT.
    */
   async verifyJwt(authorization: string): Promise<Problem | null> {
     const token = parseCredential(authorization)
@@ -278,7 +279,9 @@ export class RequestAuthenticator {
     return this.#source.image.featureLevel >= RECOVERY_FEATURE_LEVEL ? [...own, ...shared] : [...shared, ...own]
   }
 
-  /** Authenticates a request that another broker forwarded, by its forwarding signature. */
+  /**
+   * Authenticates a request that another broker forwarded. It verifies the signature that the forwarding broker added.
+   */
   authenticateForwarded(mark: string, request: SignedRequestTarget): AuthenticatedCaller | Problem {
     // Older brokers do not sign forwarded requests. They can run only at lower feature levels, at which access is
     // always open.
@@ -493,7 +496,8 @@ function invalidPermissions(code: 'token-invalid' | 'token-expired', detail: str
 }
 
 /**
- * Returns the expiry time of the key or of its previous secret, whichever is earlier. Returns null if neither expires.
+ * Returns the earlier of two times: the expiry of the key and the expiry of its previous secret. Returns null if
+ * neither expires.
  */
 function earliestExpiry({ expiresAt }: ApiKeyImage, until: number | null): number | null {
   if (expiresAt === null || until === null) return expiresAt ?? until

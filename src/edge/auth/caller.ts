@@ -23,9 +23,8 @@ import type { PrincipalQuota } from './quotas.ts'
 import { parseUnverifiedTicket, type TicketScope } from './ticket.ts'
 
 /**
- * Maximum amount by which a producer may raise its epoch above the one that the broker issued. The epoch is derived
- * from the caller's secret and proves ownership of the producer id, so a wide range would make a valid epoch easy to
- * guess.
+ * Maximum amount by which a producer may raise its epoch. The initial epoch is derived from the caller's secret and
+ * proves ownership of the producer id. A wide range would make a valid epoch easy to guess.
  */
 const EPOCH_BUMPS_MAX = 1_000
 
@@ -121,8 +120,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   /**
-   * The namespace of the caller's idempotency keys. Empty for anonymous callers, for compatibility with clusters
-   * without API keys. Tickets share a namespace only if they are for the same user and records.
+   * The namespace of the caller's idempotency keys. It is empty for anonymous callers, for compatibility with clusters
+   * without API keys. Two tickets share a namespace only if they have the same user, record keys and tags.
    */
   get idempotencyScope(): string {
     const { ticketScope = null } = this.#authenticated
@@ -131,8 +130,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   /**
-   * Returns the owner field to store with a group member that this caller adds. Returns an empty object if the cluster
-   * does not identify individual clients.
+   * Returns the field that records this caller as the owner of a new group member. Returns an empty object if the
+   * cluster does not identify individual clients.
    */
   memberOwnerAt(featureLevel: number): { readonly by?: string } {
     return featureLevel < MEMBER_OWNERSHIP_FEATURE_LEVEL || this.isAnonymous || this.#currentPermissions().isFree
@@ -146,8 +145,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   verifyProof(subject: string, proof: string): boolean {
-    // A ticket has no secrets and owns nothing. Reject it here, because the check below accepts an empty proof from any
-    // caller without secrets.
+    // A ticket has no secrets and cannot own a resource. Reject it here, because the check below accepts an empty proof
+    // from any caller without secrets.
     if (this.ticket !== null) return false
     if (this.#currentPermissions().isFree) return true
     const secrets = this.#authenticated.secrets()
@@ -215,8 +214,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   /**
-   * Returns the filter with which the caller may read. A ticket's keys and tags apply if the request names none. Returns
-   * an error if the request names a key or tag that the ticket does not allow.
+   * Returns the record filter to apply to the caller's read. If the request specifies no keys or tags, those of the
+   * ticket apply. Returns an error if the request specifies a key or tag that the ticket does not allow.
    */
   restrictFilter(requested: RecordFilter): RecordFilter | Problem {
     const { ticket } = this

@@ -30,8 +30,8 @@ export class ForwardingSigner {
   }
 
   /**
-   * The keys that sign and verify tickets for callers that have no API key. They are the same on all brokers, and the
-   * first is used for signing.
+   * The keys that sign and verify tickets if the caller has no API key. All brokers have the same keys, and the first
+   * one is used for signing.
    */
   get ticketKeys(): readonly string[] {
     return this.#currentSecrets().map((secret) => this.#deriveKeys(secret).ticket)

@@ -56,7 +56,10 @@ export class JwtVerifier {
     return true
   }
 
-  /** Starts fetching the key sets that are due, so that a withdrawn key is detected even if no new token arrives. */
+  /**
+   * Starts fetching the key sets that are due for a refresh, so that a withdrawn key is detected even if no new token
+   * arrives.
+   */
   refreshKeys(nowMs: number): void {
     for (const { keys } of this.#issuers) if (keys instanceof RemoteKeySet) keys.refreshIfDue(nowMs)
   }

@@ -6,14 +6,14 @@
 import type { Clock } from '../../core/ports/index.ts'
 
 const REFRESH_INTERVAL_MS = 20
-/** If the controller does not respond in this time, the local metadata decides. */
+/** If the controller does not respond within this time, the request is authorized against the local metadata. */
 const REFRESH_TIMEOUT_MS = 1_000
 
 export class AccessMetadataRefresher {
   readonly #clock: Clock
   readonly #catchUp: () => Promise<unknown>
   #requestedAtMs = -Infinity
-  /** The next catch-up request, which has not been sent yet and can still be shared. */
+  /** The next request to the controller. It has not been sent yet, so further callers can still share it. */
   #next: Promise<void> | null = null
 
   constructor(clock: Clock, catchUp: () => Promise<unknown>) {

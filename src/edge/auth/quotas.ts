@@ -69,7 +69,8 @@ export class PrincipalQuota {
   }
 
   /**
-   * Whether all buckets are full and no long-lived request is open, so that the entry can be evicted without effect.
+   * Whether all token buckets are full and no long-lived request is open. If so, evicting this client's entry loses no
+   * information.
    */
   get isFull(): boolean {
     const buckets = Object.values(this.#buckets)

@@ -50,7 +50,7 @@ async function fetchCompletions(kind: string, prefix: string): Promise<string> {
     .join('')
 }
 
-/** Maps each command path to the kind of resource (topic or group) that its first argument names. */
+/** Maps each command path to the kind of resource that the command takes as its first argument: a topic or a group. */
 function resourceKindsByCommand(program: Command): Map<string, ResourceKind> {
   const names = new Map<string, ResourceKind>()
   const visit = (command: Command, path: string): void => {
@@ -122,8 +122,8 @@ end
 `
 
 /**
- * Generates the fish script, with one line per word and the condition under which it is offered. Words after a command
- * without subcommands are arguments.
+ * Generates the fish script. Each line specifies one completion and the condition under which it is offered. If a
+ * command has no subcommands, the words after it are treated as arguments.
  */
 function fishScript(words: ReadonlyMap<string, string[]>, names: ReadonlyMap<string, ResourceKind>): string {
   let script = `${FISH_MATCH_FUNCTION}complete -c naru -f\n`

@@ -109,8 +109,9 @@ export function addKeyCommand(program: Command): void {
 }
 
 /**
- * Rotates a key and prints its new secret. A rotation cannot be undone, so the constant key prefix is printed before
- * the rotation. If the disk is full or the pipe is closed, that write fails while the old secret is still valid.
+ * Rotates a key and prints its new secret. A rotation cannot be undone, so the output is tested first by printing the
+ * constant key prefix. If the disk is full or the pipe is closed, the command then fails while the old secret is still
+ * valid.
  */
 async function rotateKey(remote: ApiClient, id: string, overlapMs: number | undefined): Promise<void> {
   const path = `/v1/keys/${encodeURIComponent(id)}`

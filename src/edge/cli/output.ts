@@ -7,7 +7,7 @@ import { escapeControlChars, escapeControlCharsPerLine } from '../../core/base/i
 import { inspectOutputPipe } from '../host/index.ts'
 
 const STANDARD_OUTPUT = 1
-/** Interval between checks of whether the output pipe still has a reader. */
+/** Interval at which the command checks whether the output pipe still has a reader. */
 const READER_CHECK_INTERVAL_MS = 200
 
 /**

@@ -67,8 +67,8 @@ Exit codes:
 /** Runs the command that `args` names and returns its exit code. `main.ts` is the only caller. */
 export async function runProgram(args: readonly string[], version: string): Promise<number> {
   const program = await buildProgram(version, args[0])
-  // Report errors outside the command's promise in the same way. `naru serve` replaces these handlers with its own,
-  // which shut the broker down gracefully.
+  // Errors that are thrown outside the command's promise are reported in the same way as errors of the command. `naru
+  // serve` replaces these handlers with its own, which shut the broker down gracefully.
   const fail = (error: unknown): void => {
     printError(error)
     process.exit(1)
@@ -103,7 +103,7 @@ function applyOutputOption(args: readonly string[]): string[] {
   return args.toSpliced(at, attached === '' ? 2 : 1, ...(form.endsWith('json') ? ['--json'] : []))
 }
 
-/** Prints an error without a stack trace. Only messages written by a command may span several lines. */
+/** Prints an error without a stack trace. The message may span several lines only if a CLI command created it. */
 function printError(error: unknown): void {
   const message = error instanceof Error ? error.message : String(error)
   const isOwn = error instanceof CommandError

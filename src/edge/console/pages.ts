@@ -1,5 +1,5 @@
 // The web pages embedded in the executable: the console at `/`, the API reference (Swagger UI) at `/docs`, and the
-// manual. The content security policy lets a page load from and connect to only the broker that served it. The
+// manual. The content security policy restricts a page's resources and connections to the broker that served it. The
 // console's policy also forbids building HTML from strings, so that a record cannot inject code. `edge/http` has a
 // route for each of `pagePaths`.
 
@@ -74,7 +74,10 @@ export function manualPageResponse(path: string, title: string, html: string): R
   return new Response(body(), { headers })
 }
 
-/** Creates a page on its first request, so that it does not delay the broker's start or use memory before. */
+/**
+ * Creates a page when it is first requested, so that the page does not delay the broker's start and uses no memory
+ * until then.
+ */
 function lazyPage(create: () => Page): Page {
   let page: Page | undefined
   const load = (): Page => (page ??= create())

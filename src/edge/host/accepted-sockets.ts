@@ -60,8 +60,8 @@ export function inspectAcceptedSockets(port: number): AcceptedSocketInspector | 
 
 /**
  * Directs all new connections on a shared port to this process's newest listener. By default, Linux distributes
- * connections among all listeners. When an old listener closes, the connections still queued on it are then reset. Does
- * nothing on other platforms. `descriptors` is the process's descriptor limit.
+ * connections among all listeners, and it resets the connections that are still queued on a listener when that listener
+ * closes. Does nothing on other platforms. `descriptors` is the process's descriptor limit.
  */
 export function preferNewestListener(port: number, listeners: number, descriptors: number): void {
   const libc = process.platform === 'linux' ? loadLibc() : null

@@ -74,7 +74,10 @@ export class TlsCertificateStore {
     return this.#clientTls
   }
 
-  /** Returns the reason why the certificate in use is outside its validity period, or null if it is valid. */
+  /**
+   * Checks the validity period of the certificate in use. Returns a description of the problem, or null if the
+   * certificate is valid.
+   */
   checkValidity(nowMs: number): string | null {
     return checkValidity(this.#files.certPath, this.#loaded, nowMs)
   }

@@ -12,8 +12,9 @@ import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCac
 import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume.ts'
 
 /**
- * Maximum number of concurrent file syncs. With a two-thread pool, syncing 256 files took 43 ms sequentially, 24 ms at
- * a concurrency of 2, and 22 ms at a concurrency of 8. More concurrency would only delay cold reads.
+ * Maximum number of concurrent file syncs. With a pool of two threads, syncing 256 files took 43 ms sequentially, 24 ms
+ * at a concurrency of 2, and 22 ms at a concurrency of 8. More concurrency would only delay reads that miss the page
+ * cache.
  */
 const SYNC_CONCURRENCY = 4
 const LARGE_FILE_BYTES = 16 * 1024 * 1024
@@ -200,7 +201,7 @@ class HostFile implements DiskFile, EvictableFile {
   /** The file descriptor, or null while it is evicted. */
   #descriptor: number | null
   #size: number
-  /** The number of syncs and cold reads in progress. */
+  /** The number of asynchronous operations in progress: syncs, and reads that missed the page cache. */
   #operationsInFlight = 0
   #isUsed = true
   #isPinned = false

@@ -54,9 +54,9 @@ export function checkFolderAccess(folder: string): string | null {
 }
 
 /**
- * Looks for a broker file that belongs to another user and that this process cannot use. Returns a description of the
- * first such file, or null if there is none. Running the broker once as root leaves such files, and they must not be
- * mistaken for corrupt data.
+ * Looks for a broker file that this process cannot use because another user owns it. Returns a description of the first
+ * such file, or null if there is none. Running the broker once as root leaves such files, and they must not be mistaken
+ * for corrupt data.
  */
 function checkEntryOwners(folder: string): string | null {
   const uid = process.getuid?.() ?? 0

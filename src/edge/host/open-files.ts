@@ -50,8 +50,8 @@ export class FileDescriptorCache {
   }
 
   /**
-   * Runs a one-off operation, such as a directory sync, and then closes its descriptor. The descriptor is counted until
-   * then.
+   * Runs a one-off operation, such as a directory sync, and then closes its descriptor. The descriptor is included in
+   * `descriptorCount` until it is closed.
    */
   async withTemporaryDescriptor(number: number, use: () => Promise<void>): Promise<void> {
     this.#temporaryCount++

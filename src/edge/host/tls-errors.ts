@@ -9,7 +9,10 @@ export const CLIENT_CERTIFICATE_REJECTED = {
     "the server's --tls-client-ca",
 } as const
 
-/** The causes of a failure, by a pattern that matches the error's code or message. The first match applies. */
+/**
+ * Maps patterns to the causes of handshake failures. The patterns are tested against the error's code or message, and
+ * the first match applies.
+ */
 const TLS_FAILURES = [
   [/SELF_SIGNED_CERT|UNABLE_TO_VERIFY_LEAF_SIGNATURE|UNABLE_TO_GET_ISSUER_CERT/, 'unknown-ca', UNKNOWN_CA],
   [/CERT_HAS_EXPIRED/, 'other', 'the server certificate has expired'],

@@ -1,5 +1,6 @@
-// Lets a handler add a request to the audit log if the request is an administrative change only because of its body. The
-// details travel in a response header, because the broker that writes the audit log may have forwarded the request.
+// Lets a handler add a request to the audit log. Some requests need this because only their body shows that they are
+// administrative changes. The details travel in a response header, because the broker that writes the audit log may
+// have forwarded the request.
 
 const AUDITED_SETTINGS_HEADER = 'naru-audited-settings'
 

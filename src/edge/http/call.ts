@@ -13,8 +13,8 @@ import type { ResponseMemoryBudget, ServerConnectionInfo } from './response-memo
 import type { RequestSpan } from './span.ts'
 
 /**
- * Header values by lower-case name. Copying all headers once is cheaper than eight lookups, and exposes the
- * `Naru-Header-*` ones.
+ * Header values by lower-case name. Copying all headers once is cheaper than looking up eight of them separately. It
+ * also makes the `Naru-Header-*` headers available.
  */
 export type RequestHeaderMap = Readonly<Record<string, string | undefined>>
 
@@ -50,8 +50,8 @@ export interface PushUpgradeHandler {
 export interface HttpRequestContext {
   readonly request: Request
   /**
-   * The authenticated caller. It has no permissions on routes that require no authentication. It also has none while a
-   * new credential is being verified.
+   * The authenticated caller. The caller has no permissions if the route requires no authentication, or while a new
+   * credential is being verified.
    */
   caller: AuthenticatedCaller
   readonly headers: RequestHeaderMap

@@ -29,14 +29,12 @@ export function markCompressible(response: Response & { [COMPRESSIBLE]?: true })
   return response
 }
 
-/** Marks a response as compressible if `body`, its content, is large enough. Returns the response. */
+/** Marks a response as compressible if its content is large enough. `body` is that content. Returns the response. */
 export function markIfLarge(response: Response, body: string | Uint8Array): Response {
   return body.length < COMPRESSIBLE_BYTES_MIN ? response : markCompressible(response)
 }
 
-/**
- * Returns true if the response is marked as compressible. This broker or another broker may have created the response.
- */
+/** Returns true if the response is marked as compressible. This also works for a response from another broker. */
 export function variesByEncoding({ headers }: Response): boolean {
   return headers.get('vary')?.includes('Accept-Encoding') === true
 }
@@ -51,7 +49,8 @@ export function isCompressible(response: Response & { [COMPRESSIBLE]?: true }): 
  */
 export function compressResponse(response: Response, { request, headers, connection }: ClientRequest): Response {
   const accepted = headers['accept-encoding']
-  // The broker that forwarded a request compresses the response, because only it has the client's address.
+  // Do not compress the response to a forwarded request. The forwarding broker compresses it, because only that broker
+  // has the client's address.
   if (accepted === undefined || headers[FORWARDED_HEADER] !== undefined || request.method === 'HEAD') return response
   const address = connection?.requestIP(request)?.address
   if (address === undefined || LOOPBACK_ADDRESS.test(address)) return response

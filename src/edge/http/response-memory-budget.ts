@@ -60,7 +60,10 @@ export class ResponseMemoryBudget {
   #largestBuffered = 0
   #latest: Request | null = null
 
-  /** An upper bound on the size of each buffered response that may not have been sent yet. */
+  /**
+   * `pushedStreams` returns the number of open push streams. Bun counts them as pending requests, so they are
+   * subtracted.
+   */
   constructor(buffers: ResponseBufferPool, pushedStreams: () => number, bytesMax: number = limits.ANSWER_BYTES_MAX) {
     this.bytesMax = bytesMax
     this.#bufferedBytesMax = Math.floor(bytesMax * BUFFERED_SHARE)
@@ -75,8 +78,8 @@ export class ResponseMemoryBudget {
   }
 
   /**
-   * Whether any response currently has its bytes counted against a connection's limit. This is rare, and checking it
-   * first avoids the cost of looking up the client's address and port.
+   * Whether any response currently counts against a connection's limit. This is rare, so checking it first avoids the
+   * cost of looking up the client's address and port.
    */
   get hasCounted(): boolean {
     return this.#counted.used > 0
@@ -269,9 +272,9 @@ export class ResponseMemoryReservation {
   }
 
   /**
-   * Copies `bytes` into the body of a buffered response. A large body may be returned as a direct stream. Otherwise Bun
-   * would send the headers in about thirty packets if the response is returned in a later event-loop tick than its
-   * request arrived in.
+   * Copies `bytes` into the body of a buffered response. A large body may be returned as a direct stream. This avoids a
+   * problem in Bun: if a response is returned in a later event-loop tick than the request arrived, Bun sends its
+   * headers in about thirty packets.
    */
   #bufferedBody(bytes: Uint8Array): Uint8Array | ReadableStream<Uint8Array> {
     if (bytes.length <= JOINED_BYTES_MAX || bytes.length > DIRECT_BYTES_MAX) return bytes

@@ -12,7 +12,9 @@ export interface TraceContext {
   readonly isSampled: boolean
 }
 
-/** Matches a `tracestate` of up to 512 characters, the length that the standard requires systems to propagate. */
+/**
+ * Matches a `tracestate` of up to 512 characters. The standard requires systems to propagate values up to that length.
+ */
 const TRACESTATE = /^[\x20-\x7e]{1,512}$/
 /** Matches a `traceparent`. Future versions may append fields. */
 const TRACEPARENT_PATTERN = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/

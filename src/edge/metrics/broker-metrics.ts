@@ -22,7 +22,7 @@ export interface StaticBrokerInfo {
   readonly bun: string
   readonly rack: string
   readonly featureLevelNewest: number
-  /** Maximum number of topics, and of queues, that get their own series. */
+  /** Maximum number of topics that get their own metric series. The same limit applies to queues. */
   readonly trackedNamesMax: number
 }
 
@@ -68,8 +68,8 @@ function registerDiskMetrics(registry: MetricsRegistry, broker: Broker): void {
 }
 
 /**
- * Returns `low` if free space is below the soft limit, and `refusing` if it is below the hard limit, at which produce
- * requests are rejected. See `DiskSpaceMonitor`.
+ * Returns `low` if free space is below the soft limit. Returns `refusing` if it is below the hard limit, in which case
+ * produce requests are rejected. See `DiskSpaceMonitor`.
  */
 function diskState({ level, isLow }: Broker['status']['disk']): (typeof DISK_STATES)[number] {
   if (level === 'ok') return 'ok'

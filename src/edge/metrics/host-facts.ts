@@ -7,8 +7,8 @@ import type { StatsHistory } from './stats/stats.ts'
 
 const SYNC_WINDOW_MS = 120_000
 /**
- * The fsync latency is reported only if at least this many two-second samples contain an fsync. This prevents a single
- * spike from marking the disk as slow.
+ * Minimum number of two-second samples that must contain an fsync before the fsync latency is reported. This prevents a
+ * single spike from marking the disk as slow.
  */
 const SYNC_SAMPLES_MIN = 20
 

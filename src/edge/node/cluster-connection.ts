@@ -48,7 +48,7 @@ export interface ClusterConnection {
   readonly requests: ForwardedRequestChannel
 }
 
-/** The parts of the starting broker that the link uses. */
+/** The hooks through which the cluster connection calls the broker during startup. */
 export interface ClusterConnectionHooks extends Pick<PeerTransportOptions, 'directoryOf' | 'acceptsLegacyHandshake'> {
   /** Routes incoming peer sockets to `acceptor` from now on. */
   acceptPeers(acceptor: PeerAcceptor): void
@@ -63,8 +63,8 @@ export interface ClusterConnectionHooks extends Pick<PeerTransportOptions, 'dire
 
 const RETRY_INTERVAL_MS = 500
 /**
- * Maximum number of distinct reasons for waiting that the broker logs before it has joined a cluster. The limit is
- * needed because any unauthenticated process at a seed address can send such reasons.
+ * Until it has joined a cluster, the broker logs why it is waiting. This is the maximum number of distinct reasons that
+ * it logs. The limit is needed because any unauthenticated process at a seed address can send such reasons.
  */
 const LOGGED_REASONS_MAX = 64
 
@@ -114,8 +114,8 @@ export async function connectToCluster(
   // After a quorum recovery, the seeds may still point to brokers of the old cluster.
   const ignoresOtherClusters = hasKnownPeers || isRecoveredClusterId(identity.clusterId)
   if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, ignoresOtherClusters, events)
-  // A broker with seeds or known peers never forms a cluster, unless it is the founder and has not finished its first
-  // start.
+  // A broker with seeds or known peers normally joins an existing cluster. The exception is the broker that founded the
+  // cluster, if its first start has not finished.
   const joins = !folder.isFounder && (seeds.length > 0 || hasKnownPeers)
   const { directoryOf, acceptsLegacyHandshake } = hooks
   const transport = new PeerTransport({
@@ -182,7 +182,8 @@ interface ClusterSearchOptions {
 
 /**
  * Runs `discoverOrFormCluster` over the network. Each reason for waiting is logged only once. Throws `StartupError` if
- * another broker rejects this one, but only if that broker has proved that it has the cluster secret.
+ * an authenticated broker rejects this broker. A broker is authenticated if it has proved that it has the cluster
+ * secret.
  */
 async function searchCluster(search: ClusterSearchOptions): Promise<ClusterFormationDecision> {
   const { world, self, seeds, mayForm, book, events, hooks } = search

@@ -30,8 +30,8 @@ const MONITORING_CONNECTIONS_MAX = 16
 const MONITORING_PATHS = new Set(['/healthz', '/readyz', '/metrics', '/v1/health'])
 const PRUNE_THRESHOLD_MIN = 1_024
 /**
- * Interval between checks for silent connections. While the limit is exceeded, a client has at least this long to send
- * its first request.
+ * Interval between checks for connections that have sent no request. While the connection limit is exceeded, a client
+ * has at least this long to send its first request.
  */
 const SILENCE_CHECK_INTERVAL_MS = 250
 /** Number of descriptors inspected per event-loop tick. */
@@ -137,9 +137,9 @@ export class ConnectionLimiter {
 
   /**
    * Shuts down each connection that had sent no request at both this check and the previous one. Returns the remote
-   * ports of the connections that were silent for the first time. Connections are identified by remote port only. If
-   * two clients use the same port, a silent connection may therefore survive, but an admitted connection is never
-   * closed.
+   * ports of the connections that this check found without a request for the first time. Connections are identified by
+   * remote port only. If two clients use the same port, a connection without a request may therefore stay open, but an
+   * admitted connection is never closed.
    */
   async #closeSilent(silentBefore: ReadonlySet<number>): Promise<ReadonlySet<number>> {
     const silent = new Set<number>()

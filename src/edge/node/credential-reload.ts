@@ -128,7 +128,7 @@ export class ReloadSchedule {
     if (!process.stderr.isTTY) process.on('SIGHUP', reloadAll)
   }
 
-  /** Adds reload functions. If a reload has already run during the broker's startup, calls them immediately. */
+  /** Adds reload functions. Also calls them immediately if a reload has already run during the broker's startup. */
   add(...reloads: (() => void)[]): void {
     this.#reloads.push(...reloads)
     if (this.#hasRun) for (const reload of reloads) reload()

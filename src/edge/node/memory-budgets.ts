@@ -11,10 +11,13 @@ const RESERVED_BYTES = 128 * MIB
  */
 const POOL_SHARE = 1 / 2
 const SCALE_MIN = 1 / 16
-/** The body pool reserves an eighth for small bodies, and the rest must hold the largest allowed body. */
+/**
+ * Minimum ratio of the body pool's size to the largest allowed request body. The pool reserves an eighth of its memory
+ * for small bodies, and the rest must hold the largest body.
+ */
 const BODY_POOL_PER_REQUEST = 8 / 7
 
-/** The pool sizes. Each has the name of the limit that it replaces in `GET /v1/limits`. */
+/** The pool sizes. Each field is named after the limit that it replaces in `GET /v1/limits`. */
 export type MemoryBudgets = Readonly<Record<'answerBytesMax' | 'produceBytesMax' | 'pushBufferedBytesMax', number>>
 
 /** Returns the default pool sizes, reduced in proportion if they do not fit in `memoryBytes`. */

@@ -77,7 +77,10 @@ import { parseTopicDefaults } from './topic-defaults.ts'
 const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
 /** A socket is closed if it receives nothing, not even a pong, for this many seconds. */
 const SOCKET_IDLE_TIMEOUT_S = 60
-/** Longest wait for outgoing push requests at shutdown. The next coordinator repeats the unfinished ones. */
+/**
+ * Maximum time that a shutdown waits for outgoing push requests. The next coordinator sends the unfinished requests
+ * again.
+ */
 const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
 
@@ -108,7 +111,8 @@ export async function serve(config: Config): Promise<void> {
   const lines = createHostEventSink(format, (line) => void process.stderr.write(line), Date.now)
   const log = new EventLog(metrics, lines)
   const { events } = log
-  // Restricts all new files to the owner, including those that the lock database creates.
+  // Make all new files accessible only to their owner. This includes the files that SQLite creates for the data
+  // directory lock.
   process.umask(0o077)
   const adminKey = loadAdminKey(config)
   const tokens = loadTokenVerifier(config, events)

@@ -103,7 +103,7 @@ export class PushAllowlist {
     return this.#allowsPublic || !this.#networks.isEmpty || this.#listsName(host)
   }
 
-  /** Returns the reason why `address`, to which `host` resolves, is denied. Returns null if it is allowed. */
+  /** Checks an `address` that `host` resolved to. Returns the reason why it is denied, or null if it is allowed. */
   checkAddress(host: string, address: string): string | null {
     if (LINK_LOCAL.has(address)) return 'link-local and cloud metadata addresses are always denied'
     if (NOT_UNICAST.has(address)) return 'unspecified, multicast and reserved addresses are always denied'

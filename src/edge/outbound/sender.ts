@@ -23,7 +23,7 @@ export interface HttpPushSenderOptions extends AddressPolicyOptions {
 /** How long the allowed addresses of a URL are cached. After this time its host name is resolved again. */
 const ADDRESS_CACHE_MS = 5_000
 const CACHED_URLS_MAX = 10_000
-/** Maximum wait for name resolution when a queue is configured. */
+/** Maximum time to wait for DNS resolution while a queue's push URL is being configured. */
 const CHECK_TIMEOUT_MS = 3_000
 /** Connection timeout for one address. Applies only if the host has more addresses to try. */
 const FALLBACK_TIMEOUT_MS = 2_000

@@ -1,6 +1,6 @@
-// Persists the addresses of other brokers in the data directory. The cluster metadata has them too, but after a restart
-// the current metadata is available only from those brokers. The file is only a hint, and losing it is harmless if
-// `--join` is set.
+// Persists the addresses of other brokers in the data directory. The cluster metadata contains these addresses too, but
+// a restarted broker must contact the other brokers to get the current metadata. The file is only a hint, and losing it
+// is harmless if `--join` is set.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -7,7 +7,8 @@ import { PeerCloseCode } from './close-reason.ts'
 import { LIVENESS_WINDOW_MS, type PeerSocket } from './socket.ts'
 
 /**
- * Maximum number of competing processes to remember. A duplicate broker gets a new process id each time it restarts.
+ * Maximum number of processes to track that claim the same data directory as the peer. A duplicate broker gets a new
+ * process id each time it restarts.
  */
 const COMPETING_PROCESSES_MAX = 64
 

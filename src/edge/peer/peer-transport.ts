@@ -72,7 +72,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   readonly #dialing = new Map<PeerSocket, number>()
   readonly #pending = new PendingHandshakes<PeerSocket>()
   readonly #handshakeFailures: HandshakeFailureReporter
-  /** Hosts from which a broker has completed a handshake. */
+  /** The hosts of brokers that have completed a handshake. */
   readonly #provenHosts = new Set<string>()
   /** Remote address of each incoming socket whose handshake is in progress. */
   readonly #accepted = new Map<PeerSocket, string>()
@@ -211,8 +211,8 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   }
 
   /**
-   * Rejects a process that runs on a copy of a connected peer's data directory. The two processes would overwrite each
-   * other's connections, registration and votes. Returns null if the peer is acceptable.
+   * Rejects a process whose data directory is a copy of the directory of a connected peer. The two processes would
+   * overwrite each other's connections, registration and votes. Returns null if the peer is acceptable.
    */
   #checkDuplicateProcess({ nodeId, directoryId, processId, address }: PeerIdentity): PeerCloseReason | null {
     const link = this.#links.get(nodeId)
@@ -314,7 +314,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     if (wasUp) {
       this.#onDown(link, reason)
       // Close the peer's other channel too. The peer treats its in-flight messages on both channels as lost, so none of
-      // them may still arrive.
+      // them must be delivered afterwards.
       link.close('the other connection to the peer was lost')
     }
     if (link.isEmpty && this.#links.get(link.peer.nodeId) === link) this.#links.delete(link.peer.nodeId)

@@ -1,6 +1,6 @@
 // Tracks incoming sockets that have not completed their handshake. They are unauthenticated, so their number is limited
-// both in total and per remote address. A client that opens many idle sockets evicts only its own, and cannot displace
-// a broker that connects from a known address.
+// both in total and per remote address. If a client opens many idle sockets, only that client's sockets are evicted. It
+// cannot displace a broker that connects from a known address.
 
 /** Maximum number of pending handshakes across all addresses. */
 const PENDING_HANDSHAKES_MAX = 256

@@ -120,8 +120,8 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /**
-   * Adds credit and reports the member as active. Returns false if the member does not use credit or the limit would be
-   * exceeded.
+   * Adds flow-control credit and reports the member as active. Returns false if the member does not use credit, or if
+   * the total credit would exceed its limit.
    */
   grant(records: number, bytes: number): boolean {
     if (this.#credit === null || !this.#credit.grant(records, bytes)) return false
@@ -194,7 +194,7 @@ export class PushGroupMember implements ActiveSubscription {
   }
 
   /**
-   * The deadline for the broker's next poll on behalf of the client, which keeps the client in the group. Infinity if
+   * The time by which the broker must poll again on behalf of the client, to keep the client in the group. Infinity if
    * the client cannot receive records or has uncommitted records. In those cases, the client itself must make progress
    * to stay in the group.
    */
@@ -215,7 +215,10 @@ export class PushGroupMember implements ActiveSubscription {
     }
   }
 
-  /** Adopts the partitions of a poll, and notifies the client of those assigned or revoked since the previous poll. */
+  /**
+   * Switches to the partitions of a new poll. Notifies the client of the partitions that were assigned or revoked since
+   * the previous poll.
+   */
   #adopt({ membership, session }: MemberPoll): void {
     const { assigned, gone } = this.#assigned.adopt(session.positions)
     const { generation } = membership.member
@@ -324,7 +327,8 @@ export class PushGroupMember implements ActiveSubscription {
 
   /**
    * Notifies the client that partitions are revoked, and waits for it to release them. If the client takes longer than
-   * `rebalanceMs`, the member is removed from the group. The new owners cannot read those partitions until then.
+   * `rebalanceMs`, the member is removed from the group. The new owners cannot read those partitions until the release
+   * or the removal.
    */
   async #revokeAndAwaitRelease({ member }: Membership): Promise<void> {
     const partitions = this.#assigned.revoke(member.revoke)

@@ -39,7 +39,7 @@ export class PushHeartbeatTimer {
     for (const bucket of this.#buckets) if (bucket.delete(target)) break
   }
 
-  /** Starts the timer if it is not running. It runs only while connections are open. */
+  /** Starts the timer if it is not running. The timer runs only while connections are open. */
   start(): void {
     this.#cancel ??= this.#clock.wakeAt(this.#clock.monotonic() + TICK_MS, () => this.#tick())
   }

@@ -63,7 +63,10 @@ export function createSubscription(
   return new Subscription(name, credit, reader, outlet, context)
 }
 
-/** Returns a key that is equal for subscriptions that read the same partitions with the same filter, read mode and encoding. */
+/**
+ * Returns a key that identifies what a subscription reads. Two subscriptions have the same key if their partitions,
+ * filter, read mode and encoding are the same.
+ */
 function readKey(
   { partition, keys, tags, isNearest, isUncommitted }: PushSubscriptionRequest,
   { session }: OpenedPushSession,

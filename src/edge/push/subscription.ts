@@ -169,10 +169,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     }
   }
 
-  /**
-   * Reads the next records and sends them. If the subscription has caught up, it instead joins the feed that caught-up
-   * subscriptions share.
-   */
+  /** Reads the next records and sends them. If the subscription has caught up, it joins a shared feed instead. */
   async #readNextStep(reader: ChunkReader): Promise<void> {
     const next = reader.next()
     const step = next instanceof Promise ? await next : next

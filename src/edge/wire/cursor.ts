@@ -15,7 +15,10 @@ import type { CursorEntry } from '../../core/contracts/index.ts'
 import { PACKED_PREFIX, packPositions, unpackPositions } from './packed-cursor.ts'
 import { Problem } from './problems/problem.ts'
 
-/** Maximum size of a cursor in the plain form. Brokers that cannot read the packed form accept no longer cursor. */
+/**
+ * Maximum size of a cursor in the plain form. Brokers that cannot read the packed form reject any cursor above this
+ * size.
+ */
 export const PLAIN_CURSOR_BYTES_MAX = 8 * 1024
 const INTEGER_PATTERN = '(0|[1-9][0-9]{0,15})'
 const POSITION_PATTERN = new RegExp(

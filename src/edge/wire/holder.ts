@@ -7,7 +7,10 @@ import { Problem } from './problems/problem.ts'
 /** A caller for which ownership proofs can be created and verified. */
 export interface ResourceOwner {
   readonly principal: string
-  /** Returns this caller's proof for a resource. Empty if callers are not distinguished. */
+  /**
+   * Returns this caller's ownership proof for a resource. The proof is empty if the cluster does not distinguish
+   * between callers.
+   */
   proofOf(subject: string): string
   /**
    * Whether the proof was issued to this caller for the resource. Always true if the cluster does not require

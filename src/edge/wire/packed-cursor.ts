@@ -50,7 +50,10 @@ export function unpackPositions(text: string, topicId: TopicId): CursorEntry[] |
   return entries.length === 0 ? null : entries
 }
 
-/** Returns the smallest of the values, and the number of digits needed for the largest. */
+/**
+ * Returns the smallest value as the base, and the number of digits needed to encode any of the values relative to that
+ * base.
+ */
 function measureRange(values: readonly number[]): { base: number; digits: number } {
   if (values.length === 0) return { base: 0, digits: 1 }
   const base = Math.min(...values)

@@ -36,8 +36,8 @@ function partitionText(result: PartitionProduceResult): string {
 }
 
 /**
- * Returns the cursor after the last stored record of each written partition. If nothing was stored, returns the start
- * of the topic.
+ * Returns a cursor that points past the last stored record in each partition that the request wrote to. If nothing was
+ * stored, returns the start of the topic.
  */
 function cursorAfter(broker: Broker, topicId: TopicId, partitions: readonly PartitionProduceResult[]): string {
   const route = broker.route(topicId)

@@ -4,7 +4,10 @@ import { lastReadEpoch } from '../../core/contracts/index.ts'
 import type { FetchSession } from '../../core/fetch/index.ts'
 import { type CursorPosition, PLAIN_CURSOR_BYTES_MAX, writeCursor } from './cursor.ts'
 
-/** A session with more partitions uses packed cursors. Brokers that cannot read them do not serve such a fetch. */
+/**
+ * Maximum number of partitions in a plain cursor. A session with more partitions uses the packed cursor format. Brokers
+ * that cannot read that format do not serve such a fetch.
+ */
 const PLAIN_CURSOR_PARTITIONS_MAX = 400
 
 /**

@@ -229,7 +229,7 @@ export class ArchiveMachine implements StateMachine<ArchiveCommand, ArchiveRecor
     return this.#logs.get(archivedPartitionKey(name)) ?? { name, record: null, parts: [] }
   }
 
-  /** Yields the start offsets that fall in the middle of an object, for example after a trim. */
+  /** Yields the archive start offsets that fall in the middle of an archived object, for example after a trim. */
   *starts(): Iterable<ArchivedStartOffset> {
     for (const { name, record, parts } of this.#logs.values()) {
       if (record !== null && parts.length > 0 && record.startOffset > parts[0].baseOffset) {

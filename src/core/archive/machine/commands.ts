@@ -1,5 +1,5 @@
-// Commands and replies of the archive state machine. A change carries the sender's leader epoch and is rejected if a
-// later leader has already written.
+// Commands and replies of the archive state machine. Each change carries the sender's leader epoch. It is rejected if a
+// leader with a higher epoch has already made a change.
 
 import type { ArchivedPartitionId } from './names.ts'
 import type { ArchivedObjectMetadata, PendingObjectDeletionRecord } from './records.ts'
@@ -48,7 +48,7 @@ export type ArchiveCommand =
   | { readonly kind: 'forget-dead'; readonly objects: readonly string[] }
 
 export type ArchiveRefusal =
-  /** A leader with a higher epoch has already written. */
+  /** A leader with a higher epoch has already changed this partition's archive. */
   | { readonly kind: 'stale-leader'; readonly leaderEpoch: number }
   /** The part was rejected because its base offset differs from the end offset of the archive. */
   | { readonly kind: 'not-next'; readonly nextOffset: number }

@@ -38,8 +38,8 @@ const SECRET_SCHEMA = {
   /** The time at which a rotated secret expires. Null for the current secret. */
   until: nullable(isCount),
   /**
-   * A random value from which the key's ownership proofs are derived. The key's holder can compute the hash of the
-   * secret, but cannot compute this value. Absent if the secret was issued below feature level 6.
+   * A random value that is used to derive the ownership proofs of this API key. A client that has the key can compute
+   * the hash of its secret, but cannot compute this value. Absent if the secret was issued below feature level 6.
    */
   proofKey: optional(isKeyHash),
 }

@@ -108,9 +108,9 @@ export function decideHeartbeat(image: ClusterImage, command: BrokerHeartbeat): 
 }
 
 /**
- * Handles a registration after an unclean shutdown, in which replicas of topics with `flush: os` may have lost
- * acknowledged records. Returns a record that marks those replicas as lost. A partition's only replica is not marked,
- * and continues with the data that it still has.
+ * Handles a registration after an unclean shutdown. If a topic uses `flush: os`, its replicas on that broker may have
+ * lost acknowledged records. Returns a record that marks those replicas as lost. If a replica is the only one of its
+ * partition, it is not marked and continues with its remaining data.
  */
 function unsyncedReplicas(
   image: ClusterImage,

@@ -169,8 +169,8 @@ function hasOtherEligibleReplica(known: PartitionImage, nodeId: number): boolean
 }
 
 /**
- * Returns the partition without the lost replica. If that was its only replica, assigns a new, empty replica to a live
- * broker.
+ * Returns the partition without the lost replica. If the partition has no other replica, assigns a new, empty replica
+ * to a live broker.
  */
 function withoutLostReplica(
   image: ClusterImage,
@@ -182,7 +182,7 @@ function withoutLostReplica(
   const left = (ids: readonly number[]): readonly number[] => ids.filter((id) => id !== nodeId)
   const epochs = { leaderEpoch: image.nextEpoch, partitionEpoch: image.nextEpoch }
   const replicas = left(without.replicas)
-  // If no target replica of a reassignment remains, the reassignment is cancelled.
+  // Cancel the reassignment if none of its target replicas remains.
   const moves = replicas.some((id) => !without.removing.includes(id))
   const rest: PartitionImage = {
     ...without,

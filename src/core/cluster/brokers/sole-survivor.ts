@@ -1,5 +1,5 @@
-// The metadata changes of a quorum recovery: one broker remains, and it is the only replica and the leader of every
-// partition.
+// The metadata changes of a quorum recovery. Afterwards one broker remains, which holds the only replica of every
+// partition and is its leader.
 
 import type { ClusterImage, PartitionImage } from '../image.ts'
 import { replicasChangedRecord } from '../placement/alter-partition.ts'
@@ -22,7 +22,10 @@ export interface TopicRecoverability {
   readonly lost: readonly number[]
 }
 
-/** Describes every topic, including internal ones, sorted by name. */
+/**
+ * Describes how much of each topic can be recovered from the surviving broker. The result includes internal topics and
+ * is sorted by name.
+ */
 export function describeTopicRecoverability(image: ClusterImage, survivor: number): TopicRecoverability[] {
   const topics = [...image.topics()].map(({ name, partitions }) => {
     const numbers = (matches: (one: PartitionImage) => boolean): number[] =>

@@ -19,7 +19,10 @@ export interface ElectionContext {
    * leader changes.
    */
   readonly epoch: number
-  /** The result of `minInSyncReplicas`. The high watermark does not advance while the ISR is smaller. */
+  /**
+   * The minimum ISR size, as returned by `minInSyncReplicas`. The high watermark does not advance while the ISR is
+   * below this size.
+   */
   readonly minInSync: number
   readonly isLive: (nodeId: number) => boolean
   /** A draining broker is elected only if no other broker can be. */

@@ -7,7 +7,10 @@
 import type { PartitionImage } from '../image.ts'
 import type { PartitionsAssignedRecord } from '../records.ts'
 
-/** Topics that predate broker records were on a standalone broker, which always had this node id. */
+/**
+ * The node id of a standalone broker. Topics that were created before the metadata had broker records were always on
+ * such a broker.
+ */
 const FIRST_NODE_ID = 1
 
 export function createPartitionWithoutReplicas(partition: number): PartitionImage {

@@ -35,8 +35,8 @@ const REPLICAS_MAX = 7
 const MOVES_PER_STEP = 1_000
 const BALANCE_INTERVAL_MS = 5 * 60_000
 /**
- * Automatic balancing runs only if the fraction of partitions that can return to their preferred leader exceeds this
- * value.
+ * Leaders are balanced automatically only if the imbalance exceeds this value. The imbalance is the fraction of
+ * partitions whose leadership can move back to the preferred leader.
  */
 const IMBALANCE_MIN = 0.1
 
@@ -125,8 +125,8 @@ export function decideRecoverPartition(
   const { topic, known } = found
   const epoch = image.nextEpoch
   const accepted = image.featureLevel >= RECOVERY_FEATURE_LEVEL ? { lossAcceptedEpoch: epoch } : null
-  // Recovery is also allowed for the current leader if the ISR is incomplete. That leader may be waiting for an absent
-  // replica, or may lack records that a follower has. Accepting the data loss unblocks it.
+  // If the ISR is incomplete, an operator may also run recovery on the current leader. That leader may be waiting for
+  // an absent replica, or may lack records that a follower has. Accepting the data loss unblocks the leader.
   if (accepted !== null && known.leader === nodeId && known.isr.length < known.replicas.length) {
     return partitionChangeDecision(topic, known, {
       ...known,

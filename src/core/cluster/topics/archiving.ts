@@ -10,7 +10,10 @@ export function isArchived({ archive, cleanup }: Pick<TopicConfig, 'archive' | '
   return archive === 'copy' && cleanup === 'delete'
 }
 
-/** Whether the topic is archived now or may have been earlier. `patch` contains the topic's own settings. */
+/**
+ * Whether archiving is enabled for the topic or may have been enabled earlier. `patch` contains the settings that were
+ * explicitly set for the topic.
+ */
 export function mayTopicBeArchived(patch: TopicConfigPatch, config: Pick<TopicConfig, 'archive' | 'cleanup'>): boolean {
   return isArchived(config) || patch.archive !== undefined
 }

@@ -260,9 +260,9 @@ function placePartitions(
 }
 
 /**
- * Assigns replicas to the partitions numbered `first` and above. Any registered broker can be chosen. A fenced broker
- * receives the data when it returns. Preferred leaders are assigned round-robin by partition. While a preferred leader
- * is fenced, another replica leads. Returns null if every broker is fenced.
+ * Assigns replicas to the partitions numbered `first` and above. Any registered broker can be chosen. If a chosen
+ * broker is fenced, it receives the data when it comes back. Preferred leaders are assigned round-robin by partition.
+ * While a preferred leader is fenced, another replica leads. Returns null if every broker is fenced.
  */
 function assignPartitions(image: ClusterImage, topic: TopicImage, first: number): PartitionsAssignedRecord | null {
   const accepting = [...image.brokers()].filter(acceptsReplicas)
@@ -328,8 +328,8 @@ function validateWriterHeader({ featureLevel }: ClusterImage, given: TopicConfig
 }
 
 /**
- * Validates archive settings. `given` is the requested change. `patch` contains the settings that the topic will
- * override once the change is applied.
+ * Validates archive settings. `given` is the requested change. `patch` contains all explicit settings of the topic
+ * after that change.
  */
 function validateArchiveChange(
   { featureLevel }: ClusterImage,

@@ -32,8 +32,8 @@ export const WEBHOOK_SCHEMA = {
   topicId: isTopicIdField,
   name: isResourceName,
   /**
-   * The SHA-256 hashes of the secrets in the webhook's URLs, with the current one first. `until` is the time at which a
-   * rotated URL expires, and null for the current URL.
+   * The SHA-256 hashes of the secrets in the webhook's URLs, with the current one first. For a rotated URL, `until` is
+   * its expiry time. For the current URL, `until` is null.
    */
   urls: nonEmptyListOf(objectWith({ hash: isKeyHash, until: nullable(isCount) }), 2),
   settings: objectWith(WEBHOOK_SETTINGS_SCHEMA),

@@ -233,8 +233,8 @@ export interface PolledOffsetRange extends OffsetCommit {
 }
 
 /**
- * Commits the offsets of records before the records are sent, for at-most-once delivery. If two polls read the same
- * records, one gets them and the other is fenced.
+ * Commits the offsets of records before they are sent, for at-most-once delivery. If two polls read the same records,
+ * one poll receives them and the other is fenced.
  */
 export interface ClaimOffsetsCommand {
   kind: 'claim-offsets'

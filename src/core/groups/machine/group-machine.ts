@@ -36,7 +36,7 @@ export interface GroupMachineOptions {
   /** Returns the number of groups across all state machines of this broker. */
   groupCount: () => number
   /**
-   * How long a group's offsets are retained. The time counts from the last member's departure or the last commit,
+   * How long a group's offsets are retained. The period starts when the last member leaves or at the last commit,
    * whichever is later.
    */
   offsetsRetentionMs: number

@@ -1,5 +1,5 @@
-// Decides group rebalances. A rebalance runs after a topic change, to continue a partially applied decision, to apply
-// the group leader's assignment plan, or if that plan does not arrive in time.
+// Decides group rebalances. A rebalance runs when a topic changes, or when an earlier decision was only partly applied.
+// It also runs when the group leader's assignment plan arrives or times out.
 
 import type { GroupCommand, GroupReply, SubmitAssignmentPlanCommand } from './commands.ts'
 import { tombstonesForDeletedTopics } from './commands/committing.ts'
@@ -82,7 +82,10 @@ export function decideAssignmentPlanTimeout(
   return { records: draft.records(), reply: { kind: 'timed' } }
 }
 
-/** Whether the members' targets together cover exactly the partitions of the subscribed topics. */
+/**
+ * Whether the target assignments of the members include all partitions of the subscribed topics, and no other
+ * partitions.
+ */
 function coversTopics(group: ConsumerGroupState, { topics }: GroupDecisionContext): boolean {
   const targets = PartitionSet.of(...[...group.members.values()].map(({ record }) => record.target))
   const names = new Set([...group.members.values()].flatMap(({ record }) => record.topics))

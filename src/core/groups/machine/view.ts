@@ -46,7 +46,7 @@ export type GroupStateName =
 export type MemberStateName =
   /** The member must release revoked partitions before it receives new ones. */
   | 'revoking'
-  /** The member is waiting for other members to release partitions that are in its target assignment. */
+  /** The member is waiting for partitions in its target assignment that other members have not released yet. */
   | 'waiting'
   | 'stable'
   /** A static member has left, and its partitions are reserved for its return. */
@@ -88,8 +88,8 @@ export interface GroupView {
   readonly emptySince: number | null
   /**
    * The time at which the group was created or an operator last set its offsets. Absent if unknown. After an offset
-   * reset, the group may process the same records again. This time distinguishes a new failure of such a record from a
-   * failure before the reset.
+   * reset, the group may process a record again, and processing may fail again. This time distinguishes the new failure
+   * from a failure before the reset.
    */
   readonly begunAt?: number
 }

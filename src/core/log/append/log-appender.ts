@@ -125,7 +125,10 @@ export class LogAppender implements GroupCommitMember {
     return this.#refusal === 'none'
   }
 
-  /** Resolves when all appended batches are synced, or when all offsets below `end` are synced. */
+  /**
+   * Resolves when all appended batches are synced. If `end` is given, resolves as soon as all offsets below it are
+   * synced.
+   */
   async settled(end = Number.POSITIVE_INFINITY): Promise<void> {
     const { commits } = this.#context
     if (commits.failure !== null) throw commits.failure.error

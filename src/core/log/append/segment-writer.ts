@@ -39,7 +39,7 @@ export class SegmentWriter {
   readonly #unsynced = new Set<Segment>()
   #isFolderUnsynced = false
   #isEpochsUnsynced = false
-  /** Bytes added to the recent-writes cache since the log was last read. */
+  /** Number of bytes that were added to the recent-writes cache since the last read of this log. */
   #unreadBytes = 0
 
   constructor(

@@ -203,7 +203,7 @@ export class Compaction {
 
   /**
    * Adds the keys of a batch to the offset map. Returns false if the map fills up, in which case the next pass
-   * processes the batch. Any of its keys that were already added can safely stay in the map.
+   * processes the batch. Keys of the batch that were already added can safely stay in the map.
    */
   async #addKeys(bytes: Uint8Array, at: number): Promise<boolean> {
     if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || this.#plan.isAborted(bytes, at)) return true
@@ -396,8 +396,8 @@ export class Compaction {
 }
 
 /**
- * Returns true if a delete horizon is too far in the future, because the clock was ahead or the retention has been
- * reduced.
+ * Returns true if a delete horizon is too far in the future. This happens if the clock was ahead when the horizon was
+ * set, or if the retention was reduced later.
  */
 export function isDeleteHorizonTooFarInFuture(horizon: number, nowMs: number, deleteRetentionMs: number): boolean {
   return horizon > nowMs + deleteRetentionMs + HORIZON_SLACK_MS

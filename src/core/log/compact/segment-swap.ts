@@ -54,8 +54,8 @@ export async function swapSegments(
 }
 
 /**
- * Completes or discards swaps that a crash interrupted. `names` lists the files in the folder. Returns false if there
- * were none.
+ * Completes or discards swaps that a crash interrupted. `names` lists the files in the folder. Returns false if no swap
+ * was interrupted.
  */
 export async function finishInterruptedSwaps(
   folder: string,

@@ -37,7 +37,10 @@ import { type SegmentBatchPosition, ReadPositionCache } from './read-position-ca
 const NO_BYTES = new Uint8Array(0)
 const BORROWED_RESULT: BorrowedLogReadResult = { kind: 'lent' }
 const NOTHING: BorrowedLogReadResult = { kind: 'nothing' }
-/** Maximum batches per read. Verifying even a tiny batch takes about 0.4 µs, so more would block the event loop. */
+/**
+ * Maximum number of batches per read. Verifying even a tiny batch takes about 0.4 µs, so a larger number would block
+ * the event loop.
+ */
 const READ_BATCHES_MAX = 10_000
 const READ_BYTES_MIN = 16 * 1024
 const SCAN_BYTES = 1024 * 1024
@@ -97,7 +100,10 @@ export class LogReader {
     return BORROWED_RESULT
   }
 
-  /** Performs a read. A synchronous result may be stored in `buffer`; an asynchronous result never is. */
+  /**
+   * Performs a read. If the read completes synchronously, its result may be stored in `buffer`. An asynchronous read
+   * never uses `buffer`.
+   */
   #read(
     from: number,
     upTo: number,

@@ -1,4 +1,4 @@
-// Computes the state that a log returns to when it is truncated.
+// Computes the state of a log after a truncation.
 
 import type { LeaderEpochCache } from '../epochs.ts'
 import type { LogEndPosition } from '../log-point.ts'

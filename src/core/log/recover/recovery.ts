@@ -176,13 +176,13 @@ class Recovery {
   async #recoverFromCheckpoint(fields: RecoveryCheckpointFields, areEpochsGood: boolean): Promise<RecoveredLogState> {
     this.#dropBelow(fields.startOffset)
     this.#epochs.truncateFrom(fields.durableEnd)
-    // Rebuild the leader epoch cache only if it disagrees with the checkpoint. If an epoch starts after the checkpoint
-    // and its entry is torn, no rebuild is needed, because recovering the tail restores that entry.
+    // Rebuild the leader epoch cache only if it disagrees with the checkpoint. A torn entry for an epoch that starts
+    // after the checkpoint needs no rebuild, because the entry is restored when the log tail is recovered.
     if (this.#epochs.latest !== fields.latestEpoch) {
       this.#context.events.warn('log-epochs-rebuilt', { folder: this.#folder, wasWhole: areEpochsGood })
       await rebuildEpochs(this.#epochs, this.#segments, fields, this.#context.codec)
-      // If the log is empty, the rebuild finds no batch of the checkpoint's latest epoch. Add that epoch explicitly,
-      // because it still identifies the records that precede the log start.
+      // If the log is empty, the rebuild finds no batch with the latest epoch in the checkpoint. Add that epoch
+      // explicitly, because it is still the epoch of the last record before the log start offset.
       if (this.#epochs.latest < fields.latestEpoch)
         this.#epochs.note(fields.latestEpoch, Math.max(fields.durableEnd - 1, 0))
     }

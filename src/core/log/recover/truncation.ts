@@ -9,8 +9,9 @@ import { moveLogEndToNewSegment } from '../log-point.ts'
 import type { SegmentSet } from '../segment-set.ts'
 
 /**
- * Performs the truncation described by `fields`, a recovery checkpoint in the state `truncating`. Syncs the checkpoint,
- * deletes all data outside its offset range, and then clears the `truncating` state.
+ * Performs the truncation that `fields` describes. `fields` is a recovery checkpoint in the `truncating` state. The
+ * function syncs the checkpoint, deletes all data outside the checkpoint's offset range, and then clears the
+ * `truncating` state.
  */
 export async function finishTruncation(
   segments: SegmentSet,

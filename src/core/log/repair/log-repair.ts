@@ -27,15 +27,15 @@ export interface RepairableLog {
   readonly swappableEnd: number
   readonly isCompacted: boolean
   /**
-   * A counter that changes when the log is truncated or closed. Byte positions obtained under an earlier value are
-   * invalid. It is NaN while a truncation is in progress.
+   * A counter that changes when the log is truncated or closed. Each change invalidates all byte positions obtained
+   * before it. The counter is NaN while a truncation is in progress.
    */
   readonly generation: number
   epochAt(offset: number): number
   noteDamage(damage: LogCorruption): void
   /**
-   * Runs `job` exclusively, so that no truncation, retention or segment swap by compaction runs at the same time.
-   * Resolves to false if `generation` is stale.
+   * Runs `job` exclusively. While it runs, the log is not truncated, retention does not run, and compaction does not
+   * replace segments. Resolves to false if `generation` is stale.
    */
   exclusively(generation: number, job: () => Promise<boolean>): Promise<boolean>
 }
@@ -137,8 +137,8 @@ export class LogRepair {
   }
 
   /**
-   * Checks whether `offset` is still corrupt. Without this check, a device that drops the write would make the repair
-   * loop forever.
+   * Checks whether `offset` is still corrupt. Without this check, the repair would loop forever if the device silently
+   * dropped the write.
    */
   async #isCorruptAt(offset: number): Promise<boolean> {
     const scan = this.#scanAt(offset)

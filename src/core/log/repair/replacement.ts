@@ -48,8 +48,8 @@ export interface LocalLogRepairConstraints {
   readonly range: CorruptRange
   readonly isCompacted: boolean
   /**
-   * Whether the repair may write past the end of the file, as needed to restore a truncated or deleted file. True if
-   * the corrupt range is at the end of a sealed segment.
+   * Whether the repair may write past the end of the file. This is needed to restore a truncated or deleted file. True
+   * if the corrupt range is at the end of a sealed segment.
    */
   readonly mayExtend: boolean
   /**

@@ -67,9 +67,9 @@ export function captureProducerState(state: ProducerState, epoch: number): Produ
 }
 
 /**
- * Derives the producer state at `offset` from a later state, for a replica whose log starts at `offset`. Entries that
- * have expired in the meantime are missing from the result. This is safe, because the replica would expire them anyway
- * as it replays the log.
+ * Derives the producer state at `offset` from a later state. The result is for a replica whose log starts at `offset`.
+ * It lacks the entries that have since expired. This is safe, because the replica would expire them anyway as it
+ * replays the log.
  */
 export function captureProducerStateBelow(state: ProducerState, offset: number, epoch: number): ProducerStateSnapshot {
   const producers: ProducerEntry[] = []

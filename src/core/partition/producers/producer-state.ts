@@ -45,8 +45,8 @@ export class ProducerState {
     const count = lastOffsetDeltaOf(bytes, at) + 1
     this.nextOffset = baseOffset + count
     const appendedAt = appendedAtOf(bytes, at)
-    // Expire old entries on every batch. Otherwise a snapshot could retain producer state whose batches compaction has
-    // already removed because of their age.
+    // Expire old entries on every batch. Otherwise a snapshot could retain a producer's state after compaction has
+    // removed that producer's batches because of their age.
     this.expire(appendedAt - expiryMs)
     this.transactions.expire(appendedAt - Math.max(expiryMs, limits.TRANSACTION_MS_MAX))
     this.transactions.apply(bytes, at)

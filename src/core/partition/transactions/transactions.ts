@@ -46,8 +46,8 @@ export class PartitionTransactions {
   /** The offset after the latest transactional batch or marker, or 0 if there has never been one. */
   end = 0
   /**
-   * The offset after the last record that readers would see if all open transactions aborted. It is tracked only after
-   * the partition has had its first transaction.
+   * The offset after the last record that would be visible to readers if all open transactions aborted. It is tracked
+   * from the first transaction in the partition onwards.
    */
   #visibleEnd = 0
   readonly #open = new Map<string, OpenTransaction>()
@@ -55,8 +55,8 @@ export class PartitionTransactions {
   readonly #ended = new Map<number, EndedTransaction>()
   readonly #aborted = new AbortedTransactions()
   /**
-   * The transactions that block readers, ordered by first offset. A transaction blocks readers while it is open, and
-   * after it has ended until its marker is committed.
+   * The transactions that block readers, ordered by first offset. A transaction blocks readers from its first batch
+   * until its marker is committed.
    */
   readonly #blockingReaders = new Set<OpenTransaction>()
   readonly #ending = new Deque<{ readonly transaction: OpenTransaction; readonly markerOffset: number }>()
@@ -138,7 +138,7 @@ export class PartitionTransactions {
 
   /**
    * Returns true if the partition can track one more transaction. At the limit, the oldest ended transaction may be
-   * evicted, but only if more than the maximum transaction duration has passed since it ended.
+   * evicted. Eviction requires that the maximum transaction duration has passed since that transaction ended.
    */
   #hasCapacity(appendedAt: number): boolean {
     if (this.#open.size + this.#ended.size < this.#max) return true

@@ -75,7 +75,7 @@ function runAt(bytes: Uint8Array, at: number): HiddenRun {
   }
 }
 
-/** Extends the run with the batch if it fits, and returns whether it did. */
+/** Adds the batch to the run of hidden batches if it fits. Returns true if the batch was added. */
 function tryExtendRun(run: HiddenRun, bytes: Uint8Array, at: number): boolean {
   const lastOffset = lastOffsetOf(bytes, at)
   if (leaderEpochOf(bytes, at) !== run.leaderEpoch || lastOffset - run.baseOffset > DELTA_MAX) return false

@@ -35,7 +35,10 @@ export interface SetPausedCommand extends QueueId {
   readonly paused: boolean
 }
 
-/** Replaces the signing secret of a queue that pushes. The old secret also signs requests for another `graceMs`. */
+/**
+ * Replaces the signing secret of a push queue. For another `graceMs`, requests are signed with both the old and the new
+ * secret.
+ */
 export interface RotatePushSecretCommand extends QueueId {
   readonly kind: 'rotate-push-secret'
   readonly secret: string
@@ -56,9 +59,12 @@ export interface LeaseRecordsCommand extends QueueId {
    * records become ready for other receivers.
    */
   readonly recordsMax: number
-  /** Offsets of previously read records that are ready for redelivery. */
+  /** The offsets of records that the queue has read before and that are ready for redelivery. */
   readonly redeliveries: readonly number[]
-  /** Offsets of previously read records that can no longer be delivered. Leased records are left as they are. */
+  /**
+   * The offsets of records that the queue has read before and that can no longer be delivered. The command does not
+   * change those that are currently leased.
+   */
   readonly gone: readonly number[]
   /**
    * The partition's log start offset. If this command removes an unprocessed record below this offset, the record
@@ -87,12 +93,15 @@ export interface NextDeliverableRecords {
   readonly keyHashes: readonly (number | null)[]
 }
 
-/** Makes the next records of a deferred key ready for delivery. */
+/**
+ * Resumes delivery for a deferred key, which is a key whose records the queue skipped because of a long backlog. The
+ * key's next records become ready for delivery.
+ */
 export interface ResumeKeyCommand extends QueueId {
   readonly kind: 'resume-key'
   readonly partition: number
   readonly keyHash: number
-  /** The deferred key's offset at the time the records were read. */
+  /** The offset from which the deferred key had to be read again, as of the time when the records were read. */
   readonly from: number
   /** The offset after the read. It is at most the queue's position. */
   readonly nextOffset: number
@@ -127,7 +136,10 @@ export interface SettleReceiptsCommand extends QueueId {
 export interface SettleDeadRecordsCommand extends QueueId {
   readonly kind: 'redrive' | 'discard-dead'
   readonly limit: number
-  /** Inclusive lower bound per partition. `until` is the exclusive upper bound, or null for no bound. */
+  /**
+   * The lowest offset to select in each partition. `until` holds the exclusive upper bounds, or is null if there are
+   * none.
+   */
   readonly from: ReadonlyMap<number, number>
   readonly until: ReadonlyMap<number, number> | null
   /** If set, only the dead records at these offsets per partition are selected. */
@@ -144,8 +156,8 @@ export interface DeadLetterCopiedCommand extends QueueId {
   readonly kind: 'dead-copied'
   readonly receipts: readonly DeliveryReceipt[]
   /**
-   * True if the records are in the dead-letter topic. False if it rejected them, so that only the queue still tracks
-   * them.
+   * True if the records are in the dead-letter topic. False if that topic rejected them, in which case only the queue
+   * still tracks them.
    */
   readonly wereCopied: boolean
 }
@@ -208,14 +220,17 @@ export type QueueRefusal =
   | { readonly kind: 'not-pushing'; readonly queue: string }
   | { readonly kind: 'too-many-queues'; readonly queuesMax: number }
   /**
-   * Some dead records were skipped because they are not yet copied to the dead-letter topic. `uncopied` is their
-   * number, and `count` is the number of records for which the operation succeeded.
+   * Some dead records were skipped because they are not yet copied to the dead-letter topic. `uncopied` is the number
+   * of skipped records, and `count` is the number of records for which the operation succeeded.
    */
   | { readonly kind: 'uncopied'; readonly queue: string; readonly uncopied: number; readonly count: number }
 
 export type QueueReply =
   | QueueRefusal
-  /** `isPushNew` is true if the command enabled push, so that its `secretIfNew` is now the signing secret. */
+  /**
+   * `isPushNew` is true if the command enabled push delivery. The command's `secretIfNew` is then the queue's signing
+   * secret.
+   */
   | { readonly kind: 'put'; readonly isNew: boolean; readonly isPushNew: boolean; readonly view: QueueView }
   /** `previousExpiresAt` is the time until which the old secret signs requests, or null if it no longer does. */
   | { readonly kind: 'push-secret-rotated'; readonly previousExpiresAt: number | null }

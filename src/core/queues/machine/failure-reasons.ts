@@ -9,13 +9,14 @@ export const CONNECTION_LOST_REASON = 'the connection of the receiver ended'
 
 /**
  * Whether the last delivery of a record failed without a response from its receiver. The record may have crashed that
- * receiver. It is therefore redelivered without any other record, so that another crash does not use up their attempts.
+ * receiver. It is therefore redelivered without any other record, so that another crash does not count as a failed
+ * attempt for other records.
  */
 export function hasUnexplainedFailure({ reason }: UnacknowledgedRecord): boolean {
   return reason === LEASE_EXPIRED_REASON || reason === CONNECTION_LOST_REASON
 }
 
-/** Shortens a receiver's reason to the stored length, without splitting a surrogate pair. */
+/** Truncates the failure reason that a receiver sent to the maximum stored length. Never splits a surrogate pair. */
 export function truncateReason(reason: string | null): string | null {
   if (reason === null || reason.length <= limits.QUEUE_REASON_CHARS_MAX) return reason
   return `${reason.slice(0, limits.QUEUE_REASON_CHARS_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`

@@ -31,8 +31,8 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
   let lostCount = taking.lostCount
   if (nextOffset !== from) {
     records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()]))
-    // A queue that was created without totals did not store its start offset. Records below the log start offset may
-    // then have been deleted before the queue was created, so they do not count as lost.
+    // A queue that was created without counters (`totals`) did not store its start offset either. Records below the log
+    // start offset may have been deleted before that queue was created, so they do not count as lost.
     const isStartKnown = (known?.nextOffset ?? null) !== null || queue.totals !== null
     const firstFound = take.next?.offsets[0] ?? nextOffset
     if (isStartKnown) lostCount += Math.max(0, Math.min(take.logStartOffset, firstFound) - from)
@@ -47,8 +47,8 @@ export function decideLeaseRecords(queue: QueueState, take: LeaseRecordsCommand,
 }
 
 /**
- * Marks the next records of a deferred key as ready for delivery. The key is no longer deferred once its records have
- * been read up to the queue's position.
+ * Marks the next records of a deferred key as ready for delivery. A key is deferred when its backlog is too long to
+ * track. The deferral ends once the key's records have been read up to the queue's position.
  */
 export function decideResumeKey(queue: QueueState, resume: ResumeKeyCommand): QueueDecision {
   const { partition, keyHash, from, nextOffset, offsets, logStartOffset } = resume
@@ -176,8 +176,8 @@ class LeaseBuilder {
   }
 
   /**
-   * Skips a record for now if its key is already deferred or has too many tracked records. Returns true if the record
-   * was skipped.
+   * Skips a record for now if its key is already deferred, or if the queue already tracks too many records with that
+   * key. Returns true if the record was skipped.
    */
   #tryDefer(offset: number, keyHash: number): boolean {
     const key = this.deferred.get(keyHash)

@@ -118,7 +118,7 @@ export function decideDeleteQueue(queue: QueueState): QueueDecision {
 }
 
 /**
- * Returns tombstones for the state that the queue has in the matching partitions. If the result has more than
+ * Returns tombstones that delete the queue's state for the matching partitions. If the result has more than
  * `recordsMax` records, it may be incomplete.
  */
 export function queuePartitionTombstones(

@@ -27,7 +27,7 @@ export interface QueueMachineOptions {
   readonly topics: QueueTopicLookup
   /** Returns the number of queues across all state machines of this broker. */
   readonly queueCount: () => number
-  /** Whether the cluster's feature level allows storing totals and deferred keys. */
+  /** Whether the cluster's feature level allows storing a queue's counters (`totals`) and its deferred record keys. */
   readonly supportsControls: () => boolean
 }
 
@@ -148,7 +148,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     }
   }
 
-  /** If a decision changes the queue's totals, adds a record with the new totals to that decision. */
+  /** If a decision changes the queue's counters (`totals`), adds a record with the new values to that decision. */
   #withTotals(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
     const { completed = 0, failed = 0, lost = 0 } = decision.counts ?? {}
     if (completed + failed + lost === 0 || !this.#options.supportsControls()) return decision
@@ -214,8 +214,9 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 
   /**
-   * Replaces a block. Wakes receivers if the change may allow another delivery: it may unblock the next record of a
-   * key, free capacity in a full partition, or bring the queue under its in-flight limit.
+   * Replaces a block of the queue's record states. Wakes receivers if the change may allow another delivery. The change
+   * may unblock the next record of a key, free capacity in a full partition, or bring the queue under its in-flight
+   * limit.
    */
   #putBlock(queue: QueueState, block: Parameters<QueueState['putBlock']>[0]): readonly TimerChange<QueueCommand>[] {
     const partition = queue.partition(block.partition)

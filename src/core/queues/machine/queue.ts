@@ -31,8 +31,8 @@ export class QueueState {
   /** Null until the queue has read a keyed record with key order enabled. */
   keyOrder: KeyOrderIndex | null = null
   /**
-   * Maps each timer to the offset blocks that depend on it. These blocks contain records whose lease or retry backoff
-   * ends when the timer fires.
+   * Maps each timer to a set of offset blocks. When the timer fires, a lease or a retry backoff ends for some records
+   * in those blocks.
    */
   readonly timers = new Map<string, Set<UnacknowledgedOffsetBlock>>()
 
@@ -117,7 +117,7 @@ export class QueueState {
     return `${this.name.topicId}/${this.name.queue}/${timer}`
   }
 
-  /** Makes a timer fire again immediately. Used if one decision could not process all records that were due. */
+  /** Makes a timer fire again immediately. Used if too many records were due to be processed in one command. */
   refireTimer(timer: string): Change {
     return { timer: this.timerName(timer), afterMs: 0, command: { kind: 'time-up', ...this.name, timer } }
   }
@@ -232,9 +232,14 @@ export interface UnacknowledgedOffsetBlock {
 
 export class QueuePartition {
   readonly partition: number
-  /** The first unread offset, or null if the queue has read nothing and starts at the first record. */
+  /**
+   * The first unread offset. Null if the queue has not read anything yet, in which case it starts at the first record.
+   */
   nextOffset: number | null = null
-  /** The deferred keys. Each has records below `nextOffset` that have not been delivered and have no stored state. */
+  /**
+   * The keys whose backlog is too long to track. Each deferred key has undelivered records below `nextOffset`, and no
+   * state is stored for those records.
+   */
   deferred: readonly DeferredKey[] = []
   readonly blocks = new Map<number, UnacknowledgedOffsetBlock>()
   readonly unacknowledgedCounts: Counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
@@ -252,7 +257,10 @@ export class QueuePartition {
     return ready + leased + waiting + dead
   }
 
-  /** Whether the partition has reached the limit of unacknowledged records and delivers no new ones. */
+  /**
+   * Whether the partition has reached the maximum number of unacknowledged records. A full partition delivers no new
+   * records.
+   */
   get isFull(): boolean {
     return this.unacknowledgedCount >= limits.QUEUE_HELD_MAX
   }

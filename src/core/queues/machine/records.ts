@@ -27,8 +27,8 @@ const UNACKNOWLEDGED_SCHEMA = {
   attempts: isCount,
   /**
    * The name of the current delivery's lease. If the lease expires, the record keeps this name until its next delivery,
-   * so that a late acknowledgement is accepted. A dead record keeps a lease name until it is copied to the dead-letter
-   * topic.
+   * so that a late acknowledgement is accepted. A dead record keeps a lease name until the record is copied to the
+   * dead-letter topic.
    */
   lease: nullable(isString),
   /** The name of the timer that ends the lease or the backoff. The timer fires `timerMs` after it was started. */
@@ -96,11 +96,13 @@ export interface QueueSettingsRecord extends QueueId {
 const DEFERRED_KEY_SCHEMA = {
   keyHash: isCount,
   /**
-   * The offset from which the key's records must be read again. Its records between this offset and the queue's
-   * position have not been delivered, although the queue stores no state for them.
+   * The offset from which the queue must read this key's records again. The key's records between this offset and the
+   * queue's position have not been delivered, although the queue stores no state for them.
    */
   offset: isCount,
-  /** Number of skipped records of this key, counted when they were skipped. */
+  /**
+   * Number of records with this key that the queue has skipped. Each record is counted at the time when it is skipped.
+   */
   count: isCount,
 }
 
@@ -115,7 +117,7 @@ export interface QueuePositionRecord extends QueueId, Infer<typeof POSITION_SCHE
 }
 
 const BLOCK_SCHEMA = {
-  /** The runs of the block in ascending offset order. */
+  /** The block's ranges of consecutive offsets that have the same state, in ascending offset order. */
   runs: listOf(strictObject(RUN_SCHEMA)),
 }
 

@@ -29,7 +29,7 @@ export interface QueueSettings {
   readonly deleteDone: boolean
   /** The topic that receives a copy of each dead record, or null for none. */
   readonly deadLetter: string | null
-  /** Whether a record whose TTL expires before it is acknowledged becomes dead. Otherwise it is skipped. */
+  /** Whether an unacknowledged record becomes dead when its TTL expires. If false, the record is skipped. */
   readonly deadLetterExpired: boolean
   /** Whether delivery is stopped. Leased records can still be settled. */
   readonly paused: boolean

@@ -113,8 +113,8 @@ function markDeadInGroup(
 }
 
 /**
- * Returns the record's state changed to `dead`. The lease name is kept, because it identifies the record until it is
- * copied to the dead-letter topic.
+ * Returns a copy of the record in the `dead` state. The lease name is kept, because it identifies the record until it
+ * is copied to the dead-letter topic.
  */
 function dead(unacknowledged: UnacknowledgedRecord, reason: string | null): UnacknowledgedRecord {
   return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, reason }
@@ -125,8 +125,8 @@ function ready(unacknowledged: UnacknowledgedRecord, attempts: number, reason: s
 }
 
 /**
- * Handles an expired timer. Records that were leased under this timer count as failed deliveries. Records whose backoff
- * it ends become ready.
+ * Handles an expired timer. If it is a lease timer, the leased records count as failed deliveries. If it is a backoff
+ * timer, the waiting records become ready.
  */
 export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueDecision {
   const { settings } = queue.record!

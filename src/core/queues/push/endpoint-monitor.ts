@@ -56,7 +56,7 @@ export class PushEndpointMonitor {
   /** The monotonic time before which no request may start. */
   resumeAtMs = 0
   readonly #clock: Clock
-  /** The records that have failed since the endpoint was last seen running. */
+  /** The records that have failed since the endpoint was last known to be running. */
   readonly #failedRecords = new Set<string>()
   #probeIntervalMs = PROBE_INTERVAL_MS_MIN
   /** The monotonic time until which the endpoint has asked for a pause with `Retry-After`. */

@@ -22,7 +22,7 @@ export interface QueuePushServiceOptions extends Pick<
   readonly routes: TopicRouter
 }
 
-/** The push status of a local queue, with the origin of its URL. */
+/** The push status of a queue that this broker coordinates, with the origin of the push URL. */
 export interface LocalQueuePushStatus extends QueuePushStatus {
   readonly topic: string
   readonly queue: string

@@ -13,7 +13,10 @@ import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
  */
 const ACK_LINGER_MS = 10
 const RETRY_INTERVAL_MS = 250
-/** A settlement is abandoned after this many attempts. Its leases then expire, and the records are sent again. */
+/**
+ * Maximum number of attempts to submit an acknowledgement, failure or release. After that, the leases expire and the
+ * records are sent again.
+ */
 const SUBMIT_ATTEMPTS_MAX = 20
 
 export interface PushSettlerContext {
@@ -30,7 +33,7 @@ export class PushSettler {
   #isAcknowledging = false
   #runningCount = 0
 
-  /** `onIdle` is called whenever the last running settlement ends. */
+  /** `onIdle` is called whenever the last running submission of an acknowledgement, failure or release ends. */
   constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: PushSettlerContext, onIdle: () => void) {
     this.#name = name
     this.#coordinator = coordinator
@@ -58,7 +61,10 @@ export class PushSettler {
     if (this.isIdle) this.#onIdle()
   }
 
-  /** Applies a settlement. Retries if the coordinator rejects it temporarily, for example because its disk is full. */
+  /**
+   * Acknowledges, fails or releases the records. Retries if the coordinator rejects the command temporarily, for
+   * example because its disk is full.
+   */
   async settle(receipts: readonly DeliveryReceipt[], settlement: QueueSettlement): Promise<void> {
     const { random, timers } = this.#context
     this.#runningCount++

@@ -65,11 +65,11 @@ const RECEIVE_RETRY_MS = 500
  */
 const RECEIVE_BYTES_MAX = 2 << 20
 /**
- * The number of candidate records from which the record for a probe request is chosen. The pusher prefers a record with
- * few attempts. Otherwise a record that always fails could make a running endpoint appear to be down.
+ * Number of candidate records for a probe request. The pusher picks a candidate with few attempts. Otherwise a record
+ * that always fails could make a running endpoint appear to be down.
  */
 const PROBE_CANDIDATES = 16
-/** The number of records that are leased ahead, in addition to those for the free slots. */
+/** Number of extra records to lease in advance, in addition to one record for each free request slot. */
 const PREFETCH_RECORDS = 64
 /** Records are leased in advance only while they are small and the endpoint accepts them within this time. */
 const PREFETCH_LATENCY_MS_MAX = 25
@@ -208,7 +208,8 @@ export class QueuePusher {
     if (this.#endpoint.isDown) return free === 0 ? 0 : PROBE_CANDIDATES
     const { ratePerS, inFlightMax } = this.#record.settings
     if (this.#waiting.length > PREFETCH_RECORDS / 2) return 0
-    // The rate limit applies when a record is leased, so records that were leased ahead would be sent in a burst.
+    // Do not lease in advance if the queue has a rate limit. The limit applies when a record is leased, so prefetched
+    // records would be sent in a burst.
     return this.#isEndpointFast && ratePerS === null && inFlightMax === null ? free + PREFETCH_RECORDS : free
   }
 
@@ -338,8 +339,7 @@ export class QueuePusher {
     const { isDown, status } = this.#endpoint
     if (isDown) events.warn('push-endpoint-down', { ...fields, why: status.lastFailure ?? '' })
     else events.info('push-endpoint-up', fields)
-    // Cancel the pending receive call, because the number of records that it requests was based on the endpoint's
-    // previous state.
+    // Cancel the pending receive call. Its record count was calculated before the state of the endpoint changed.
     this.#cancelReceive?.()
   }
 

@@ -1,5 +1,5 @@
-// The read interface that Raft uses for its durable state. All calls are synchronous. A write must be visible here once
-// `stored` has been called for it. Raft never reads entries that were not reported as stored.
+// The interface through which Raft reads its durable state. All calls are synchronous. A write must be visible here
+// once `stored` has been called for it. Raft never reads entries that were not reported as stored.
 
 import type { RaftEntry } from '../log/entry.ts'
 import type { RaftMembership } from '../membership.ts'
@@ -42,7 +42,7 @@ export interface RaftStorage {
    * snapshot.
    */
   term(index: number): number | null
-  /** Returns the voter sets in the log after the snapshot, in order. */
+  /** Returns the voter sets from the log entries that follow the snapshot, in log order. */
   memberships(): readonly RaftMembership[]
   /** Returns the first index of the entry that contains `index`, which must be in the log. */
   startOf(index: number): number

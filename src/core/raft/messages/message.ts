@@ -41,7 +41,10 @@ export type RaftMessageBody =
       readonly hintIndex: number
       readonly hintTerm: number
     }
-  /** `commit` is capped at the receiver's match index. `round` is the number of the latest read round. */
+  /**
+   * `commit` is capped at the receiver's match index. `round` identifies the latest round of heartbeats that confirms
+   * leadership for reads.
+   */
   | { readonly kind: 'heartbeat'; readonly commit: number; readonly round: number }
   /** `abstaining` means that the sender lost acknowledged entries and currently does not vote. */
   | { readonly kind: 'heartbeat-reply'; readonly round: number; readonly abstaining: boolean }
@@ -51,8 +54,8 @@ export type RaftMessageBody =
   /** Notifies the receiver that its term is stale. The envelope carries the newer term. */
   | { readonly kind: 'newer-term' }
   /**
-   * Asks the leader to replicate its log to the sender. A replica sends it if it is not allowed to campaign or cannot
-   * win an election. `mending` means that the sender lost entries that it had acknowledged.
+   * Asks the leader to replicate its log to the sender. A replica sends this message if it is not allowed to campaign
+   * or cannot win an election. `mending` means that the sender lost entries that it had acknowledged.
    */
   | { readonly kind: 'follow'; readonly lastIndex: number; readonly mending: boolean }
   | { readonly kind: 'leader-hint'; readonly leader: ReplicaId | null }

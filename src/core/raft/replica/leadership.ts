@@ -38,7 +38,7 @@ export type MembershipChangeRefusal =
   | VoterChangeRefusal
   | { readonly kind: 'change-in-flight'; readonly index: number }
   | { readonly kind: 'not-caught-up'; readonly matchIndex: number; readonly commitIndex: number }
-  /** Too few of the resulting voters are live and caught up to commit anything. */
+  /** After the membership change, too few voters would be live and caught up to commit any entry. */
   | { readonly kind: 'would-lose-quorum'; readonly caughtUp: number; readonly needed: number }
 
 export type TransferRefusal =

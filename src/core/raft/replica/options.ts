@@ -37,7 +37,10 @@ export interface RaftOptions {
 
 const MIB = 1024 * 1024
 
-/** With 50 ms ticks, the defaults are a 100 ms heartbeat, a 400 to 800 ms election timeout and a 1.5 s check-quorum. */
+/**
+ * With 50 ms ticks, the defaults are a heartbeat interval of 100 ms, an election timeout of 400 to 800 ms and a
+ * CheckQuorum timeout of 1.5 s.
+ */
 export const defaultRaftOptions: RaftOptions = {
   electionTicks: 8,
   heartbeatTicks: 2,

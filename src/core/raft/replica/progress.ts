@@ -90,8 +90,8 @@ export class FollowerProgress {
   }
 
   /**
-   * Handles the follower's rejection of the append that follows `prevIndex`. `agreeAt` is the next index to try.
-   * Returns false if the rejection is stale.
+   * Handles the follower's rejection of the append whose entries start after `prevIndex`. `agreeAt` is the next index
+   * to try. Returns false if the rejection is stale.
    */
   refused(prevIndex: number, agreeAt: number): boolean {
     if (this.state === 'snapshot') return false

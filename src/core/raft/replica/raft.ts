@@ -46,9 +46,9 @@ export interface RaftDependencies {
   readonly options: RaftOptions
   readonly random: Random
   /**
-   * Set if this replica lost acknowledged entries because synced data was corrupt. The value is the log end from before
-   * the loss, or any later position. The replica neither votes nor campaigns until it has all committed entries up to
-   * that position.
+   * Set if this replica lost acknowledged entries because synced data was corrupt. The value is at least the position
+   * at which the log ended before the loss. The replica neither votes nor campaigns until it has all committed entries
+   * up to that position.
    */
   readonly abstainUntil?: RaftLogPosition | null
 }
@@ -91,7 +91,7 @@ export class Raft {
   #droppedReads: number[] = []
   #readIds = 0
   #now = 0
-  /** The tick of the last leader message, granted vote or campaign start. */
+  /** The tick at which this replica last received a leader's message, granted a vote or started a campaign. */
   #electionTimerStart = 0
   #randomizedElectionTimeout = 0
   /**
@@ -199,7 +199,10 @@ export class Raft {
     return this.#log.firstIndex
   }
 
-  /** Returns complete entries, durable or not, or null if storage cannot provide them synchronously. */
+  /**
+   * Returns complete log entries, including those that are not durable yet. Returns null if the storage cannot provide
+   * them synchronously.
+   */
   entries(from: number, upTo: number, bytesMax: number): readonly RaftEntry[] | null {
     return this.#log.entries(from, upTo, bytesMax)
   }
@@ -212,8 +215,8 @@ export class Raft {
   // Requests
 
   /**
-   * Appends one entry that takes `count` indices. The proposal has committed if a `RaftReady` later contains that index
-   * with the same term.
+   * Appends one entry that occupies `count` log indices. The proposal has committed if a later `RaftReady` contains the
+   * entry's index with the same term.
    */
   propose(bytes: Uint8Array, count = 1): ProposedEntry | ProposeRefusal | NotLeaderRefusal {
     if (this.#state.role !== 'leader') return this.#notLeader()
@@ -249,7 +252,10 @@ export class Raft {
     if (this.#state.role !== 'leader' && this.#mayCampaign()) this.#becomePreCandidate()
   }
 
-  /** Applies the restrictions of `DataRollbackDetector` until this replica has caught up. A leader steps down. */
+  /**
+   * Reports that the data folder may have been rolled back. The restrictions of `DataRollbackDetector` then apply until
+   * this replica has caught up. A leader steps down.
+   */
   suspectRollback(evidence: RollbackEvidence): void {
     if (NARU_INJECT_BUGS && isBugInjected('trust-rolled-back')) return
     if (this.#rollback !== null) {
@@ -260,7 +266,7 @@ export class Raft {
     if (this.#state.role !== 'follower') this.#becomeFollower(this.term, null)
   }
 
-  /** Adds non-voters that may know the leader, as learned from `--join` and peer handshakes. */
+  /** Adds non-voters that may know the leader. The broker learns of them from `--join` and from peer handshakes. */
   contact(replicas: readonly ReplicaId[]): void {
     for (const replica of replicas) if (replica !== this.id) this.#contacts.add(replica)
   }
@@ -401,7 +407,7 @@ export class Raft {
       // information before they can vote. The replies are not counted.
       if (this.#rollback !== null && this.voters.includes(this.id)) this.#sendPreVotes()
     }
-    // A voter whose campaigns keep failing may have been removed without learning of it.
+    // If a voter's campaigns keep failing, it may have been removed from the voter set without being notified.
     if (lost || !this.#mayCampaign()) this.#requestLog()
   }
 
@@ -631,9 +637,9 @@ export class Raft {
     if (message.commit > lastIndex && !this.abstaining) this.suspectRollback('leader')
     this.#log.commitTo(Math.min(message.commit, this.#matchedIndex))
     const { abstaining } = this
-    // The leader assumes that this replica has entries that it has not verified. Send `follow`, so that the leader
-    // discards the earlier acknowledgement and compares the logs again. After `follow`, the leader treats this replica
-    // as abstaining until its next heartbeat reply, so send that reply second.
+    // The leader assumes that this replica has certain entries, but this process has not verified them. Send `follow`,
+    // so that the leader discards the earlier acknowledgement and compares the logs again. After `follow`, the leader
+    // treats this replica as abstaining until its next heartbeat reply, so send that reply second.
     if (message.commit > this.#log.commit) this.#send(message.from, { kind: 'follow', lastIndex, mending: true })
     this.#send(message.from, { kind: 'heartbeat-reply', round: abstaining ? 0 : message.round, abstaining })
   }
@@ -727,7 +733,8 @@ export class Raft {
   }
 
   /**
-   * Follows at most one hint per election timeout, so that two replicas that point at each other cannot cause a loop.
+   * Acts on at most one leader hint per election timeout. Otherwise two replicas that each name the other as leader
+   * could cause a loop.
    */
   #onLeaderHint({ leader }: RaftMessageOf<'leader-hint'>): void {
     if (this.#hintTaken || leader === null || leader === this.id || this.#leader !== null) return

@@ -33,12 +33,12 @@ export class DataRollbackDetector {
   readonly #id: ReplicaId
   readonly #reported = new Set<ReplicaId>()
   /**
-   * If this replica is the only voter in its own log, it waits until this tick to hear from other voters. They may have
-   * been added after its data folder was copied.
+   * If the local log lists this replica as the only voter, the replica waits until this tick for messages from other
+   * voters. Those voters may have been added after its data folder was copied.
    */
   readonly #soleVoterWaitsUntil: number
   #hasUnknownVoters: boolean
-  /** The term and commit index in the first append message that this replica received from the newest leader. */
+  /** The term and commit index from the first append message that the current leader sent to this replica. */
   #firstCommit: RaftLogPosition | null = null
 
   constructor(id: ReplicaId, evidence: RollbackEvidence, soleVoterWaitsUntil: number) {
@@ -56,8 +56,8 @@ export class DataRollbackDetector {
   }
 
   /**
-   * Called when another replica turns out to be the leader or to have a newer log. If this replica lists itself as the
-   * sole voter, its voter set must be outdated.
+   * Called when another replica is found to be the leader or to have a newer log. If the local log lists this replica
+   * as the only voter, that voter set must be outdated.
    */
   noteUnknownVoter(): void {
     this.#hasUnknownVoters = true
@@ -69,8 +69,9 @@ export class DataRollbackDetector {
   }
 
   /**
-   * Returns true if this replica has stored an entry that was committed after the leader sent its first append message
-   * to this replica. `committed` is the last local entry that is both committed and durable.
+   * Returns true if this replica has stored a recently committed entry. The entry must have been committed after the
+   * leader sent its first append message to this replica. `committed` is the last local entry that is both committed
+   * and durable.
    */
   isCaughtUp(committed: RaftLogPosition): boolean {
     return committed.term === this.#firstCommit?.term && committed.index > this.#firstCommit.index

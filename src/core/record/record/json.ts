@@ -41,7 +41,10 @@ for (const char of ' \t\n\r') SPACE[char.charCodeAt(0)] = 1
 
 const { JSON_DEPTH_MAX } = limits
 const NO_WORDS = new Int32Array(0)
-/** Shorter inputs are scanned byte by byte, which is faster than creating a word view. */
+/**
+ * Minimum input size for scanning 32 bits at a time. Shorter inputs are scanned byte by byte, which is faster than
+ * creating a 32-bit view.
+ */
 const WORDS_BYTES_MIN = 512
 
 /** Number of nesting levels tracked in one integer. Deeper levels spill into an array. */
@@ -137,7 +140,7 @@ export function skipJsonValue(
       at = skipLiteral(bytes, at, end)
       if (at < 0) return at
     }
-    // After a value, close containers until another value is expected.
+    // After a value, consume the closing brackets of objects and arrays until another value is expected.
     for (;;) {
       if (depth === 0) return at
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)

@@ -88,8 +88,8 @@ function validateTombstone(record: RecordFieldSpans): string | null {
 }
 
 /**
- * Detects line breaks and non-ASCII bytes. If `words` covers the range, this scans four bytes at a time, and uses the
- * borrow of a subtraction to find zero bytes in a word.
+ * Detects line breaks and non-ASCII bytes. If `words` covers the range, this scans four bytes at a time. It finds zero
+ * bytes in a word by subtracting 1 from each byte and checking for a borrow.
  */
 function classifyBytes(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
   let traits = 0

@@ -49,8 +49,8 @@ export interface ConfirmDeliveryCommand
   extends DeliveryPartitionId, Pick<DeliveryPartitionRecord, 'producerEpoch' | 'sequence'> {
   readonly kind: 'handed-over'
   /**
-   * The ids of the delivered records. These are the first of the records assigned to the target partition, and any
-   * remaining records stay assigned to it.
+   * The ids of the delivered records. They form a prefix of the records assigned to the target partition. Any remaining
+   * records stay assigned to it.
    */
   readonly ids: readonly (string | null)[]
   /** The offset of each delivered record, or null if it is no longer known. */
@@ -62,8 +62,8 @@ export interface FireCronCommand {
   readonly kind: 'fire-cron'
   readonly name: string
   /**
-   * The time of the next occurrence that the caller expects, or null if it expects none. If the stored schedule has a
-   * different time, the expected occurrence has already been handled.
+   * The time at which the caller expects the next occurrence, or null if it expects none. If the stored schedule has a
+   * different time, that occurrence has already been handled.
    */
   readonly dueAt: number | null
   readonly topicId: TopicId
@@ -100,8 +100,8 @@ export type ScheduleCommand =
   | AssignDeliveryPartitionCommand
   | ConfirmDeliveryCommand
   /**
-   * Gives the unconfirmed batch of a target partition a new producer sequence. Used if the partition has expired the
-   * producer's state and has not appended the batch.
+   * Assigns a new producer sequence to the unconfirmed batch for a target partition. Used if the producer's state has
+   * expired in that partition and the batch was not appended.
    */
   | ({ readonly kind: 'renumber' } & DeliveryPartitionId)
   /**

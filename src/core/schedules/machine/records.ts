@@ -59,8 +59,8 @@ const OUTCOME_SCHEMA = {
   endedAt: isCount,
   isCancelled: isBoolean,
   /**
-   * The partition to which the record was delivered, or null if the record was cancelled. `offset` is null in that case
-   * too, and also if the offset is no longer known.
+   * The partition to which the record was delivered, or null if the record was cancelled. `offset` is null if the
+   * record was cancelled or its offset is no longer known.
    */
   partition: nullable(isCount),
   offset: nullable(isCount),

@@ -6,8 +6,8 @@ export type ScheduledIdEntry = readonly [id: string, place: number]
 export class ScheduledIdIndex {
   readonly #positions = new Map<string, number>()
   /**
-   * The previous values of the entries that changed during the current snapshot. The value is undefined for a new
-   * entry. Null if no snapshot is in progress.
+   * The previous values of the entries that changed during the current snapshot. The previous value of a new entry is
+   * undefined. The map is null if no snapshot is in progress.
    */
   #before: Map<string, number | undefined> | null = null
 

@@ -36,7 +36,9 @@ export class ScheduledRecordBuffer {
     this.#spare = spare
   }
 
-  /** Returns a part with at least `bytesMax` free bytes. The caller writes a record at its end and then calls `add`. */
+  /**
+   * Returns a chunk with at least `bytesMax` free bytes. The caller appends a record to the chunk and then calls `add`.
+   */
   partFor(bytesMax: number): ScheduledRecordChunk {
     const last = this.parts.at(-1)
     if (last !== undefined) {
@@ -121,10 +123,7 @@ export class ScheduledRecordChunk {
     this.bytes = wider
   }
 
-  /**
-   * Detaches the buffer and returns it. The buffer will be reused, and this part must not expose the data that is
-   * written to it later.
-   */
+  /** Detaches the buffer and returns it. The buffer will be reused, so this chunk must not keep a reference to it. */
   release(): Uint8Array {
     const { bytes } = this
     this.bytes = NO_BYTES

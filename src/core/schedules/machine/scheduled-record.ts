@@ -50,7 +50,7 @@ const HEADER = 'naru-scheduled-at'
 const NO_TAGS: readonly never[] = []
 const NO_HEADER = new Uint8Array(0)
 const encoder = new TextEncoder()
-/** Preserves a leading byte order mark, which is valid in a tag. */
+/** This decoder preserves a leading byte order mark, because a tag may start with one. */
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /**

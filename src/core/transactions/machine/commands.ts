@@ -53,8 +53,8 @@ export interface IdempotentRequestDigest {
 }
 
 /**
- * Adds partitions and groups to a transaction. They may receive records or offsets only after this is committed, which
- * guarantees that they also receive the outcome.
+ * Adds partitions and groups to a transaction. They may receive records or offsets only after this command is
+ * committed. This order guarantees that they also receive the outcome of the transaction.
  */
 export interface JoinTransactionCommand {
   readonly kind: 'join'

@@ -6,8 +6,8 @@ import type { TransactionPartition } from './commands.ts'
 import type { TopicPartitions, TransactionStateRecord } from './records.ts'
 
 /**
- * Returns the transaction with the participants added, the same object if it already has them all, or an error if a
- * limit is exceeded.
+ * Adds the participants to the transaction and returns the result. Returns the same object if the transaction already
+ * has all of them. Returns an error if a limit is exceeded.
  */
 export function addTransactionParticipants(
   transaction: TransactionStateRecord,

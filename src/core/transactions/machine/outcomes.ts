@@ -4,7 +4,10 @@
 
 /** Maximum length of the encoded history. */
 const HISTORY_CHARS_MAX = 2_048
-/** Maximum number of outcomes at feature levels without run-length encoding, where each takes one character. */
+/**
+ * Maximum number of stored outcomes if the feature level does not support run-length encoding. Each outcome then takes
+ * one character.
+ */
 const UNCOUNTED_MAX = 64
 
 const RUN_PATTERN = /([ca])(\d*)/g
@@ -18,8 +21,8 @@ export function prependTransactionOutcome(outcomes: string, isCommitted: boolean
 }
 
 /**
- * Looks up the outcome of the transaction that is `before` epochs older than the newest one. Returns true for a commit,
- * false for an abort, and null if the history no longer contains the transaction.
+ * Looks up the outcome of an earlier transaction. `before` is its distance in epochs from the newest transaction in the
+ * history. Returns true for a commit, false for an abort, and null if the history no longer contains the transaction.
  */
 export function lookUpPastTransactionOutcome(outcomes: string, before: number): boolean | null {
   let seen = 0

@@ -29,9 +29,10 @@ const OWNER_BROKER_SCHEMA = {
 }
 
 /**
- * Identifies the broker that runs a one-shot (single-request) transaction. No other broker can commit the transaction.
- * It is therefore aborted if this broker is fenced or restarts at a metadata epoch of `epoch` or higher. `epoch` is the
- * metadata's next epoch at the time the transaction began.
+ * Identifies the broker that runs a one-shot (single-request) transaction. No other broker can commit the transaction,
+ * so it is aborted if this broker is fenced or restarts after it began. To detect this, `epoch` stores the next
+ * unassigned metadata epoch from when the transaction began. Any later fencing or restart has that epoch or a higher
+ * one.
  */
 export type TransactionOwnerBroker = Infer<typeof OWNER_BROKER_SCHEMA>
 

@@ -235,7 +235,10 @@ export class TransactionMachine implements StateMachine<
     return result === null ? { kind: 'wait-for', producerId, producerEpoch } : { kind: 'request-kept', result }
   }
 
-  /** Builds the record of an idempotent request, plus a tombstone for the oldest one if the limit is reached. */
+  /**
+   * Builds the record of an idempotent request. If the maximum number of stored requests is reached, also builds a
+   * tombstone for the oldest request.
+   */
   #requestRecords(
     { keyHash, digest }: IdempotentRequestDigest,
     { producerId, producerEpoch }: TransactionStateRecord,
@@ -251,8 +254,8 @@ export class TransactionMachine implements StateMachine<
   }
 
   /**
-   * Finds the transaction with this name and owner. If there is none, falls back to a transaction of the same name that
-   * has no owner, which the calling principal then takes over.
+   * Finds the transaction with this name and owner. If there is none, falls back to an unowned transaction with the
+   * same name. The calling principal then becomes its owner.
    */
   #named(name: string, owner: string | undefined): TransactionStateRecord | null {
     const producerId = this.#byName.get(nameKey(name, owner)) ?? this.#byName.get(nameKey(name, undefined))
@@ -363,7 +366,9 @@ function nameKey(name: string, owner = ''): string {
 ${owner}`
 }
 
-/** Whether the producer id has used all epochs allowed within `OUTCOME_RETENTION_MS`. */
+/**
+ * Whether the producer id has begun the maximum number of transactions that is allowed within `OUTCOME_RETENTION_MS`.
+ */
 function isRateLimited({ producerEpoch, stretchEpoch }: TransactionStateRecord): boolean {
   return producerEpoch + 1 - stretchEpoch >= EPOCHS_PER_STRETCH
 }
@@ -375,7 +380,9 @@ function refusalOf(transaction: TransactionStateRecord): TransactionRefusal {
   return { kind: 'transaction-ended', isCommitted: wasCommitted(transaction), by }
 }
 
-/** Returns the transaction in its decided state. Without participants, it is complete immediately. */
+/**
+ * Returns the transaction with its outcome decided. If the transaction has no participants, it is complete immediately.
+ */
 function ended(
   transaction: TransactionStateRecord,
   isCommitted: boolean,

@@ -72,8 +72,8 @@ function readableFrom(file: DiskFile, into: Uint8Array, at: number): number {
 }
 
 /**
- * Returns true if an unreadable block could contain an entry that is newer than all entries found. Such an entry would
- * either follow the newest entry found or be at the start of the journal's other half.
+ * Returns true if an unreadable block could contain an entry that is newer than all readable entries. Such an entry
+ * would be either directly after the newest readable entry or at the start of the journal's other half.
  */
 function mayHideNewer(
   bytes: Uint8Array,
@@ -96,9 +96,9 @@ function mayHideNewer(
 }
 
 /**
- * Scans all blocks for entries. An invalid block does not end the scan, because later entries show whether it was a
- * torn final write or a durable entry. Each entry is synced before the next is written, so a gap in the sequence means
- * corruption.
+ * Scans all blocks for entries. The scan continues after an invalid block, because later entries show whether that
+ * block is a torn final write or a corrupt durable entry. Each entry is synced before the next is written, so a gap in
+ * the sequence means corruption.
  */
 function scanEntries(bytes: Uint8Array, salt: Uint8Array, codec: Codec): JournalContent {
   const found: FoundEntry[] = []

@@ -70,8 +70,8 @@ export class WriteAheadJournal {
   }
 
   /**
-   * Reads the entries that the previous process left. The result is empty if there is no journal. Throws like
-   * `readJournalContent`.
+   * Reads the entries that the previous process left. The result is empty if there is no journal. Throws the same
+   * errors as `readJournalContent`.
    */
   static read(disk: Disk, codec: Codec): JournalContent {
     if (!disk.exists(JOURNAL_PATH)) return EMPTY_JOURNAL_CONTENT

@@ -26,9 +26,15 @@ import { folderOf, PathMap } from '../path-map.ts'
 import { PendingJournaledDeletions } from './removed-paths.ts'
 
 export interface JournalSettings {
-  /** If one sync covers fewer files than this, they are synced directly, without the journal. */
+  /**
+   * Minimum number of files for a journaled sync. If a sync covers fewer files, they are synced directly, without the
+   * journal.
+   */
   filesMin: number
-  /** If the files in one sync average more unsynced bytes than this, they are synced directly, without the journal. */
+  /**
+   * Maximum average number of unsynced bytes per file for a journaled sync. Above this average, the files are synced
+   * directly, without the journal.
+   */
   bytesPerFileMax: number
   /** Maximum size of each of the journal's two halves. On a small volume, the halves are smaller. */
   halfBytes: number
@@ -50,8 +56,8 @@ export class JournaledDisk implements Disk {
   readonly #journaledRanges = new JournaledRanges()
   readonly #removed = new PendingJournaledDeletions()
   /**
-   * The folders in which a crash cannot bring back a deleted or renamed file. Each was synced after the last deletion
-   * or rename of a journaled file in it. Such a folder is called settled.
+   * The settled folders. A folder is settled if it was synced after the last deletion or rename of a journaled file in
+   * it. A crash therefore cannot undo such a deletion or rename.
    */
   readonly #settled = new PathMap<true>()
   #unlinkCount = 0
@@ -60,7 +66,10 @@ export class JournaledDisk implements Disk {
    * they are synced like other files.
    */
   readonly #pendingDeletions = new Set<JournaledFileState>()
-  /** The background sync of the files that have entries in the journal's inactive half. Null if that half is free. */
+  /**
+   * The running background sync. It covers the files that have entries in the inactive half of the journal. Null if
+   * that half is free.
+   */
   #checkpoint: Promise<void> | null = null
   #isCheckpointDone = false
   readonly #executor = new SerialExecutor()
@@ -170,7 +179,7 @@ export class JournaledDisk implements Disk {
       else plain.push(file)
     }
     const journaled = states.size > 0 ? this.#exclusively(() => this.#syncStates(states)) : null
-    // Most rounds have only journaled files or only plain files.
+    // In most calls, either all files are journaled or none are.
     if (plain.length > 0) await Promise.all([this.#disk.sync(plain), journaled])
     else await journaled
   }
@@ -221,8 +230,8 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * A file to be synced may reuse the path of a deleted file. Writes the deletions of such earlier files to the
-   * journal.
+   * A new file may reuse the path of a deleted file. Before the new file is synced, this method writes that deletion to
+   * the journal.
    */
   async #journalReplacedFiles(files: ReadonlySet<JournaledFileState>): Promise<void> {
     const former = [...files].filter(
@@ -294,8 +303,8 @@ export class JournaledDisk implements Disk {
   }
 
   /**
-   * Writes one entry. If all files with entries in the journal's other half are synced, the entry also marks that half
-   * as obsolete.
+   * Writes one journal entry. The entry also marks the other half of the journal as obsolete, provided that all files
+   * with entries in that half have been synced.
    */
   async #append(items: readonly JournalItem[]): Promise<void> {
     const journal = this.#journal!

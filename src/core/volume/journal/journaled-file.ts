@@ -49,7 +49,7 @@ export class JournaledFileState {
 
   get pending(): PendingFileChanges {
     if (!this.isPending) return NO_CHANGES
-    // If a write failed partway, fewer bytes were written than its recorded range indicates.
+    // If a write failed partway, the file contains fewer bytes than the range that was recorded for that write.
     this.#clip(this.file.size())
     return { ranges: this.#ranges, truncatedTo: this.#truncatedTo }
   }

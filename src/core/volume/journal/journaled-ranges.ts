@@ -51,7 +51,7 @@ export class JournaledRanges {
       journaled.position = Math.min(journaled.position, position)
       journaled.end = Math.max(journaled.end, end)
     }
-    // Replaying a truncation would remove all data after it.
+    // Replaying a truncation would remove all data after the truncation point.
     if (truncatedTo !== NO_TRUNCATION_POSITION) {
       journaled.position = Math.min(journaled.position, truncatedTo)
       journaled.end = Infinity

@@ -73,8 +73,8 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
     const runs = [...versions].map(([broker, of]) => `broker ${broker} runs ${of}`)
     found.push({ code: 'mixed-versions', subject: {}, what: `The brokers run different versions: ${runs.join(', ')}` })
   }
-  // `found` contains problems that were detected by this health request and not by the background checks, so the time
-  // at which they began is unknown.
+  // `found` contains problems that this health request detected itself. The background checks did not report them, so
+  // their start time is unknown.
   findings.push(...[...cluster, ...own, ...found].map(findingView))
   return jsonResponse(healthReport(findings, reportHeader, ({ subject }) => isVisibleToCaller(call, subject)))
 }

@@ -1,7 +1,7 @@
 // GET /v1/topics: returns a page of topics, optionally with their size and throughput. Every broker has all topic
-// names, but has statistics only for the partitions that it leads and the traffic that it serves, so statistics are
+// names. It has statistics only for the partitions that it leads and the traffic that it serves, so statistics are
 // summed across brokers. Sorting by name reads only the topics on the page. Any other order reads all matching topics,
-// in time slices.
+// and periodically yields to the event loop.
 
 import { z } from '@hono/zod-openapi'
 import { isInternalName } from '../../../core/base/index.ts'
@@ -119,8 +119,8 @@ async function findMatchingTopics(
 }
 
 /**
- * Returns the index of the first name that is at least `from` and differs from `after`. `names` must be sorted by
- * UTF-16 code units.
+ * Returns the index of the first name that sorts at or after `from` and is not equal to `after`. `names` must be sorted
+ * by UTF-16 code units.
  */
 function findPageStart(names: readonly string[], from: string, after: string): number {
   let low = 0
@@ -140,8 +140,8 @@ async function collectLocalStats(
 ): Promise<Map<string, TopicStatsView>> {
   const stats = new Map<string, TopicStatsView>()
   await broker.inSlices(topics, (topic) => stats.set(topic.name, topicStatsView(topic, broker.statsOf(topic))))
-  // Counting records has a limited budget. Start with the smallest topics, so that as many topics as possible are
-  // counted.
+  // Only a limited amount of work may be spent on counting records. Start with the smallest topics, so that as many
+  // topics as possible are counted.
   const statsOf = ({ name }: TopicImage): TopicStatsView => stats.get(name)!
   const filled = topics
     .filter((topic) => statsOf(topic).records > 0)

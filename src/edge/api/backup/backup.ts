@@ -1,5 +1,6 @@
-// The operations that `naru backup` uses. They take a consistent cut of the cluster, read the batches in that cut, and
-// restore the batches into an empty cluster.
+// The operations that `naru backup` uses. They take a cut, which is a consistent view of the cluster's metadata and of
+// every partition's offset range. They also read the batches in those ranges, and restore the batches into an empty
+// cluster.
 
 import { z } from '@hono/zod-openapi'
 import type { BackupRefusal } from '../../../core/backup/index.ts'
@@ -37,7 +38,7 @@ const BATCHES_MEDIA_TYPE = 'application/vnd.naru.batch'
 
 /**
  * A backup contains every record, the API key hashes and other secrets, and a restore creates keys. Both operations
- * therefore require the `access` permission, whose holder can already grant any other permission.
+ * therefore require the `access` permission. A caller with that permission can already grant any other permission.
  */
 const COMMON = {
   leader: 'any',

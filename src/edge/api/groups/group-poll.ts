@@ -248,8 +248,8 @@ async function tryBuildPollResponse(
 }
 
 /**
- * Returns the first partition read error, or null. Deleted topics are ignored, because they are about to leave the
- * member's assignment.
+ * Returns the first error from reading a partition, or null if there is none. Deleted topics are ignored, because they
+ * will soon be removed from the member's assignment.
  */
 function firstPartitionRefusal({ positions }: FetchSession): FetchRefusal | null {
   const refused = positions.find(({ problem }) => problem !== null && problem.kind !== 'unknown-topic')

@@ -230,8 +230,8 @@ const groupProblemMappers: GroupProblemMappers = {
 }
 
 /**
- * Converts the refusal of a retry request to an API error. Some records may already have been copied, but repeating the
- * request does not duplicate them.
+ * Converts the refusal of a request to retry failed records into an API error. Some records may already have been
+ * copied, but repeating the request does not duplicate them.
  */
 export function retryRefusalToProblem(refusal: RetryRefusal, image: ClusterImage): Problem {
   switch (refusal.kind) {

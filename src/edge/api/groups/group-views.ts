@@ -70,8 +70,8 @@ function planView(
 }
 
 /**
- * Serializes the member's status as JSON fields. They end a poll response, which is built by writing JSON text directly
- * around the stored records.
+ * Serializes the member's status as JSON fields for the end of a poll response. That response is built by writing JSON
+ * text directly around the stored records.
  */
 export function formatMemberStatusJson({ member, plan }: Membership, isTopicVisible: TopicVisibilityCheck): string {
   const planText = plan === null ? '' : `,"plan":${JSON.stringify(planView(plan, isTopicVisible))}`

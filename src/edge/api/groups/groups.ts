@@ -256,8 +256,8 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<Quer
 }
 
 /**
- * Returns the field that identifies the caller in a group command. Only the principal that joined as a member may act
- * as that member.
+ * Returns the field that identifies the caller in a group command. A member belongs to the principal that sent its join
+ * request, and no other principal may act as that member.
  */
 function principalField({ broker }: ControlPathDeps, caller: AuthenticatedCaller): { readonly by?: string } {
   return caller.memberOwnerAt(broker.image.featureLevel)

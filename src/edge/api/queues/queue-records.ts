@@ -69,7 +69,7 @@ export async function receiveFromQueue(
   disableIdleTimeout(call)
   const share = path.responseMemory.reserve(call)
   try {
-    // Reserve memory for the response first. Otherwise records could be leased that cannot be sent.
+    // Reserve memory for the response first. Otherwise the broker could lease records and then be unable to send them.
     if (!share.admits(Math.min(ask.bytesMax, limits.FETCH_BYTES_DEFAULT))) return refuse(share.refusal())
     const delivery = await broker.queues.receive(
       { topic, queue },

@@ -43,7 +43,7 @@ import { voterChangeProblem } from '../admin/index.ts'
 import { operatorReplyToProblem, unknownBroker } from './replica-problems.ts'
 
 /**
- * Maximum number of topics for which one request queries the reassignment progress. The number is limited because the
+ * Maximum number of topics whose reassignment progress is queried in one request. The number is limited because the
  * leaders are queried sequentially.
  */
 const PROGRESS_TOPICS_MAX = 100
@@ -237,7 +237,7 @@ async function recover({ broker }: ControlPathDeps, { address, body }: ControlRe
 }
 
 /**
- * Returns the start offset of the epoch of a newly elected leader. This polls the leader, because it may not have
+ * Returns the offset at which a newly elected leader's epoch starts. This polls the leader, because it may not have
  * applied the election result yet. Returns null if the leader does not report the offset in time.
  */
 async function awaitEpochStartOffset(

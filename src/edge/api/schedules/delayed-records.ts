@@ -48,7 +48,7 @@ export async function scheduleDelayedRecords<Taken extends string>(
   read: (sink: RecordSink) => Taken | BodyValidationError,
 ): Promise<DelayedProduceResult<Taken> | Problem> {
   const { acks, transaction = null, expectOffset, producer, idempotency, topic } = request
-  // Reject tickets, because all writers of a topic share the ids of its delayed records. One user could otherwise
+  // Reject tickets, because the ids of delayed records are shared by all writers of a topic. One user could otherwise
   // replace another user's records.
   if (request.author?.ticket) return new Problem('not-allowed', 'A ticket cannot produce delayed records')
   if (acks !== 'all' || expectOffset !== null || producer !== null || transaction !== null)
@@ -142,8 +142,8 @@ class DelayedRecordSink implements RecordSink {
   readonly #ids = new Set<string>()
 
   /**
-   * `key` is used to derive ids for records that have none. A retry then replaces those records instead of adding
-   * duplicates.
+   * If a record has no id, its id is derived from `key`. A retry then replaces that record instead of adding a
+   * duplicate.
    */
   constructor(
     session: DelayedProduceSession | DryRunScheduleSession,

@@ -19,10 +19,10 @@ interface PartRecord {
 }
 
 /**
- * Completes the retry of a request after some of its records were delivered or cancelled. `first` is the result of the
- * attempt to schedule all records of the retry. That attempt may have been rejected because an id derived from `key`
- * belongs to a delivered or cancelled record. In that case, this function schedules the records that follow the last
- * such record. Otherwise it returns `first` unchanged.
+ * Completes a retried request if some of its records were already delivered or cancelled. `first` is the result of
+ * trying to schedule all records again. That attempt is rejected if a record id derived from `key` is already in use by
+ * a delivered or cancelled record. This function then finds the last such record and schedules the records after it. In
+ * all other cases, it returns `first` unchanged.
  */
 export async function scheduleRemainingRecords(
   schedules: Broker['schedules'],

@@ -25,8 +25,8 @@ export interface StoredDelayedRecords {
 const RETRY_COPY_ID_PATTERN = /^~copy-[0-9a-f]{32}$/
 const GENERATED_ID_PATTERN = /^~([0-9a-z]{1,11})$/
 /**
- * A scheduled record has no partition or offset yet. It is serialized with placeholder values for them, and the output
- * up to and including this text is then discarded to remove the placeholders.
+ * A scheduled record has no partition or offset yet, so it is serialized with placeholder values. This text marks the
+ * end of those placeholders. It is removed from the output, together with everything before it.
  */
 const POSITION_FIELDS_END = '"appendedAt":0,'
 const PAGE_TOKEN_PATTERN = /^(\d{1,15})\.(\d{1,15})$/
@@ -103,7 +103,7 @@ export function parseScheduledId(text: string): ScheduledRecordRef | null {
   return isValidResourceName(text) || isDelayedRetryId(text) ? { id: text } : null
 }
 
-/** Encodes the position at the end of a page as a pagination token. */
+/** Creates a pagination token from the position of the last record on a page. */
 export function formatScheduledPageToken({ dueMs, place }: ScheduledRecordListCursor): string {
   return `${dueMs}.${place}`
 }

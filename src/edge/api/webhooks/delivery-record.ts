@@ -24,7 +24,10 @@ export interface WebhookDelivery {
 
 /** Request headers that are stored even if `keepHeaders` does not list them. */
 const DEFAULT_KEPT_HEADERS = ['x-github-event', 'x-github-delivery', 'webhook-id']
-/** Matches the names of headers that carry credentials, contain the request URL or are reserved for the broker. */
+/**
+ * Matches the names of headers that must not be stored: credentials, headers that contain the request URL, and headers
+ * reserved for the broker.
+ */
 const CREDENTIAL_HEADER =
   /auth(?!or$|or[-_])|cookie|token|secret|passw|credential|signature|hmac|jwt|(?:api|access)[-_]?key|^referer$|^naru-/
 const JSON_MEDIA_TYPE = /^application\/(?:.+\+)?json$/

@@ -112,8 +112,8 @@ async function storeDelivery(
   try {
     error = readDeliveryRecord(delivery, session, broker.codec)
   } finally {
-    // Abandon the produce session if an exception is thrown too, because retries of this delivery wait for the session
-    // to end.
+    // Also abandon the produce session after an exception, because retries of this delivery wait for the session to
+    // end.
     if (error !== null) session.abandon()
   }
   if (error !== null) return bodyErrorToProblem(error)

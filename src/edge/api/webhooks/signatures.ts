@@ -21,8 +21,8 @@ type Verifier = (secret: string, headers: RequestHeaderMap, body: Uint8Array) =>
 
 const SECONDS = /^[0-9]{1,12}$/
 /**
- * Matches a webhook id that contains a timestamp. With such an id, the signed text could be split into id, timestamp
- * and body in more than one way.
+ * Matches a webhook id that contains a timestamp. With such an id, the signed text would be ambiguous: it could be
+ * split into id, timestamp and body in more than one way.
  */
 const AMBIGUOUS_ID = /\.[0-9]{10}(?:\.|$)/
 const decoder = new TextDecoder()

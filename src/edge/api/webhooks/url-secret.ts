@@ -3,7 +3,9 @@
 import { createHash, randomBytes } from 'node:crypto'
 
 export const WEBHOOK_PATH_PREFIX = '/hooks/'
-/** Makes the secret recognizable, both in a mistyped path and for secret scanners. */
+/**
+ * A prefix that makes the secret recognizable, even in a mistyped path. It also lets secret scanners detect the secret.
+ */
 const SECRET_PREFIX = 'naruhook_'
 const SECRET_IN_PATH = new RegExp(`(?<=^${WEBHOOK_PATH_PREFIX}).+|${SECRET_PREFIX}.*`)
 

@@ -1,6 +1,6 @@
 // The operations that manage the inbound webhooks of a topic. The URL of a webhook is a credential, and it stays valid
-// after the caller's credential has ended. Creating or changing a webhook therefore requires `alter` as well as
-// `write`.
+// after the caller's own credential has expired or been revoked. Creating or changing a webhook therefore requires both
+// the `alter` and the `write` permission.
 
 import { isValidResourceName, limits } from '../../../core/base/index.ts'
 import {

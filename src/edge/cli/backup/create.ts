@@ -1,6 +1,7 @@
-// One run of `naru backup create`. It obtains a consistent cut of the cluster, copies the new records of every
-// partition and writes the manifest. The cut can expire, for example after a leader change. The run then obtains a new
-// cut and keeps the files that it has already written.
+// One run of `naru backup create`. It obtains a consistent cut, which describes the cluster's metadata and the offset
+// range of every partition. It then copies the new records of every partition and writes the manifest. The cut can
+// expire, for example after a leader change. The run then obtains a new cut and keeps the files that it has already
+// written.
 
 import type { ClusterCut } from '../../../core/backup/index.ts'
 import { isInternalName, limits } from '../../../core/base/index.ts'
@@ -71,14 +72,14 @@ export class BackupRun {
   }
 
   /**
-   * Renews or releases the backup lease. Errors are ignored. If the lease is lost, the cut expires, and the next read
-   * reports that.
+   * Renews or releases the backup lease. Errors are ignored. If the lease is lost, the cut (the cluster state that is
+   * being backed up) expires, and the next read reports the expiry.
    */
   async #updateLease(release: boolean): Promise<void> {
     await this.#api.call('POST', '/v1/backup/lease', { backup: this.#id, release }).catch(() => {})
   }
 
-  /** Loads the result of earlier runs, and takes over the location by writing the progress file. */
+  /** Loads the result of earlier runs, and takes ownership of the backup location by writing the progress file. */
   async #begin(clusterId: string, previous: Manifest | 'missing' | 'corrupt'): Promise<void> {
     const storage = this.#storage
     if (typeof previous === 'object' && previous.clusterId !== clusterId) {
@@ -165,7 +166,10 @@ export class BackupRun {
     for (const name of listed) this.#unlistedFiles.delete(name)
   }
 
-  /** Throws if a later run has taken over the location. That run may delete the files of this one. */
+  /**
+   * Throws if a later run has taken ownership of the backup location. The later run may delete the files that this run
+   * wrote.
+   */
   async #checkOwnership(): Promise<void> {
     const progress = await readProgress(this.#storage)
     if (typeof progress === 'object' && progress.id === this.#id) return

@@ -40,8 +40,8 @@ const DATA_FILE_SCHEMA = {
   crc32: isCount,
   records: isCount,
   /**
-   * False if the file omits records of a transaction that was still open when the cut was taken. The next run then
-   * replaces the file.
+   * False if the file omits records of a transaction that was still open when the backup determined its offset ranges.
+   * The next run then replaces the file.
    */
   isStable: isBoolean,
   /** The leader epoch and append time of the last batch. The next run uses them to detect a truncated log. */

@@ -1,4 +1,5 @@
-// Copies one partition's batches from a cut into data files, and reuses the files of an earlier run where possible.
+// Copies the batches of one partition into the data files of a backup. It copies the offset range that was captured for
+// the backup, and reuses the files of an earlier run if possible.
 
 import type { PartitionCut } from '../../../core/backup/index.ts'
 import { limits, type TopicId } from '../../../core/base/index.ts'
@@ -54,7 +55,10 @@ export class PartitionCopier {
     this.#startOffset = cut.startOffset
   }
 
-  /** Copies the records in the cut, except those that the `previous` copy of this partition already contains. */
+  /**
+   * Copies the records in the offset range that was captured for the backup. Skips the records that the `previous` copy
+   * of this partition already contains.
+   */
   async copy(previous: PartitionCopy | undefined, signal: AbortSignal): Promise<void> {
     const { buffers, progress } = this.#context
     const { stableOffset, endOffset } = this.#cut

@@ -17,8 +17,8 @@ import { damagedBackupError, findDamagedFiles, readDataFile } from './verify.ts'
 const TOPICS_PER_STEP = 20
 const ITEMS_PER_STEP = 500
 /**
- * The JSON size in characters at which a restore step is full. It keeps each step well below the size limit of a
- * request and the size limit of a metadata batch.
+ * A restore step is full once its JSON has this many characters. This keeps each step well below the size limits of a
+ * request and of a metadata batch.
  */
 const STEP_CHARS = 128 * 1024
 
@@ -52,7 +52,7 @@ export class RestoreRun {
     })
   }
 
-  /** Warns if the backup is so old that retention will delete all restored records of some topics. */
+  /** Warns if the backup is so old that, in some topics, retention will delete every restored record. */
   #warnIfExpired(): void {
     const { topics, topicDefaults, createdAt } = this.#manifest
     const expired = topics.filter((topic) => {

@@ -82,7 +82,7 @@ export class TransferProgress {
     this.#totalBytes = totalBytes
   }
 
-  /** Counts bytes that need no transfer. */
+  /** Counts bytes as done even though they did not have to be transferred. */
   skip(bytes: number): void {
     this.#doneBytes += bytes
   }

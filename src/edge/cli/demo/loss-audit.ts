@@ -13,7 +13,7 @@ const REREAD_RECORDS_PER_PARTITION = 500
 
 export class LossAudit {
   acknowledgedCount = 0
-  /** Number of acknowledged records that a check has found at their offsets. */
+  /** Number of acknowledged records that the checks have read back at the expected offsets. */
   readBackCount = 0
   readonly #recent = new Map<number, (AuditedRecord & { isReadBack: boolean })[]>()
   readonly #lost = new Set<number>()

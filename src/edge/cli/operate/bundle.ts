@@ -114,8 +114,8 @@ async function bundle({ output, since, logFile, hashNames, ...options }: BundleO
 }
 
 /**
- * Reads the tail of a log file and returns its complete lines since the time `from`. The result starts after the last
- * line that has an earlier timestamp.
+ * Reads the tail of a log file and returns the complete lines that were written since the time `from`. The result
+ * starts after the last line that has an earlier timestamp.
  */
 async function readLogSince(path: string, from: string): Promise<string> {
   const file = Bun.file(path)

@@ -93,8 +93,8 @@ async function portCheck(config: Config): Promise<DoctorCheck> {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'unknown error'
     if (code !== 'EADDRINUSE') return { state: 'fail', ...about, found: `cannot bind (${code})` }
     if (await isBrokerAt(config)) return { state: 'ok', ...about, found: 'used by Naru' }
-    // If the broker requires client certificates, this check cannot tell whether it is the process on the port. The
-    // result is then only a warning.
+    // If the broker requires client certificates, this check cannot determine whether the process that listens on the
+    // port is the broker. The result is then only a warning.
     return { state: config.tlsClientCa === '' ? 'fail' : 'warn', ...about, found: 'in use' }
   }
 }

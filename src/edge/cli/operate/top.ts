@@ -96,8 +96,9 @@ function formatFooter({ filter, isTyping }: TopViewState): string {
 }
 
 /**
- * Builds a screen that shows an expected error, so that the command does not exit. The broker may only be restarting,
- * or the selected item may have been deleted or may be forbidden. Rethrows unexpected errors.
+ * Builds a screen that shows an expected error, so that the command does not exit. For example, the broker may be
+ * restarting, the selected item may have been deleted, or the user may lack permission to see it. Rethrows unexpected
+ * errors.
  */
 function failureScreen(error: unknown): TopScreen {
   const isRecoverable =

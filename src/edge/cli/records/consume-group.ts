@@ -29,7 +29,10 @@ const FOLLOW_WAIT = '30s'
 const REBALANCE_WAIT = '1s'
 const POLL_RECORDS_MAX = 1_000
 const RETRY_INTERVAL_MS = 250
-/** Initial interval between checks of whether the reader has drained the pipe. Correctness does not depend on it. */
+/**
+ * Initial interval at which the command checks whether the reader has drained the pipe. Correctness does not depend on
+ * this value.
+ */
 const PIPE_CHECK_INTERVAL_MS = 1
 const PIPE_CHECK_INTERVAL_MS_MAX = 50
 const LINE_FEED = 10
@@ -63,8 +66,8 @@ class ConsumingMember {
   /** The output pipe, or null if standard output is a file or terminal, in which case written records count as read. */
   readonly #pipe: OutputPipeStatus | null = inspectOutputPipe(STANDARD_OUTPUT)
   /**
-   * The cursor after the records that the reader of standard output has consumed but that may not be committed yet.
-   * Empty if there are no such records.
+   * The cursor after the last record that the reader of standard output has consumed. The consumed records may not be
+   * committed yet. Empty if there is nothing to commit.
    */
   #cursor = ''
   /**

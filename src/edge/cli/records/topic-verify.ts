@@ -55,8 +55,8 @@ export async function verifyTopic(topic: string, options: TopicVerifyOptions): P
 }
 
 /**
- * Merges one replica's results from two consecutive pages of a paginated verification. If the replica could not be
- * checked for one page, it counts as not fully verified, even if later pages succeed.
+ * Merges the results for one replica from two consecutive verification requests. If any request could not check the
+ * replica, the replica counts as not fully verified, even if later requests succeed.
  */
 function merge(before: ReplicaResult | undefined, page: ReplicaResult): ReplicaResult {
   if (before === undefined) return page

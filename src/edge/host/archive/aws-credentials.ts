@@ -135,7 +135,10 @@ export class AwsCredentialProvider {
   }
 }
 
-/** Returns the credentials in the variables that start with `prefix`, or null if they are incomplete. */
+/**
+ * Reads credentials from the environment variables whose names start with `prefix`. Returns null if they are
+ * incomplete.
+ */
 function pickCredentials(variables: AwsEnvironment, prefix: 'AWS' | 'S3'): AwsCredentials | null {
   const accessKeyId = variables[`${prefix}_ACCESS_KEY_ID`]
   const secretAccessKey = variables[`${prefix}_SECRET_ACCESS_KEY`]

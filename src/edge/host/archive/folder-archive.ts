@@ -12,7 +12,10 @@ import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../c
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 const LIST_PAGE_SIZE = 1_000
-/** Bytes written between syncs. If the logs share the disk, their syncs wait for at most this much archive data. */
+/**
+ * Number of bytes written between two syncs. If the logs are on the same disk, a log sync waits for at most this much
+ * archive data to be flushed.
+ */
 const WRITE_BYTES = 2 * 1024 * 1024
 /**
  * Bytes per read call. Reads are kept small so that they do not delay requests if the thread pool shares a CPU core

@@ -12,8 +12,8 @@ import { encodeAwsComponent, formatCanonicalQuery, signS3Request } from './aws-s
 
 const LIST_PAGE_SIZE = 1_000
 /**
- * Maximum number of empty truncated pages in one listing. This stops a listing if the server returns such pages
- * indefinitely.
+ * Maximum number of pages in one listing that contain no keys but indicate that more pages follow. The limit ends the
+ * listing if the server returns such pages indefinitely.
  */
 const EMPTY_PAGES_MAX = 10_000
 const MESSAGE_CHARS_MAX = 300

@@ -29,7 +29,7 @@ const DRAIN_BYTES = 32 * 1024 * 1024
 const DRAIN_MS = 2_000
 const DRAIN_QUIET_MS = 250
 /**
- * Maximum size of a body that reserves all of its memory before it is read, which is faster. The limit is the maximum
+ * A body up to this size reserves all of its memory before it is read, which is faster. The limit equals the maximum
  * size of one batch. A larger body reserves memory chunk by chunk.
  */
 const UPFRONT_RESERVATION_BYTES_MAX = limits.BATCH_BYTES_MAX

@@ -1,5 +1,6 @@
 // Maps the record indexes of an upload to line numbers, so that an error can report the first line that was not stored.
-// The two numbers differ only because of blank lines, so an entry is stored only where blank lines occur.
+// The two numbers differ only because of blank lines, so an entry is stored only for a record that follows a blank
+// line.
 
 const ENTRIES_MAX = 4_096
 
@@ -11,8 +12,8 @@ export class RecordLineMap {
   #drifts: { record: number; line: number }[] = []
 
   /**
-   * Whether the map has reached its size limit. If so, the upload must wait for its pending records before it
-   * continues.
+   * Whether the map has reached its size limit. If so, the upload must wait until its pending records are stored before
+   * it continues.
    */
   get isFull(): boolean {
     return this.#drifts.length > ENTRIES_MAX

@@ -54,7 +54,7 @@ export interface ControlOperation {
   readonly label?: RouteLabel
   readonly tag: string
   readonly summary: string
-  /** The query parameters. `withQuery` sets this field and `run` from one definition. */
+  /** The definitions of the query parameters. `withQuery` sets both this field and `run` from one definition. */
   readonly query?: readonly QueryParameter[]
   /** The request body. It is JSON unless `binary` is set. */
   readonly body?: { shape: z.ZodType; isOptional: boolean; binary?: { mediaType: string; bytesMax: number } }

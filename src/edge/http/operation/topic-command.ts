@@ -12,8 +12,8 @@ export async function submitTopicCommand(path: ControlPathDeps, command: TopicCo
 }
 
 /**
- * Checks that the broker may copy records to `topics` on the caller's behalf. Missing topics also need the create
- * permission, because the first copy creates them. Returns null if allowed.
+ * Checks that the broker may copy records to `topics` on the caller's behalf. If a topic does not exist, the caller
+ * also needs the create permission, because the first copy creates the topic. Returns null if the copy is allowed.
  */
 export async function authorizeRecordCopyToTopics(
   { broker }: ControlPathDeps,

@@ -17,7 +17,10 @@ const RESOLUTIONS = [
 /** Maximum number of topics and groups tracked at once. Beyond it, the least recently requested one is evicted. */
 const TRACKED_RESOURCES_MAX = 200
 const TRACKING_IDLE_TIMEOUT_MS = 10 * 60_000
-/** While any group is tracked, the consumer lag is refreshed once per this many samples. */
+/**
+ * Number of samples between two refreshes of the consumer lag. The lag is refreshed only while at least one group is
+ * tracked.
+ */
 const LAG_REFRESH_SAMPLES = 5
 
 const TOPIC_SERIES = ['inRecordsPerS', 'inBytesPerS', 'outRecordsPerS', 'outBytesPerS']

@@ -69,7 +69,7 @@ export class TimeSeriesRing {
 /** Stores the same series at several resolutions. The coarser rings hold averages and reach further back in time. */
 export class MultiResolutionTimeSeries {
   readonly #rings: readonly TimeSeriesRing[]
-  /** Running sums and counts for the current interval of each ring except the first. */
+  /** The running sums and counts of the samples in the current interval. Every ring except the first has an entry. */
   readonly #sums: readonly { step: number; readonly sums: Float64Array; readonly counts: Float64Array }[]
 
   /** Each `stepMs` in `sizes` must be a multiple of the previous one. */

@@ -47,7 +47,7 @@ export type ForwardedMethod = (typeof METHODS)[number]
 /** The part of the peer link that request forwarding needs. */
 export interface ForwardingMessageSender {
   isUp(nodeId: number): boolean
-  /** Sends a message, waiting while the channel's buffer is full. Rejects if the link is lost. */
+  /** Sends a message. If the channel's buffer is full, waits for space first. Rejects if the link is lost. */
   send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void>
   /** Sends a header without a body and ignores failures. */
   sendHeader(to: number, head: ForwardingHeader): void

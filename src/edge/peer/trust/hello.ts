@@ -8,7 +8,8 @@ import { z } from 'zod'
  */
 export const PEER_PROTOCOL_VERSION = 2
 /**
- * The handshake version of older brokers. It is accepted as long as those brokers support the cluster's feature level.
+ * The handshake version of older brokers. It is accepted as long as the cluster's feature level is low enough for those
+ * brokers.
  */
 export const LEGACY_PEER_PROTOCOL_VERSION = 1
 

@@ -25,8 +25,8 @@ export type CoordinatorCall =
   | { readonly kind: 'heartbeat'; readonly request: FirstParameter<'heartbeat'>; readonly waitMs: number }
   | { readonly kind: 'poll'; readonly request: FirstParameter<'submitPoll'> }
   /**
-   * Waits until the membership differs from `membership`, or until a transaction commits or discards the pending offset
-   * of a partition in `undecided`.
+   * Waits until the member's status differs from `membership`. The wait also ends if a transaction commits or discards
+   * its pending offset for a partition in `undecided`.
    */
   | {
       readonly kind: 'watch'
@@ -133,7 +133,10 @@ const isCall = unionByKind({
   },
 })
 
-/** A queue delivery as it is sent. `attempts` lists pairs of offset and attempt, and `batches` lists byte lengths. */
+/**
+ * The wire format of a queue delivery. `attempts` lists pairs of offset and attempt number, and `batches` lists the
+ * byte length of each batch.
+ */
 const isEncodedDelivery = objectWith({
   full: listOf(isPartitionNumber),
   parts: listOf(
@@ -147,7 +150,10 @@ const isEncodedDelivery = objectWith({
   ),
 })
 
-/** Validators for the replies that the caller acts on. Any other reply is an error, which is only shown to the client. */
+/**
+ * Validators for the replies that the calling broker processes. Any other reply is an error, which the broker only
+ * passes to the client.
+ */
 const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Validator>([
   [undefined, objectWith({ lost: listOf(isCount) })],
   ['joined', objectWith(MEMBERSHIP_FIELDS)],

@@ -16,7 +16,7 @@ import type { OnPark } from './call-channel.ts'
 import type { PolledMembership } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
 
-/** How long the coordinator may delay its reply to a watch. */
+/** How long the coordinator may delay its reply to a request that waits for a membership change. */
 const WATCH_WAIT_MS = 30_000
 
 type CommitResult = Awaited<ReturnType<GroupService['commit']>>
@@ -78,7 +78,8 @@ export class RoutedGroups implements MemberPollDependencies {
     if (polled.kind !== 'polled') return polled
     const watcher = new RemoteMembershipWatcher(this.#broker, this.#router, polled)
     const poll = await groups.openPoll(polled, watcher, this, { isUncommitted, isParked: false })
-    // This broker's metadata may not have an assigned partition yet, in which case the member must poll again soon.
+    // This broker's metadata may not yet include one of the assigned partitions. In that case the member must poll
+    // again soon.
     if ('session' in poll && poll.session.positions.length < polled.positions.length)
       void this.#router.pause().then(() => watcher.markChanged())
     return poll

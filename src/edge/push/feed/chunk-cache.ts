@@ -1,7 +1,7 @@
-// Caches recently encoded chunks by filter and start position. Subscriptions that reach the same position reuse the
-// chunk, so a thousand reconnecting clients cost little more than copying it. The cache has a byte limit and evicts the
-// oldest entries first. Chunks are not cached for a filter with only one subscription, because reusing the memory
-// immediately is about 25% faster.
+// Caches recently encoded chunks of records by filter and start position. Subscriptions that reach the same position
+// reuse the chunk, so serving a thousand reconnecting clients costs little more than copying the chunk for each. The
+// cache has a byte limit and evicts the oldest entries first. Chunks are not cached for a filter with only one
+// subscription, because reusing the memory immediately is about 25% faster.
 
 import type { PartitionReader } from '../../../core/contracts/index.ts'
 import type { RecordChunk } from './chunk.ts'
@@ -31,7 +31,7 @@ export class ChunkCache {
   readonly #readerCounts = new Map<string, number>()
   #bytes = 0
 
-  /** Registers a subscription that reads with this key. */
+  /** Registers a subscription that reads under this cache key. */
   join(key: string): void {
     this.#readerCounts.set(key, (this.#readerCounts.get(key) ?? 0) + 1)
   }

@@ -38,14 +38,20 @@ const SCAN_BYTES_MAX = 2 * 1024 * 1024
 /** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
 const INFLATED_BYTES_MAX = 1024 * 1024
 const POOLED_BUFFERS_MAX = 16
-/** A smaller read is always sent as JSON, which is cheaper to decode for a few records. */
+/**
+ * Minimum size of a read that is sent as stored batches. A smaller read is always sent as JSON, which is cheaper to
+ * decode if there are only a few records.
+ */
 const STORED_READ_BYTES_MIN = 2 * 1024
 /**
  * Approximate size of a record's JSON fields. It counts towards the target size for stored batches too, so that both
  * encodings put a similar number of records in a chunk.
  */
 const RECORD_FIELDS_BYTES = 80
-/** Limits reads times partitions for one chunk, because every read checks all partitions of the session. */
+/**
+ * Limits the work for one chunk, measured as the number of reads multiplied by the number of partitions. Every read
+ * checks all partitions of the session.
+ */
 const PARTITION_CHECKS_MAX = 64 * 1024
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
@@ -71,7 +77,10 @@ interface ChunkDraft {
   /** The frame written so far. Its records start at `headBytes`. */
   out: ByteWriter
   headBytes: number
-  /** The sections of stored batches, or null until the first is added. */
+  /**
+   * The buffer for the stored batches and the frame headers that precede them. Null until the first stored batch is
+   * added.
+   */
   sections: ByteWriter | null
   /** Number of records in `sections`. */
   storedRecordCount: number
@@ -356,7 +365,8 @@ export class ChunkReader {
       inflatedBytesMax: INFLATED_BYTES_MAX - draft.inflatedBytes,
       inflated: this.#large?.position === position ? this.#large.inflated : null,
     })
-    // The first JSON record is written even if it does not fit. After stored batches, it must wait for the next chunk.
+    // The first JSON record is written even if it does not fit. If the chunk already contains stored batches, that
+    // record must wait for the next chunk instead.
     if (draft.storedRecordCount > 0 && payloadBytes(draft) > chunkBytesMax) {
       out.length = lengthBefore
       draft.isFull = true
@@ -416,8 +426,8 @@ export class ChunkReader {
   }
 
   /**
-   * Returns the next unreported offset reset, or a `gone` step if a partition cannot be read. Returns null if there is
-   * neither.
+   * Returns the next unreported offset reset, or a `gone` result if a partition cannot be read. Returns null if there
+   * is neither.
    */
   #nextResetOrEnd(): ChunkOffsetReset | ChunkReadFailure | null {
     if (this.#skipsUnreadable && this.#session.skipUnreadable()) this.#cursor = null

@@ -14,7 +14,10 @@ export interface RecordChunkContent {
   readonly sub: string
   /** The JSON message. */
   readonly frame: string
-  /** The sections of stored batches, or null if all records are in the JSON message. The chunk copies them. */
+  /**
+   * The stored batches, grouped into frame sections that each start with a header. Null if all records are in the JSON
+   * message. The chunk copies these bytes.
+   */
   readonly sections: Uint8Array | null
   /** Size in bytes of the comma-separated records within the frame. */
   readonly recordsBytes: number
@@ -125,7 +128,7 @@ export class RecordChunk {
   }
 }
 
-/** Joins a JSON `records` message and the sections of stored batches into a binary frame. */
+/** Builds a binary frame from a JSON `records` message and the stored batches that follow it. */
 function encodeBinaryFrame(message: string, sections: Uint8Array): Uint8Array {
   const messageBytes = Buffer.byteLength(message)
   const frame = Buffer.allocUnsafe(FRAME_LENGTH_BYTES + messageBytes + sections.length)

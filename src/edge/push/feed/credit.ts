@@ -1,6 +1,6 @@
-// Flow-control credit that a client has granted to a subscription. A chunk of any size is sent while both the record
-// and byte balances are positive. A balance may become negative, so that a record larger than the credit does not block
-// the subscription.
+// The flow-control credit that a client has granted to a subscription. Chunks are sent as long as the record balance
+// and the byte balance are both positive, regardless of the chunk size. A balance may therefore become negative, and a
+// record larger than the credit does not block the subscription.
 
 import { limits } from '../../../core/base/index.ts'
 

@@ -31,8 +31,8 @@ export class SharedFeedRegistry {
         return known
       }
       // The existing shared feed and `reader` are at different positions. If the feed is still reading, wait for it. If
-      // both are at the end of the log, they can differ only because `reader` includes a newly added partition, so
-      // replace the feed.
+      // both are at the end of the log, the only possible cause is that `reader` includes a newly added partition. In
+      // that case, replace the feed.
       if (!known.isAtEnd) return known.whenIdle()
     }
     const feed = new SharedFeed(reader, this.#yieldToEventLoop, (ended) => {

@@ -23,8 +23,9 @@ export interface StoredBatchesResult {
 }
 
 /**
- * Appends one section to `out`, with the leading batches that qualify and fit in `bytesMax`. Control batches and empty
- * batches are skipped. `recordsBefore` is the number of JSON records that the chunk already contains.
+ * Appends one section, which holds stored batches of one partition, to `out`. It copies the leading batches that can be
+ * sent without decoding and that fit in `bytesMax`. Control batches and empty batches are skipped. `recordsBefore` is
+ * the number of JSON records that the chunk already contains.
  */
 export function appendStoredBatches(
   out: ByteWriter,

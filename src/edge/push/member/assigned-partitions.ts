@@ -43,7 +43,7 @@ export class AssignedPartitions {
     return false
   }
 
-  /** True if all records sent from the revoked partitions have been committed. */
+  /** True if the client has committed all records that it received from the revoked partitions. */
   get isRevokedFullyCommitted(): boolean {
     for (const progress of this.#partitions.values()) if (progress.isRevoked && hasUncommitted(progress)) return false
     return true
@@ -161,7 +161,8 @@ export class AssignedPartitions {
   }
 
   /**
-   * Finds a partition by number alone. A hand-written cursor has no topic id, and refers to the member's only topic.
+   * Finds a partition by its number, without a topic id. This is needed for a hand-written cursor, which has no topic
+   * id and refers to the member's only topic.
    */
   #findByPartitionNumber(partition: number): PartitionProgress | undefined {
     for (const progress of this.#partitions.values()) if (progress.partition === partition) return progress

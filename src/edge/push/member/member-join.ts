@@ -1,4 +1,4 @@
-// Converts a `subscribe` operation that names a consumer group to a join command.
+// Builds a join command from a `subscribe` operation that specifies a consumer group.
 
 import type { CallerIdentity, JoinCommand, GroupStartPolicy } from '../../../core/groups/index.ts'
 import type { SubscribeOp } from '../schemas/push-ops.ts'

@@ -1,5 +1,5 @@
 // Maps group member names to their sockets. If a socket joins under a name that is already in use, it replaces the
-// previous socket. After that, nothing that the previous socket does affects the group, even if it leaves.
+// previous socket. The previous socket then has no effect on the group, even if it sends a leave request.
 
 /** The part of a group member that the registry needs. */
 export interface RegisteredMember {

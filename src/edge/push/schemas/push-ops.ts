@@ -156,7 +156,7 @@ const ProduceOpWithoutRecords = z.strictObject({ ...produceFields, records: z.un
 const CommitOp = z.strictObject({ op: z.literal('commit'), id: Id, sub: Sub, ...commitOpFields })
 const ReleaseOp = z.strictObject({ op: z.literal('release'), id: Id, sub: Sub })
 const UnsubscribeOp = z.strictObject({ op: z.literal('unsubscribe'), id: Id, sub: Sub })
-/** The operations of a queue receiver. See `queueSocketMessageSchemas`. */
+/** The operations that a queue receiver can send. See `queueSocketMessageSchemas`. */
 const { receive: ReceiveOp, ack: AckOp, nack: NackOp, extend: ExtendOp } = queueSocketMessageSchemas(Id)
 const PingOp = z.strictObject({ op: z.literal('ping'), id: Id })
 
@@ -271,7 +271,7 @@ export type SubscribeOp = z.output<typeof SubscribeOp>
 export type ProduceOp = Omit<z.output<typeof ProduceOpWithoutRecords>, 'records'> & { records: Uint8Array }
 /** An operation that starts receiving from a queue. */
 export type ReceiveOp = z.output<typeof ReceiveOp>
-/** An operation that acknowledges, rejects or extends the lease of received records. */
+/** An operation that acknowledges received records, rejects them or extends their lease. */
 export type QueueSettleOp = z.output<typeof AckOp | typeof NackOp | typeof ExtendOp>
 export type ClientOp =
   | ReceiveOp

@@ -4,5 +4,8 @@ export const PushCloseCode = { badFrame: 4400, credential: 4401, fenced: 4409, r
 
 /** A socket counts as drained if it buffers at most this many bytes. */
 export const SOCKET_DRAINED_BYTES_MAX = 64 * 1024
-/** Maximum bytes of unread responses that may be buffered before the broker stops reading from the socket. */
+/**
+ * Maximum number of response bytes that may be buffered for a client. Above this limit, the broker stops reading from
+ * the client's socket.
+ */
 export const UNREAD_RESPONSE_BYTES_MAX = 1024 * 1024

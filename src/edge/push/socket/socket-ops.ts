@@ -19,7 +19,8 @@ export function createInitialCredit({ credit }: SubscribeOp): SubscriptionCredit
 }
 
 /**
- * Checks whether a new subscription can be added to the `open` ones of a socket. Returns the error, or null if it can.
+ * Checks whether a socket can accept another subscription. `open` holds its current subscriptions. Returns null if it
+ * can, and the error otherwise.
  */
 export function validateNewSubscription(
   op: SubscribeOp | ReceiveOp,

@@ -3,8 +3,8 @@
 import { limits } from '../../../core/base/index.ts'
 
 /**
- * Maximum bytes that Bun buffers for one socket, enough for a chunk and pending responses. Exceeding it closes the
- * socket.
+ * Maximum number of bytes that Bun buffers for one socket. It is enough for one message of records and the pending
+ * responses. The socket is closed if the limit is exceeded.
  */
 const BUFFER_BYTES_MAX = 4 * limits.SOCKET_FRAME_BYTES_MAX
 

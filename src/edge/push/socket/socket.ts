@@ -406,8 +406,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   /**
-   * Sends the response when `done` settles. The operation's order is already fixed, so later operations do not wait for
-   * it.
+   * Sends the response when `done` settles. The operation's position in the execution order is already fixed, so later
+   * operations do not wait for it.
    */
   #respondWhenDone(op: { readonly id: string; readonly sub: string }, done: Promise<Problem | null>): void {
     this.#beginOperation(0)

@@ -9,7 +9,10 @@ import type { HttpRequestContext, RequestHeaderMap } from '../../http/index.ts'
 import { COMMON_RESPONSE_HEADERS } from '../../wire/index.ts'
 
 const ALLOWED_METHODS = 'GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS'
-/** Headers that every preflight allows, so that the browser can reuse its cached result for other requests. */
+/**
+ * Request headers that every preflight response allows, so that the browser can reuse a cached preflight result for
+ * other requests.
+ */
 const REQUEST_HEADERS =
   'Accept, Authorization, Content-Type, Idempotency-Key, If-Match, Last-Event-ID, Naru-Request-Id, ' +
   'Producer-Epoch, Producer-Id, Producer-Seq'

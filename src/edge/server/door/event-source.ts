@@ -1,12 +1,12 @@
-// Keeps an EventSource reconnecting through temporary errors. A browser closes an EventSource permanently if a response
-// has any status other than 200, but reconnects if a stream ends.
+// Makes an EventSource reconnect after temporary errors. A browser closes an EventSource permanently if a response has
+// any status other than 200, but reconnects if a stream ends.
 
 import { problemOfResponse, type RequestHeaderMap } from '../../http/index.ts'
 import { encodeErrorStream } from '../../push/index.ts'
 
 /**
- * Converts a temporary error for an EventSource to a 200 stream that sets the reconnection delay, reports the error and
- * ends. Returns any other response unchanged.
+ * Converts a temporary error to a 200 response if the client is an EventSource. The response stream sets the
+ * reconnection delay, reports the error and then ends. Returns any other response unchanged.
  */
 export function keepEventSourceOpen(method: string, headers: RequestHeaderMap, response: Response): Response {
   if (response.status < 429 || method !== 'GET' || headers['accept'] !== 'text/event-stream') return response

@@ -1,4 +1,5 @@
-// Describes how to find the coordinator of a request about a group, a queue, delayed records or a recurring schedule.
+// Describes how to find the coordinator for a request. The request can concern a group, a queue, delayed records or a
+// recurring schedule.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import { GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../../../core/cluster/index.ts'

@@ -28,7 +28,10 @@ import {
 } from './coordinator-lookup.ts'
 import { ForwardedRequest, type ForwardedRequestDeps } from './forwarded-request.ts'
 
-/** Kinds of routes that the receiving broker handles by contacting the partition leaders. */
+/**
+ * The kinds of routes that are not forwarded. The receiving broker handles them itself and contacts the partition
+ * leaders.
+ */
 const REMOTE_PARTITION_ROUTES: ReadonlySet<RouteTarget> = new Set<RouteTarget>([
   'topic',
   'partition',
@@ -106,7 +109,7 @@ export class RequestForwarder {
 
   /**
    * Post-processes a local response. An `unknown-topic` error is checked against the latest metadata. Any other
-   * response gets a `Naru-Leader` header if one other broker leads all requested partitions.
+   * response gets a `Naru-Leader` header if all requested partitions are led by the same remote broker.
    */
   finalizeLocalResponse(
     route: Route,

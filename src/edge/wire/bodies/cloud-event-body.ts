@@ -110,7 +110,7 @@ function readEvent(
   return null
 }
 
-/** Yields the name and the JSON text of each member of a syntax-checked object. */
+/** Yields the name and the JSON text of each field of an object. The syntax of the object must already be validated. */
 function* iterateMembers(object: Uint8Array): Iterable<readonly [name: string, json: Uint8Array]> {
   const end = object.length
   for (let at = skipJsonSpace(object, 1, end); object[at] === QUOTE;) {

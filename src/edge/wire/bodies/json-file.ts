@@ -23,7 +23,7 @@ export function parseJsonFile(content: Uint8Array): unknown {
   throw errorAfter(before, character === '/' ? 'comments are not allowed' : `unexpected ${JSON.stringify(character)}`)
 }
 
-/** Creates an error for the position that follows the text `before`. */
+/** Creates a syntax error with a line and column. `before` is the text that precedes the error. */
 function errorAfter(before: string, message: string): SyntaxError {
   const lines = before.split(/\r\n|[\r\n]/)
   return new SyntaxError(`line ${lines.length}, column ${lines.at(-1)!.length + 1}: ${message}`)

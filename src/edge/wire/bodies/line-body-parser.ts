@@ -99,8 +99,8 @@ export abstract class LineBodyParser {
   protected abstract setBuffer(bytes: Uint8Array, words: Int32Array): void
 
   /**
-   * Validates the encoding of many lines at once, which is cheaper. If it returns false, `readLine` must check each
-   * line to find the invalid one.
+   * Validates the encoding of many lines at once, which is cheaper than validating each line. If it returns false,
+   * `readLine` must check each line to find the invalid one.
    */
   protected abstract prevalidate(bytes: Uint8Array, start: number, end: number): boolean
 

@@ -44,7 +44,7 @@ export class RecordFieldScanner {
   plain = 0
   /** Whether `topic` and `partition` fields are allowed. Set by the caller. */
   namesTopic = false
-  /** The error from the last failed `find`, with a pointer relative to the record. */
+  /** The error from the last failed call to `find`. Its JSON pointer is relative to the record. */
   error: BodyValidationError | null = null
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)

@@ -18,7 +18,7 @@ export const RecordField = {
   delayMs: 9,
   deliverAt: 10,
   scheduleId: 11,
-  /** Fields that are allowed only in multi-topic bodies. */
+  /** The following fields are allowed only in request bodies that write to several topics. */
   topic: 12,
   partition: 13,
 } as const

@@ -24,8 +24,8 @@ const CLOSE_OBJECT = 0x7d
  */
 const COMPARED_MAX = 8
 /**
- * Maximum size of the JSON text to parse, as a multiple of the stored size. An escaped byte takes up to six bytes of
- * JSON, and the remaining margin is for whitespace.
+ * Maximum size of the JSON text to parse. It is eight times the limit on the stored size. An escaped byte takes up to
+ * six bytes of JSON, and the remaining margin is for whitespace.
  */
 const JSON_BYTES_MAX = 8 * limits.RECORD_HEADERS_BYTES_MAX
 const encoder = new TextEncoder()

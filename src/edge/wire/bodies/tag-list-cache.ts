@@ -1,6 +1,6 @@
 // Parses and caches record tags. The records in a body usually repeat a few tag lists. The raw bytes of a `tags` field
 // are therefore compared with the most recent lists first, and then looked up as text in the cache. They are parsed
-// only if both steps miss.
+// only if neither step finds a match.
 
 import { limits } from '../../../core/base/index.ts'
 import { validateRecordTag } from '../../../core/record/index.ts'
@@ -13,7 +13,7 @@ import { createBodyError, type BodyValidationError } from '../problems/body-erro
  */
 const JSON_BYTES_MAX = 8 * limits.BATCH_TAGS_MAX * limits.TAG_BYTES_MAX
 const CACHE_ENTRIES_MAX = 256
-/** The number of recent tag lists that are compared by their bytes. */
+/** The number of recent tag lists with which the raw bytes of a `tags` field are compared. */
 const RECENT_MAX = 8
 
 interface Recent {

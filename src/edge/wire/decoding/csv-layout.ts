@@ -108,7 +108,8 @@ export function detectCsvLayout(papa: typeof Papa, sample: string, isLast: boole
     return [{ name, delimiter, headerLine: header.line, isConsistent: !fits.includes(false) }]
   })
   if (candidates.length > 0) return chooseCandidate(candidates, options)
-  // The file has one column, or its first rows differ in length. The row reader reports the first row that is invalid.
+  // Either the file has one column, or its first rows have different numbers of fields. The row reader will report the
+  // first invalid row.
   const width = ({ rows }: { rows: readonly CsvRow[] }): number => rows[0]?.fields.length ?? 0
   const widest = readings.reduce((best, reading) => (width(reading) > width(best) ? reading : best))
   const [first, second] = widest.rows

@@ -99,8 +99,8 @@ class CsvConverter {
     try {
       text = this.#utf8.decode(bytes, { stream: !isLast })
     } catch {
-      // The chunk can start in the middle of a valid character. Ignore those leading bytes, because they decode to
-      // U+FFFD just as invalid bytes do.
+      // The chunk can start in the middle of a valid character. Ignore those leading bytes. They decode to U+FFFD and
+      // would be mistaken for invalid bytes.
       const [valid] = new TextDecoder()
         .decode(bytes)
         .replace(/^\ufffd{1,3}/, '')

@@ -5,8 +5,8 @@ import { Buffer } from 'node:buffer'
 
 const encoder = new TextEncoder()
 /**
- * For at least this many bytes, a native copy is faster than a loop. Unlike `set` with a `subarray`, the native copy
- * allocates no object.
+ * Minimum number of bytes for which a native copy is faster than a loop. Unlike `set` with a `subarray`, the native
+ * copy allocates no object.
  */
 const NATIVE_COPY_BYTES = 24
 const nativeCopy = Buffer.prototype.copy

@@ -34,7 +34,7 @@ export function parseJsonPointer(pointer: string): string[] | null {
 
 /** A node in the trie of pointers. Each reference token leads to a child node. */
 class PointerNode {
-  /** The span of the matched value, or -1 if none was found. */
+  /** The start and end positions of the matched value. Both are -1 if no value was found. */
   start = -1
   end = -1
   readonly children: PointerNode[] = []

@@ -56,8 +56,8 @@ export function* iterateJsonArray(bytes: Uint8Array): Iterable<string> {
 }
 
 /**
- * Whether the quoted JSON string in the span equals the ASCII string `text`. The span is parsed only if it is longer
- * than `text`, because only then can it match by using escapes.
+ * Whether the quoted JSON string in the span equals the ASCII string `text`. Escapes make a string longer, so the span
+ * is parsed only if it is longer than `text`.
  */
 export function jsonStringEquals(bytes: Uint8Array, start: number, end: number, text: string): boolean {
   const length = end - start - 2

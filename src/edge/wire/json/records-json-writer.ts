@@ -293,8 +293,8 @@ export class RecordsJsonWriter {
   }
 
   /**
-   * Fast path that checks the buffer's capacity only once. It handles a record with a JSON value whose key is absent or
-   * needs no escapes. For any other record, it writes nothing and returns false.
+   * Fast path that checks the buffer's capacity only once. It applies if the record has a JSON value, and its key is
+   * absent or needs no escapes. For any other record, it writes nothing and returns false.
    */
   #writePlainRecord(record: RecordFieldSpans, prefixStart: number): boolean {
     const out = this.#out

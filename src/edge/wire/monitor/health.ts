@@ -75,7 +75,10 @@ export function healthReport(
   }
 }
 
-/** Excludes `mixed-versions`, because a rolling upgrade waits for the cluster status `ok` after each broker. */
+/**
+ * Excludes `mixed-versions`. Otherwise a rolling upgrade could not proceed, because it waits for the cluster status
+ * `ok` after each broker.
+ */
 function affectsClusterStatus({ code }: HealthFindingView): boolean {
   return findingScope(code) === 'cluster' && code !== 'mixed-versions'
 }

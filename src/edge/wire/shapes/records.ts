@@ -11,8 +11,8 @@ import { PartitionNumberSchema, TopicNameSchema } from './topics.ts'
 const OffsetSchema = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Milliseconds = z.int().describe('Time in Unix milliseconds.')
 /**
- * A record timestamp in milliseconds. Values between the two ranges are rejected, because they look like current times
- * in seconds.
+ * A record timestamp in milliseconds. The schema accepts two ranges and rejects the values between them, because such a
+ * value is probably a current time in seconds.
  */
 export const TimestampSchema = z.union([
   z

@@ -104,7 +104,10 @@ function isMissing(body: unknown, path: readonly PropertyKey[]): boolean {
   return path.length > 0 && value === undefined
 }
 
-/** Returns the field names of the object at `path`, or none if the schema does not have a single object there. */
+/**
+ * Returns the field names of the object at `path`. Returns an empty list unless the schema defines exactly one object
+ * type at that path.
+ */
 function fieldNamesAt(schema: unknown, path: readonly PropertyKey[]): readonly string[] {
   if (schema instanceof z.ZodOptional || schema instanceof z.ZodNullable || schema instanceof z.ZodDefault) {
     return fieldNamesAt(schema.unwrap(), path)

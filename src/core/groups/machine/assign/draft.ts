@@ -268,8 +268,8 @@ export class GroupChangeSet {
   }
 
   /**
-   * Stores a member record if it fits within the size limit of this decision. Returns false if the change must wait for
-   * a later refresh.
+   * Stores a member record if it fits within the size limit of this decision. Returns false if it does not fit, in
+   * which case a later `refresh` command makes the change.
    */
   #putIfItFits(member: MemberStateRecord): boolean {
     const before = this.#changed.get(member.member) ?? 0

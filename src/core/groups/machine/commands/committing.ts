@@ -1,4 +1,4 @@
-// Decides the commands that change a group's offsets. It validates commits and sets the initial offsets for `from:
+// Handles the commands that change a group's offsets. It validates commits and sets the initial offsets for `from:
 // latest`. It also removes offsets when their group or topic is deleted or their retention expires.
 
 import { isBugInjected, limits } from '../../../base/index.ts'

@@ -87,7 +87,9 @@ export function findActiveMember(group: ConsumerGroupState, name: string): Group
   return member === undefined || member.record.isAway ? null : member
 }
 
-/** Returns a `fenced` error if the generation does not belong to the current membership, or null if it does. */
+/**
+ * Returns a `fenced` error if `generation` is not valid for the member's current membership. Otherwise returns null.
+ */
 export function validateGeneration({ record }: GroupMemberState, generation: number | null): GroupRefusal | null {
   if (generation === null) return null
   if (generation >= record.joinedGeneration && generation <= record.generation) return null
@@ -163,8 +165,8 @@ export function buildMembershipFromChangeSet(
 }
 
 /**
- * Returns the request for an assignment plan if the member is the group leader and the group is waiting for its plan.
- * Otherwise returns null.
+ * Returns the request to compute an assignment plan. Returns null unless the member is the group leader and the group
+ * is waiting for a plan.
  */
 function planFor(
   group: GroupStateRecord,

@@ -1,4 +1,4 @@
-// Decides join commands. A join can add a new member, change a member's parameters, repeat an earlier join, or let a
+// Handles join commands. A join can add a new member, change a member's parameters, repeat an earlier join, or let a
 // static member take over an assignment.
 
 import { limits } from '../../../base/index.ts'

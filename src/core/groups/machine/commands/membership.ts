@@ -1,4 +1,4 @@
-// Decides heartbeats and leaves, and removes members whose session, poll or rebalance timeout has expired.
+// Handles heartbeat and leave commands. Also removes members whose session, poll or rebalance timeout has expired.
 
 import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
@@ -86,7 +86,10 @@ export function decideLeave(
   return { records: draft.records(), reply: { kind: 'left' }, timers: session }
 }
 
-/** Whether any of the member's partitions has uncommitted records. If none does, heartbeats alone count as progress. */
+/**
+ * Whether any of the member's partitions has uncommitted records. If none does, a heartbeat is enough to reset the poll
+ * timeout.
+ */
 function hasUncommittedRecords(
   group: ConsumerGroupState,
   { record }: GroupMemberState,

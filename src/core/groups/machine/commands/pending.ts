@@ -16,7 +16,7 @@ import type { GroupDecision } from './decision.ts'
 type TransactionName = Pick<GroupTransaction, 'producerId' | 'producerEpoch'>
 
 /**
- * How long a group retains the record of a settled transaction, so that it can reject offsets that arrive late. This is
+ * How long a group remembers that a transaction was settled, so that it can reject offsets that arrive late. This is
  * much longer than the timeout of a peer connection.
  */
 const SETTLED_RETENTION_MS = 15 * 60_000
@@ -37,7 +37,7 @@ export function offsetsPendingRefusal({ group, topicId, partition, transaction }
 }
 
 /**
- * Returns an error if the transaction, or a later one with the same producer id, is already settled in the group.
+ * Returns an error if the group has already settled this transaction or a later transaction with the same producer id.
  * Otherwise returns null.
  */
 export function rejectIfTransactionEnded(
@@ -116,8 +116,9 @@ export function decideResolvePendingOffsets(
 }
 
 /**
- * Returns tombstones for up to two of the group's oldest settled transactions, if they have expired or the group stores
- * too many. Each decision adds at most one settled transaction, so removing two keeps the total bounded.
+ * Returns tombstones for up to two of the group's oldest settled transactions. A transaction is removed if it has
+ * expired or if the group stores too many. Each decision adds at most one settled transaction, so removing two keeps
+ * the total bounded.
  */
 function expireSettled({ name: group, settled }: ConsumerGroupState, but: number, now: number): GroupRecord[] {
   const records: GroupRecord[] = []

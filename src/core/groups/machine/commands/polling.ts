@@ -21,8 +21,9 @@ import {
 import { isPendingInTransaction, describePartitionWithPendingOffset } from './pending.ts'
 
 /**
- * If a poll commits more offsets than this, it does not also complete a revocation. The commits and the revocation
- * might not fit in one batch. A poll that commits a cursor always stays below this limit.
+ * Maximum number of offsets that a poll may commit if it also completes a revocation. With more offsets, the revocation
+ * is not completed, because both changes might not fit in one batch. A poll that commits a cursor always stays below
+ * this limit.
  */
 const COMMITS_WITH_REVOCATION_MAX = 500
 

@@ -23,7 +23,10 @@ export class GroupMemberState {
     this.record = record
   }
 
-  /** The partitions in which the member may commit: all that it owns, including those being revoked. */
+  /**
+   * The partitions for which the member may commit offsets. These are all partitions that it owns, including those
+   * being revoked.
+   */
   get ownedPartitions(): OwnedPartitions {
     this.#ownedPartitions ??= OwnedPartitions.of(this.record.holding, this.record.revoking)
     return this.#ownedPartitions
@@ -44,9 +47,9 @@ export class ConsumerGroupState {
   record: GroupStateRecord | null = null
   readonly members = new Map<string, GroupMemberState>()
   readonly offsets = new Offsets<CommittedOffsetRecord>()
-  /** The offsets of transactions that are not settled yet. */
+  /** The pending offsets of transactions whose outcome has not been applied to the group yet. */
   readonly pending = new Offsets<PendingOffsetRecord>()
-  /** The latest settled transaction of each producer id, oldest first. */
+  /** For each producer id, the latest transaction whose outcome has been applied to the group. Ordered oldest first. */
   readonly settled = new Map<number, SettledTransactionRecord>()
   #view: GroupView | null = null
 

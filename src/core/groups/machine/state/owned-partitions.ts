@@ -1,6 +1,6 @@
 // The partitions that a member owns. Each is stored with the generation at which the member most recently acquired it.
-// That generation distinguishes a current commit from a late one that was sent while the member owned the partition
-// before.
+// That generation distinguishes a current commit from a late commit that the member sent during an earlier period of
+// ownership.
 
 import type { TopicId } from '../../../base/index.ts'
 import type { AssignedPartitions } from './records.ts'

@@ -34,7 +34,10 @@ const GROUP_SCHEMA = {
   epoch: isCount,
   /** The epoch for which the members' targets were computed. It is lower than `epoch` while new targets are pending. */
   plannedEpoch: isCount,
-  /** Whether the last decision did not fit in one batch, so that a refresh must apply the remaining changes. */
+  /**
+   * True if the changes of the last decision did not fit in one batch. A later refresh must apply the remaining
+   * changes.
+   */
   isCut: isBoolean,
   /** The highest generation assigned to any member. */
   lastGeneration: isCount,
@@ -62,8 +65,8 @@ const MEMBER_SCHEMA = {
   topics: listOf(isString),
   static: nullable(isString),
   /**
-   * The principal that sent the member's join request. Stored from feature level 4 on. Absent if the broker does not
-   * distinguish principals.
+   * The principal that sent the member's join request. Stored at feature level 4 and above. Absent if the broker does
+   * not identify individual clients.
    */
   owner: optional(isString),
   sessionMs: isCount,

@@ -20,7 +20,7 @@ export function renewSessionTimers(record: MemberStateRecord, waitMs: number, is
 
 /**
  * Returns the timer changes to apply when a member's record is written. The member's session is not extended if other
- * members caused the change.
+ * members caused the write.
  */
 export function memberTimerChanges(before: MemberStateRecord | null, now: MemberStateRecord): Change[] {
   const changes: Change[] = []

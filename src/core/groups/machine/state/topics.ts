@@ -8,7 +8,7 @@ export interface ConsumableTopic {
   readonly id: TopicId
   /** The consumable partitions in ascending order: active ones, and retiring ones that are still readable. */
   readonly partitions: readonly number[]
-  /** Whether the topic has additional partitions that are not open yet, although this broker leads them. */
+  /** True if this broker leads additional partitions of the topic that it has not opened yet. */
   readonly isOpening?: boolean
 }
 

@@ -30,7 +30,10 @@ const FILTERED_READ_BYTES = 1024 * 1024
  */
 const TICK_BYTES_MAX = 512 * 1024
 const TICK_INFLATED_BYTES_MAX = 1024 * 1024
-/** Every read checks all partitions of the session. Each check counts as this many bytes towards the tick's limit. */
+/**
+ * Every read checks all partitions of the session. To account for that work, each check adds this many bytes to the
+ * count that is compared with `TICK_BYTES_MAX`.
+ */
 const PARTITION_CHECK_BYTES = 8
 /** Maximum number of bytes to write in one step. A larger batch is continued in the next event-loop tick. */
 const STEP_WRITTEN_BYTES = 512 * 1024

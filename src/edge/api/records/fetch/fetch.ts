@@ -1,5 +1,5 @@
-// GET …/records and GET …/batches. Both read through a `FetchSession` and differ only in their response format. A
-// long-polling request holds no buffer while it waits for records, and ends as soon as its client disconnects.
+// Handles GET …/records and GET …/batches. Both read through a `FetchSession` and differ only in their response format.
+// A long-polling request holds no buffer while it waits for records, and ends as soon as its client disconnects.
 
 import { limits } from '../../../../core/base/index.ts'
 import { FetchSession } from '../../../../core/fetch/index.ts'

@@ -7,7 +7,10 @@ import { decodeHeaderValue } from './header-value.ts'
 
 const HEADER_PREFIX = 'ce-'
 
-/** Returns true if the request has CloudEvents headers, and its body does not contain events or records of its own. */
+/**
+ * Returns true if the request is a CloudEvent in binary content mode: it has CloudEvents headers, and its body is plain
+ * data instead of events or records.
+ */
 export function isBinaryCloudEvent(headers: RequestHeaderMap, kind: ProduceBodyKind, query: QueryParams): boolean {
   if (headers['ce-specversion'] === undefined && headers['ce-id'] === undefined) return false
   return kind !== 'cloudevent' && kind !== 'cloudevent-batch' && query.get('format') !== 'record'

@@ -11,8 +11,8 @@ export type ProduceBodyFormat = 'raw' | 'json' | 'records'
 export const IDEMPOTENCY_REPLAYED_HEADERS = { 'idempotency-replayed': 'true' }
 
 /**
- * Builds the response to a successful produce request. With acks=0, `unacknowledged` is the number of accepted records,
- * whose outcome is unknown. Otherwise it is null.
+ * Builds the response to a successful produce request. With acks=0, `unacknowledged` is the number of records that were
+ * accepted. Their outcome is unknown. With any other acks setting, it is null.
  */
 export function produceSuccessResponse(
   broker: Broker,

@@ -102,8 +102,8 @@ function openUpload(
 }
 
 /**
- * Returns a line-based body if it is still small enough to buffer after decoding. Otherwise streams the body and
- * returns the response.
+ * Decodes a line-based body and returns it if it is small enough to buffer. Otherwise streams the body and returns the
+ * response.
  */
 async function bufferOrStreamLines(
   path: DataPathDeps,
@@ -169,8 +169,8 @@ function addBodyToSession(
 }
 
 /**
- * Returns true if an empty body is an error. An empty body is valid for a tombstone, for a line-based format, for a
- * CloudEvent, or if the Content-Type declares it as a value.
+ * Returns true if the request must have a body. An empty body is valid for a tombstone, a line-based format or a
+ * CloudEvent. It is also valid if the Content-Type shows that the body is a record value.
  */
 function isBodyRequired(
   { format: { kind, lines }, parameters }: ParsedProduceRequest,

@@ -59,7 +59,7 @@ const BACKOFF_MS_MAX = 5_000
  * WebSockets.
  */
 const ATTEMPTS_OVER_SOCKET = 2
-/** A connection is treated as dead after this much silence. The broker sends a message every 15 seconds. */
+/** A connection is treated as dead if no message arrives for this long. The broker sends a message every 15 seconds. */
 const SILENCE_MS_MAX = 40_000
 const PONG_MS_MAX = 3_000
 /**

@@ -110,7 +110,7 @@ async function fetchResponse(to: string, options: FetchOptions): Promise<Respons
       ...(aborted !== undefined && { signal: aborted }),
     })
     brokerUnreachableSince.value = null
-    // A 401 concerns the current key only if the request used that key.
+    // A 401 response means that the current key is invalid only if the request was sent with that key.
     const usedCurrentKey = keyVersion === apiKeyVersion.peek() && options.headers?.['authorization'] === undefined
     if (response.status === 401 && usedCurrentKey) {
       requireSignIn(toApiError(response, await response.clone().text()).message)

@@ -15,7 +15,7 @@ export interface ChartSeries {
   readonly values: readonly Values[]
 }
 
-/** The selectable time ranges, spelled as in the `since` query parameter. */
+/** The selectable time ranges, in the format of the `since` query parameter. */
 export type StatsTimeRange = '10m' | '4h' | '7d'
 const RANGE_SECONDS: Readonly<Record<StatsTimeRange, number>> = { '10m': 600, '4h': 14_400, '7d': 604_800 }
 /** Poll interval for each time range. Longer ranges have coarser samples and change less often. */

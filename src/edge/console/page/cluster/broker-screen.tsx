@@ -99,8 +99,8 @@ function ProcessCharts({ stats }: { stats: Stats }) {
 }
 
 /**
- * Buttons that start or cancel a drain. Once a broker leads no partitions, it can be stopped and clients do not have to
- * wait for a failover.
+ * Buttons that start or cancel a drain. A drained broker leads no partitions, so stopping it does not make clients wait
+ * for a failover.
  */
 function DrainActions({ broker, onDone }: { broker: Broker; onDone: () => void }) {
   const at = apiPath`v1/brokers/${broker.id}/drain`

@@ -1,4 +1,4 @@
-// Lists every effective limit under the name that error responses use for it.
+// Lists all effective limits. Each limit has the same name as in error responses.
 
 import { useState } from 'preact/hooks'
 import { usePolledResource } from '../api/polling.ts'
@@ -34,7 +34,7 @@ export function LimitsTable() {
   )
 }
 
-/** Formats a limit according to the unit in its name. */
+/** Formats a limit. The name of the limit determines the unit. */
 function formatLimit(name: string, value: number): string {
   if (/Ms(?=[A-Z]|$)/.test(name)) return formatExactDuration(value)
   return /Bytes(?=[A-Z]|$)/.test(name) ? formatBytes(value) : formatCount(value)

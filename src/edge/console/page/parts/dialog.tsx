@@ -12,8 +12,8 @@ interface DialogProps {
 }
 
 /**
- * Returns a function that reports whether the dialog is still mounted, so that a multi-step task can stop when it
- * closes.
+ * Returns a function that reports whether the dialog is still mounted, so that a multi-step task can stop when the
+ * dialog closes.
  */
 export function useIsDialogOpen(): () => boolean {
   const isOpen = useRef(true)

@@ -1,5 +1,5 @@
-// Forms in dialogs. `FormDialog` submits one request and shows its progress, its error and the equivalent curl command.
-// A dialog with several steps combines `DialogForm` with its own buttons.
+// Components for forms in dialogs. `FormDialog` submits one request and shows its progress, its error and the
+// equivalent curl command. A dialog with several steps combines `DialogForm` with its own buttons.
 
 import type { ComponentChildren } from 'preact'
 import { useAsyncAction } from './action.ts'

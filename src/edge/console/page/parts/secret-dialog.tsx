@@ -35,7 +35,7 @@ const OVERLAP_CHOICES = { '0': 'Immediately', '3600000': 'In 1 hour', '86400000'
 interface RotateDialogProps<Result> {
   readonly title: string
   readonly path: string
-  /** The request field that holds the time for which the previous credential stays valid. */
+  /** The name of the request field that specifies how long the previous credential stays valid. */
   readonly overlapField: string
   readonly hint: string
   readonly onRotated: (result: Result) => void

@@ -53,7 +53,7 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
   )
   const job = answer?.records.find((record) => formatRecordPosition(record) === at)
   const [{ outcome, settledAnswer }, setOutcome] = useState({ outcome: '', settledAnswer: answer })
-  // A job that is dead after the retry has failed again, so the confirmation no longer applies.
+  // If the job is dead again after the retry, the retry has failed. The confirmation message then no longer applies.
   const hasFailedAgain = job !== undefined && answer !== settledAnswer
   const [isDiscarding, setDiscarding] = useState(false)
   const body = { records: [{ partition, offset }] }

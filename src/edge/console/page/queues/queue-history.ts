@@ -14,7 +14,10 @@ export interface QueueSample {
 
 const HISTORY_S = 600
 const RANGE_S_MIN = 60
-/** A shorter interval, as after a reload that a button triggers, would produce a spike. */
+/**
+ * Minimum interval between samples. A shorter interval would produce a spike in the chart, for example if a button
+ * triggers an immediate reload.
+ */
 const SAMPLE_INTERVAL_S_MIN = 1
 
 /** Collects a sample from each poll of the queue at `path`, and keeps those of the last ten minutes. */
@@ -36,7 +39,10 @@ export function useQueueHistory(path: string): readonly QueueSample[] {
   return samples
 }
 
-/** Returns the per-second rate of a total. If the total decreases because the queue was recreated, the line has a gap. */
+/**
+ * Converts a running total to a series of rates per second. If the total decreases because the queue was recreated, the
+ * series has a gap.
+ */
 export function buildRateSeries(samples: readonly QueueSample[], total: 'completed' | 'failed'): ChartSeries {
   const later = samples.slice(1)
   const rates = later.map((sample, i) => {

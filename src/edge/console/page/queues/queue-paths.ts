@@ -17,7 +17,10 @@ export function linkToQueue({ topic, queue }: QueueName, tab?: string): string {
   return buildRouteLink(['queues', topic, queue, ...(tab === undefined ? [] : [tab])])
 }
 
-/** Returns true if the user may change the queue's settings. Grants match queue names against their group patterns. */
+/**
+ * Returns true if the user may change the queue's settings. Queue names are matched against the group patterns of the
+ * user's grants.
+ */
 export function mayConfigureQueue({ topic, queue }: QueueName): boolean {
   return isAllowedOnTopic('read', topic) && isAllowedOnGroup('consume', queue)
 }

@@ -69,7 +69,8 @@ export function QueueRecords({ queue, onChange }: { queue: Queue; onChange: () =
 }
 
 /**
- * Actions for dead records. Retrying a single record lets the user check that the cause is fixed before retrying all.
+ * Shows the actions for dead records. The user can retry one record first, to check that the cause is fixed before
+ * retrying all records.
  */
 function DeadRecordActions({ at, queue, onDone }: { at: string; queue: Queue; onDone: () => void }) {
   const [done, setDone] = useState<number | null>(null)

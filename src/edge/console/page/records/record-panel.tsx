@@ -104,7 +104,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
   )
 }
 
-/** Lists a record's times, key, tags and headers, after the facts in `children`. */
+/** Lists a record's timestamps, key, tags and headers, after any entries passed in `children`. */
 export function RecordFacts({ record, children }: { record: ConsoleRecord; children?: preact.ComponentChildren }) {
   const { appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
   return (

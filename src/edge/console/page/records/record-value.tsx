@@ -15,7 +15,7 @@ interface RecordValueProps {
   readonly record: ConsoleRecord
   /** The API path that returns the value's raw bytes. */
   readonly stored: string
-  /** Loads the full value. Required if the record can contain only a preview. */
+  /** Loads the full value. Required if the record may have been fetched with only a preview of its value. */
   readonly onLoad?: () => void
 }
 

@@ -21,7 +21,9 @@ export class LiveTail {
   readonly state = signal<SubscriptionState>({ kind: 'connecting' })
   /** Number of records that have arrived since the list was paused. */
   readonly bufferedCount = signal(0)
-  /** Number of records dropped to make way for newer ones, whether or not they were displayed. */
+  /**
+   * Number of records that were dropped because newer records arrived. It includes records that were never displayed.
+   */
   readonly droppedCount = signal(0)
   /** The most recent position reset, which means that records were deleted before they were read. */
   readonly reset = signal<PositionReset | null>(null)

@@ -1,5 +1,5 @@
-// A search palette that opens a topic, queue, group or page by a part of its name. The broker filters the names, so
-// their number does not matter.
+// A search palette that finds a topic, queue, group or page by part of its name and opens it. The broker filters the
+// names, so the search works with any number of them.
 
 import { useState } from 'preact/hooks'
 import type { GroupList, QueuePage, TopicList } from '../../../../../openapi/client/types.gen.ts'
