@@ -16,7 +16,7 @@ import { runEventStreamTransport } from './feeds/feed-events.ts'
 import { runHttpGroupTransport, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
 import { runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
 import { runWebSocketTransport, hasWebSocket } from './feeds/feed-websocket.ts'
-import { type ConsumerTransportLoop, type ConsumerTransportContext, FrameTooSmallError } from './feeds/feed.ts'
+import { type ConsumerTransportLoop, type ConsumerTransportContext, RecordExceedsFrameSizeError } from './feeds/feed.ts'
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
@@ -457,7 +457,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       await FEEDS[this.#transports[this.#transportIndex]](this.#context, signal)
       return new Error('the connection was closed')
     } catch (error) {
-      if (!(error instanceof FrameTooSmallError)) return error
+      if (!(error instanceof RecordExceedsFrameSizeError)) return error
       if (this.#membership !== null) return this.#fallBack(error)
     }
     try {
@@ -471,7 +471,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   }
 
   /** Switches to HTTP polling, because a record is too large for a WebSocket frame. */
-  #fallBack(error: FrameTooSmallError): Error {
+  #fallBack(error: RecordExceedsFrameSizeError): Error {
     const pollAt = this.#transports.indexOf('poll')
     if (pollAt < 0) return new NaruError('record-too-large', error.message, { outcome: 'none', retryable: false })
     this.#transportIndex = pollAt

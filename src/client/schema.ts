@@ -22,7 +22,7 @@ interface SchemaIssue {
 }
 
 /** The output of the schema, or an `invalid-record` error whose `cause` is the list of issues. */
-export type Validation = { readonly value: unknown } | NaruError
+export type SchemaValidationResult = { readonly value: unknown } | NaruError
 
 /** Maximum number of issues that an error message lists. */
 const ISSUES_SHOWN_MAX = 5
@@ -37,7 +37,7 @@ export function checkSchemaOption(schema: StandardSchema | undefined): void {
  * Validates a value. Returns a promise only if the schema is asynchronous. If the validator throws, the value counts as
  * invalid.
  */
-export function validateValue(schema: StandardSchema, value: unknown): Validation | Promise<Validation> {
+export function validateValue(schema: StandardSchema, value: unknown): SchemaValidationResult | Promise<SchemaValidationResult> {
   try {
     const result = schema['~standard'].validate(value)
     return result instanceof Promise ? result.then(toValidation, validatorThrewError) : toValidation(result)
@@ -71,7 +71,7 @@ function parseJsonField(json: unknown): unknown {
   }
 }
 
-function toValidation(result: SchemaResult<unknown>): Validation {
+function toValidation(result: SchemaResult<unknown>): SchemaValidationResult {
   if (result.issues === undefined) return result
   const shown = result.issues.slice(0, ISSUES_SHOWN_MAX).map(({ message, path = [] }) => {
     const keys = path.map((segment) => String(typeof segment === 'object' ? segment.key : segment))

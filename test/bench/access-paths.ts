@@ -5,7 +5,7 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../src/edge/auth/index.ts'
-import { hostRandom } from '../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../src/edge/host/index.ts'
 import {
   type BenchContext,
   createBenchTopic,
@@ -28,7 +28,7 @@ export async function benchAuthentication(world: BenchContext): Promise<BenchRes
     writeFileSync(path, text, { mode: 0o600 })
     return path
   }
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   const { publicKey, privateKey } = await generateKeyPair('ES256')
   fileOf('keys.json', JSON.stringify({ keys: [{ ...(await exportJWK(publicKey)), alg: 'ES256', kid: 'a' }] }))
   const issuers = { corp: { ...ISSUER, jwks: 'keys.json', roles: 'roles' } }

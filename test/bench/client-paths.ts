@@ -4,7 +4,7 @@
 
 import { Producer } from '../../src/client/index.ts'
 import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../src/core/record/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 import { type BenchContext, createBenchTopic, type BenchResultRow, trimTopic } from './bench-world.ts'
 import type { BenchMeasurement } from './comparison.ts'
 import { median } from './load.ts'
@@ -80,7 +80,7 @@ async function produce(world: BenchContext, topic: string, value: Value): Promis
 }
 
 async function postLoop(world: BenchContext, topic: string, value: Value): Promise<void> {
-  const builder = new BatchBuilder(hostCodec, BATCH_BYTES)
+  const builder = new BatchBuilder(bunCodec, BATCH_BYTES)
   const spans = new RecordFieldSpans()
   const encoder = new TextEncoder()
   const memory = new Uint8Array(1024)

@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Log, type LogConfig, type LogContext } from '../../src/core/log/index.ts'
-import { type BatchCompression, assignLeaderHeader } from '../../src/core/record/index.ts'
+import { type BatchCompression, writeLeaderAssignedFields } from '../../src/core/record/index.ts'
 import { GroupCommit } from '../../src/core/volume/index.ts'
-import { hostClock, hostCodec, HostDisk } from '../../src/edge/host/index.ts'
+import { systemClock, bunCodec, FileSystemDisk } from '../../src/edge/host/index.ts'
 import { buildKeyedBatch } from '../core/log/keyed-log-model.ts'
 import { noopMeter } from '../core/log/log-rig.ts'
 
@@ -32,16 +32,16 @@ class LogWriter {
     const halt = (why: string, error: unknown): void => {
       throw new Error(why, { cause: error })
     }
-    const disk = new HostDisk(root)
+    const disk = new FileSystemDisk(root)
     const events = { info: () => {}, warn: () => {}, error: () => {} }
-    const commits = new GroupCommit(disk, hostClock, noopMeter, halt)
-    const world: LogContext = { disk, codec: hostCodec, clock: hostClock, events, commits }
+    const commits = new GroupCommit(disk, systemClock, noopMeter, halt)
+    const world: LogContext = { disk, codec: bunCodec, clock: systemClock, events, commits }
     this.log = await Log.open(folder, CONFIG, world, this)
     return this
   }
 
   append(batch: Uint8Array): Promise<void> {
-    assignLeaderHeader(batch, 0, this.log.endOffset, Date.now(), 0)
+    writeLeaderAssignedFields(batch, 0, this.log.endOffset, Date.now(), 0)
     this.log.append(batch)
     const end = this.log.endOffset
     return new Promise((resolve) => this.#waiting.push({ end, resolve }))

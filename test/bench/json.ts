@@ -8,13 +8,13 @@
 // Run with `bun test/bench/json.ts`. The two sides of a ratio alternate, so that other load on the host affects both
 // equally.
 
-import { BatchBuilder, type RecordFieldSpans, assignLeaderHeader } from '../../src/core/record/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { BatchBuilder, type RecordFieldSpans, writeLeaderAssignedFields } from '../../src/core/record/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 import {
   NdjsonValueParser,
   parseJsonPointer,
   readJsonBody,
-  RecordParameters,
+  ProduceRecordTemplate,
   type RecordSink,
 } from '../../src/edge/wire/bodies/body-parsers.ts'
 import { ByteWriter } from '../../src/edge/wire/json/byte-writer.ts'
@@ -73,7 +73,7 @@ const recordGenerators: Record<string, (i: number) => Input> = {
 
 /** Collects records into a batch as a produce session does, but does not append the batch to a log. */
 class BatchSink implements RecordSink {
-  readonly #builder = new BatchBuilder(hostCodec)
+  readonly #builder = new BatchBuilder(bunCodec)
 
   add(record: RecordFieldSpans): void {
     if (this.#builder.add(record, NOW_MS)) return
@@ -123,15 +123,15 @@ function report(what: string, shape: string, bytes: number, measured: ReturnType
 
 const encoder = new TextEncoder()
 const sink = new BatchSink()
-const writer = new RecordsJsonWriter(hostCodec)
+const writer = new RecordsJsonWriter(bunCodec)
 const out = new ByteWriter()
-const noParameters = RecordParameters.of({}) as RecordParameters
+const noParameters = ProduceRecordTemplate.of({}) as ProduceRecordTemplate
 
 function measureProduce(shape: string, records: readonly Input[]): Uint8Array {
   const text = JSON.stringify({ records })
   const body = encoder.encode(text)
   const produce = () => {
-    const fault = readJsonBody(body, sink, hostCodec)
+    const fault = readJsonBody(body, sink, bunCodec)
     if (fault !== null) throw new Error(fault.message)
     return sink.finish()
   }
@@ -148,7 +148,7 @@ function measureNdjson(shape: string, records: readonly Input[], key: string | n
   const body = encoder.encode(`${lines.join('\n')}\n`)
   const path = key === null ? null : { text: key, steps: parseJsonPointer(key)! }
   const produce = () => {
-    const reader = new NdjsonValueParser(sink, hostCodec, noParameters, { key: path, tag: null })
+    const reader = new NdjsonValueParser(sink, bunCodec, noParameters, { key: path, tag: null })
     const fault = reader.push(body) ?? reader.end()
     if (fault !== null) throw new Error(fault.message)
     return sink.finish()
@@ -161,7 +161,7 @@ function measureNdjson(shape: string, records: readonly Input[], key: string | n
 }
 
 function measureFetch(shape: string, batch: Uint8Array): void {
-  assignLeaderHeader(batch, 0, 123_456, NOW_MS, 1)
+  writeLeaderAssignedFields(batch, 0, 123_456, NOW_MS, 1)
   const options = {
     topic: null,
     partition: 3,

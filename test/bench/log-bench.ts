@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Log, type LogConfig, type LogContext } from '../../src/core/log/index.ts'
 import type { Disk } from '../../src/core/ports/index.ts'
-import { baseOffsetOf, assignLeaderHeader } from '../../src/core/record/index.ts'
+import { baseOffsetOf, writeLeaderAssignedFields } from '../../src/core/record/index.ts'
 import { GroupCommit } from '../../src/core/volume/index.ts'
-import { hostClock, hostCodec, HostDisk } from '../../src/edge/host/index.ts'
+import { systemClock, bunCodec, FileSystemDisk } from '../../src/edge/host/index.ts'
 import { buildLogBatch, noopMeter } from '../core/log/log-rig.ts'
 
 const MIB = 1024 * 1024
@@ -27,8 +27,8 @@ function createLogContext(disk: Disk): LogContext {
     throw new Error(why, { cause: error })
   }
   const events = { info: () => {}, warn: () => {}, error: () => {} }
-  const commits = new GroupCommit(disk, hostClock, noopMeter, halt)
-  return { disk, codec: hostCodec, clock: hostClock, events, commits }
+  const commits = new GroupCommit(disk, systemClock, noopMeter, halt)
+  return { disk, codec: bunCodec, clock: systemClock, events, commits }
 }
 
 function print(what: string, value: number, unit: string): void {
@@ -46,7 +46,7 @@ class LogWriter {
 
   append(template: Uint8Array): Promise<void> {
     const batch = template.slice()
-    assignLeaderHeader(batch, 0, this.log.endOffset, Date.now(), Math.max(this.log.latestEpoch, 0))
+    writeLeaderAssignedFields(batch, 0, this.log.endOffset, Date.now(), Math.max(this.log.latestEpoch, 0))
     this.log.append(batch)
     const end = this.log.endOffset
     return new Promise((resolve) => this.#waiting.push({ end, resolve }))
@@ -67,7 +67,7 @@ function template(bytes: number): Uint8Array {
 
 /** Runs `clients` writers that each append batches sequentially for `ms`. Writer `i` uses log `i % logs`. */
 async function benchAppends(clients: number, logs: number, bytes: number, ms: number): Promise<void> {
-  const world = createLogContext(new HostDisk(join(root, `append-${clients}-${logs}-${bytes}`)))
+  const world = createLogContext(new FileSystemDisk(join(root, `append-${clients}-${logs}-${bytes}`)))
   const opened = await Promise.all(Array.from({ length: logs }, (_, i) => new LogWriter().open(`${i}`, world)))
   const batch = template(bytes)
   let count = 0
@@ -84,7 +84,7 @@ async function benchAppends(clients: number, logs: number, bytes: number, ms: nu
 }
 
 async function fill(folder: string, batchBytes: number, totalBytes: number, segmentBytes: number): Promise<Disk> {
-  const disk = new HostDisk(join(root, folder))
+  const disk = new FileSystemDisk(join(root, folder))
   const client = await new LogWriter().open('log', createLogContext(disk), { ...CONFIG, segmentBytes })
   const batch = template(batchBytes)
   for (let written = 0; written < totalBytes;) {

@@ -1,7 +1,7 @@
 // Request payloads. All variants of a benchmark send the same records.
 
 import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 import { encodeHttpRequest } from './load.ts'
 
 export const RAW_RECORD_BYTES = 100
@@ -37,7 +37,7 @@ export function ndjsonBody(records = RECORDS_PER_JSON_BODY): string {
 
 /** Builds a batch slightly smaller than `bytes` from records of `recordBytes` each. */
 export function buildBatchOfSize(bytes: number, recordBytes = 1_000): Uint8Array {
-  const builder = new BatchBuilder(hostCodec, bytes)
+  const builder = new BatchBuilder(bunCodec, bytes)
   const record = new RecordFieldSpans()
   record.value = new Uint8Array(recordBytes).fill(97)
   record.valueEnd = recordBytes

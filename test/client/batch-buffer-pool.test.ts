@@ -3,10 +3,10 @@
 import { expect, test } from 'bun:test'
 import { BatchBufferPool } from '../../src/client/producer/batch-buffer-pool.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 
 function buildBatch(valueBytes: number, pool: BatchBufferPool | null): Uint8Array {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   const record = new RecordFieldSpans()
   record.value = new Uint8Array(valueBytes).fill(97)
   record.valueEnd = valueBytes

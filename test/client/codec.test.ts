@@ -12,7 +12,7 @@ import {
   producerIdOf,
   RecordFieldSpans,
 } from '../../src/core/record/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 
 test('the table-based CRC-32 matches the native one, including when computed incrementally', () => {
   const table = createTableCrc32()
@@ -46,7 +46,7 @@ test('a batch remains valid after it is compressed and stamped with a producer i
   expect(batch.length).toBeLessThan(plain.length / 4)
   setProducerSequence(batch, { producerId: 7, producerEpoch: 1, baseSequence: 3 }, createClientCodec())
   expect(producerIdOf(batch, 0)).toBe(7)
-  expect(validateClientBatch(batch, 0, batch.length, hostCodec, 1_000)).toBeNull()
+  expect(validateClientBatch(batch, 0, batch.length, bunCodec, 1_000)).toBeNull()
 })
 
 test('the client sends a batch uncompressed if gzip does not shrink it or if the compression ratio exceeds the allowed maximum', async () => {

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { createTopic, fetch_, fetchBatches, produce, produceBatches, stream } from '../../openapi/client/index.ts'
 import { createClient } from '../../openapi/client/client/index.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../src/core/record/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
 const scratch = createScratchFolder('generated')
@@ -29,7 +29,7 @@ test('the generated client creates a topic, produces and fetches records and bat
   const produced = await produce({ client, path, body: { records: [record] }, throwOnError: true })
   expect(produced.data.partitions).toMatchObject([{ partition: 0, baseOffset: 0, count: 1 }])
 
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   const spans = new RecordFieldSpans()
   spans.value = new TextEncoder().encode('raw')
   spans.valueEnd = spans.value.length

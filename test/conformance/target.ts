@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe } from 'bun:test'
 import { Broker } from '../../src/core/broker/index.ts'
 import { NO_PUSH_SENDER } from '../../src/core/ports/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
-import { hostClock, hostCodec, hostCronEvaluator, HostDisk, hostRandom } from '../../src/edge/host/index.ts'
+import { systemClock, bunCodec, cachingCronEvaluator, FileSystemDisk, cryptoRandom } from '../../src/edge/host/index.ts'
 import { RequestAuthenticator, type ParsedApiKey } from '../../src/edge/auth/index.ts'
 import {
   createHttpApp,
@@ -69,11 +69,11 @@ function config(folder: string): Config {
 
 function startBroker(folder: string): Promise<Broker> {
   return Broker.start({
-    disk: new HostDisk(folder),
-    clock: hostClock,
-    random: hostRandom,
-    codec: hostCodec,
-    cronTimes: hostCronEvaluator,
+    disk: new FileSystemDisk(folder),
+    clock: systemClock,
+    random: cryptoRandom,
+    codec: bunCodec,
+    cronTimes: cachingCronEvaluator,
     // Queues can be configured with any URL, but no request is sent.
     pushSender: { ...NO_PUSH_SENDER, check: () => Promise.resolve(null) },
     meter: new MetricsRegistry(),
@@ -93,7 +93,7 @@ function createPush(broker: Broker, gate: RequestAuthenticator): PushServer {
   return new PushServer({
     broker,
     gate,
-    clock: hostClock,
+    clock: systemClock,
     meter: new MetricsRegistry(),
     events: { ...quiet, error: (event, fields) => fail([event, fields]) },
     nodeId: broker.identity.nodeId,
@@ -115,7 +115,7 @@ const fail = (error: unknown): never => {
 export async function startInProcessTarget(adminKey: ParsedApiKey | null = null): Promise<InProcessTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
-  const gate = new RequestAuthenticator(broker, hostClock, adminKey)
+  const gate = new RequestAuthenticator(broker, systemClock, adminKey)
   const { requestBytesMax, bodyMs, uploadIdleMs, allowOrigins } = config(scratch.folder)
   const monitor = startMonitoring(
     broker,
@@ -174,7 +174,7 @@ const standalone = (): Promise<RunningTarget> => startInProcessTarget()
 async function onPort(): Promise<RunningTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
-  const gate = new RequestAuthenticator(broker, hostClock, null)
+  const gate = new RequestAuthenticator(broker, systemClock, null)
   const metrics = new MetricsRegistry()
   const events = { ...quiet, error: (event: string, fields?: unknown) => fail([event, fields]) }
   const push = createPush(broker, gate)

@@ -19,7 +19,7 @@ import {
   decodeForwardingMessage,
 } from '../../src/edge/peer/requests/request-message.ts'
 import { readJsonBody } from '../../src/edge/wire/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 import { startInProcessTarget } from '../conformance/target.ts'
 import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
@@ -105,7 +105,7 @@ const FUZZ_TARGETS: readonly [what: string, good: string | Uint8Array, take: (by
   [
     'a produce body',
     '[{"key":"k","value":{"a":[1,2.50]},"headers":{"h":"v"},"tags":["t"]},{"value":"\\u00e9","timestamp":1}]',
-    (bytes) => void readJsonBody(bytes, { add() {} }, hostCodec),
+    (bytes) => void readJsonBody(bytes, { add() {} }, bunCodec),
   ],
 ]
 

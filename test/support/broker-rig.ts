@@ -17,7 +17,7 @@ import {
 } from '../../src/core/ports/index.ts'
 import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/record/index.ts'
 import { JournaledDisk } from '../../src/core/volume/index.ts'
-import { hostCodec } from '../../src/edge/host/index.ts'
+import { bunCodec } from '../../src/edge/host/index.ts'
 import { SimClock } from '../sim/clock.ts'
 import { type PowerLossPolicy, SimDisk, type SimDiskOptions } from '../sim/disk.ts'
 import { SimRandom } from '../sim/random.ts'
@@ -110,7 +110,7 @@ export class BrokerRig {
       disk,
       clock: this.clock,
       random: this.#random,
-      codec: hostCodec,
+      codec: bunCodec,
       meter,
       events,
       settings: {
@@ -134,7 +134,7 @@ export class BrokerRig {
     const { disk } = this
     this.#journaled = null
     if (this.#options.isJournaled !== true) return disk
-    const world = { codec: hostCodec, random: this.#random, events }
+    const world = { codec: bunCodec, random: this.#random, events }
     return (this.#journaled = await JournaledDisk.open(disk, world, isSegmentPath, JOURNAL_OPTIONS))
   }
 
@@ -284,14 +284,14 @@ export function addRecordsToSession(session: ProduceSession, records: readonly (
 
 /** Builds a hashed idempotency key from any short text, as the HTTP layer does. */
 export function buildIdempotencyKey(text: string, bodySeed = 0n): { keyHash: Uint8Array; bodySeed: bigint } {
-  return { keyHash: hostCodec.sha256(encoder.encode(text)).slice(0, 16), bodySeed }
+  return { keyHash: bunCodec.sha256(encoder.encode(text)).slice(0, 16), bodySeed }
 }
 
 export function decodeBatchRecords(bytes: Uint8Array, from = 0): DecodedTestRecord[] {
   const records: DecodedTestRecord[] = []
   const reader = new RecordReader()
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-    if (!reader.open(bytes, at, hostCodec)) throw new Error('a read gave a bad batch')
+    if (!reader.open(bytes, at, bunCodec)) throw new Error('a read gave a bad batch')
     for (let record = reader.next(); record !== null; record = reader.next()) {
       if (record.offset < from) continue
       records.push({

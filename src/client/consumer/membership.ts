@@ -6,7 +6,7 @@
 
 import type { NaruError } from '../naru-error.ts'
 import type { ConsumedOffsets } from '../producer/transaction.ts'
-import { randomName } from '../random-name.ts'
+import { generateRandomId } from '../random-name.ts'
 import type { PrefetchBuffer, RecordBatch } from './prefetch-buffer.ts'
 
 /** A topic partition, as passed to `onAssigned`, `onRevoked` and `onLost`. */
@@ -124,7 +124,7 @@ export class Membership {
 
   constructor(group: string, options: GroupOptions, inbox: PrefetchBuffer) {
     this.group = group
-    this.member = options.member ?? `consumer-${randomName()}`
+    this.member = options.member ?? `consumer-${generateRandomId()}`
     this.isAtMostOnce = options.delivery === 'at-most-once'
     this.#options = options
     this.#inbox = inbox

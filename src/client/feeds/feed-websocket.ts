@@ -12,7 +12,7 @@ import type { BrokerHangDetector } from '../hang-detector.ts'
 import {
   bufferBatch,
   type ConsumerTransportContext,
-  FrameTooSmallError,
+  RecordExceedsFrameSizeError,
   resumePosition,
   type ReceivedRecords,
 } from './feed.ts'
@@ -271,7 +271,7 @@ function resetOf({ topic, partition, from, to, reason, cursor }: Reset): Reset {
 
 function failureOf(problem: unknown): Error {
   if (!isProblem(problem)) return new Error('the broker sent an error message without details')
-  return problem.code === 'record-too-large' ? new FrameTooSmallError(problem.detail) : NaruError.of(problem)
+  return problem.code === 'record-too-large' ? new RecordExceedsFrameSizeError(problem.detail) : NaruError.of(problem)
 }
 
 /**

@@ -50,7 +50,7 @@ export interface ConsumerTransportContext {
 export type ConsumerTransportLoop = (context: ConsumerTransportContext, signal: AbortSignal) => Promise<void>
 
 /** Thrown if a record is too large for a WebSocket frame and must be fetched over HTTP. */
-export class FrameTooSmallError extends Error {}
+export class RecordExceedsFrameSizeError extends Error {}
 
 /** A batch of records from one topic, in the form common to all transports. */
 export interface ReceivedRecords {

@@ -3,7 +3,7 @@
 
 import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
 import { NaruError } from '../naru-error.ts'
-import { randomName } from '../random-name.ts'
+import { generateRandomId } from '../random-name.ts'
 import { checkProducedValue, type StandardSchema } from '../schema.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
@@ -40,7 +40,7 @@ export async function scheduleDelayedRecord(
   context: RetriedRequestContext & { readonly encoder: RecordEncoder; readonly schema: StandardSchema | undefined },
 ): Promise<ScheduledRecord> {
   checkProducedValue(context.schema, record)
-  const { delayMs, deliverAt, scheduleId: id = randomName() } = record
+  const { delayMs, deliverAt, scheduleId: id = generateRandomId() } = record
   const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   try {

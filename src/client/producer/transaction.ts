@@ -5,7 +5,7 @@
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
 import type { RecordFieldSpans } from '../../core/record/index.ts'
 import { NaruError } from '../naru-error.ts'
-import { randomName } from '../random-name.ts'
+import { generateRandomId } from '../random-name.ts'
 import { checkProducedValue, type StandardSchema } from '../schema.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
@@ -106,7 +106,7 @@ export async function commitClientTransaction(
   topics: ReadonlySet<string>,
   context: TransactionContext,
 ): Promise<void> {
-  const key = randomName()
+  const key = generateRandomId()
   const missing = new Set(context.createsTopics ? topics : [])
   for (;;) {
     try {

@@ -8,7 +8,7 @@ import type { Job, Work } from './options.ts'
 import type { LeasedJob } from './queue-session.ts'
 
 /** How long an interrupted handler may take to stop. After that, the job is settled although the handler still runs. */
-export const INTERRUPT_GRACE_MS = 2_000
+export const JOB_INTERRUPT_GRACE_MS = 2_000
 
 export type JobOutcome =
   | { readonly kind: 'completed'; readonly result: unknown; readonly job: Job }
@@ -49,7 +49,7 @@ export class JobRun {
     if (this.#hasEnded || this.#interruption !== null) return
     this.#interruption = outcome
     clearTimeout(this.#timer)
-    this.#timer = setTimeout(() => this.#end(outcome), INTERRUPT_GRACE_MS)
+    this.#timer = setTimeout(() => this.#end(outcome), JOB_INTERRUPT_GRACE_MS)
     this.#leased.lease.abortJob(outcome.error)
   }
 

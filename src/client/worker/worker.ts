@@ -13,7 +13,7 @@ import { type Backoff, sleep } from '../backoff.ts'
 import { StopController } from '../stop.ts'
 import { currentJobContext, runInJobContext } from './job-context.ts'
 import { StopWorkerError } from './job-errors.ts'
-import { INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
+import { JOB_INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
 import {
   checkWorkerOptions,
   type CommonWorkerOptions,
@@ -306,7 +306,7 @@ export class Worker<T = unknown> {
     await sleep(timeoutMs, this.#abandoning)
     const error = new DOMException('the worker was closed before the job finished', 'AbortError')
     for (const run of this.#runs) run.interrupt({ kind: 'released', error })
-    await sleep(INTERRUPT_GRACE_MS + FINAL_SETTLE_MS, this.#abandoning)
+    await sleep(JOB_INTERRUPT_GRACE_MS + FINAL_SETTLE_MS, this.#abandoning)
     this.#abandoning.abort(new Error('the worker was closed before the broker responded'))
   }
 

@@ -23,7 +23,7 @@ import {
 import type { Timers } from '../timers/index.ts'
 import type { ArchiveStorage, Clock, Codec, EventLogger, Meter, Random } from '../ports/index.ts'
 import {
-  type CoordinatedService,
+  type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
   StateBatchEncoder,
@@ -103,7 +103,7 @@ const RESTORE_RESPONSE_WAIT_MS = 5_000
 const CLOSE_TIMEOUT_MS = 2_000
 const EMPTY_ARCHIVE_REPLY: ArchivedLogReply = { kind: 'archive-read', startOffset: 0, parts: [], isMore: false }
 
-export class ArchiveService implements CoordinatedService {
+export class ArchiveService implements CoordinatorServiceLifecycle {
   /** Null if this broker has no archive storage. */
   readonly store: ArchiveStore | null
   readonly #options: ArchiveServiceOptions

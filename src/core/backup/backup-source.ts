@@ -13,7 +13,7 @@ import type { Replica, TopicRouter } from '../replicas/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
 import { toBackupBatches } from './backup-batches.ts'
 import type { BackupCommand, BackupReply, CapturedPartition } from './peer-commands.ts'
-import { type BackupRefusal, conflict, describePartition, unavailable } from './refusal.ts'
+import { type BackupRefusal, backupConflictRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
 
 /**
  * Maximum time for which coordinators pause while a backup captures a consistent set of partition offsets. They then
@@ -168,7 +168,7 @@ export class BackupSource {
     const name = this.#describe(topicId, partition)
     const captured = this.#backups.get(backup)?.replicas.get(partitionKey(topicId, partition))
     if (captured === undefined || captured.replica.hasEnded) {
-      return conflict('cut-expired', `${name} has a new leader or was deleted, or the backup's lease has expired`)
+      return backupConflictRefusal('cut-expired', `${name} has a new leader or was deleted, or the backup's lease has expired`)
     }
     const { replica, openTransactions } = captured
     const to = Math.min(request.to, captured.endOffset)
@@ -186,18 +186,18 @@ export class BackupSource {
     }
     const result = await replica.readBorrowed(from, isProbe ? 1 : READ_BYTES, convert, true)
     // If the lease expired during the read, compaction may have removed records.
-    if (!this.#backups.has(backup)) return conflict('cut-expired', "the backup's lease has expired")
+    if (!this.#backups.has(backup)) return backupConflictRefusal('cut-expired', "the backup's lease has expired")
     switch (result.kind) {
       case 'lent':
         return { kind: 'batches', bytes }
       case 'below-start':
         return { kind: 'deleted', startOffset: result.startOffset }
       case 'damaged':
-        return conflict('corrupt', `${name} is corrupt at offset ${result.offset}. Run naru cluster health for advice`)
+        return backupConflictRefusal('corrupt', `${name} is corrupt at offset ${result.offset}. Run naru cluster health for advice`)
       case 'archive-unavailable':
-        return unavailable(`the archive does not return offset ${from} of ${name}`)
+        return backupUnavailableRefusal(`the archive does not return offset ${from} of ${name}`)
       default:
-        return unavailable(`offset ${from} of ${name} is not readable yet`)
+        return backupUnavailableRefusal(`offset ${from} of ${name} is not readable yet`)
     }
   }
 

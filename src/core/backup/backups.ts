@@ -10,11 +10,11 @@ import {
   BackupSource,
   type BackupSourceContext,
 } from './backup-source.ts'
-import { CutTaker } from './cut-taker.ts'
-import type { ClusterCut } from './cut.ts'
+import { BackupOffsetCapturer } from './cut-taker.ts'
+import type { ClusterBackupPoint } from './cut.ts'
 import type { BackupCommand, BackupCommandSender, BackupReply } from './peer-commands.ts'
 import { ReadPacer } from './read-pacer.ts'
-import { type BackupRefusal, conflict, unavailable } from './refusal.ts'
+import { type BackupRefusal, backupConflictRefusal, backupUnavailableRefusal } from './refusal.ts'
 import {
   type RestoreAppendRequest,
   type RestoreStep,
@@ -63,17 +63,17 @@ export class BackupService {
    * Takes a consistent cut of the cluster: its metadata and the offset range of every partition. Also starts the
    * backup's lease. An earlier cut of the same backup becomes invalid.
    */
-  async takeCut(backup: string): Promise<ClusterCut | BackupRefusal> {
+  async takeCut(backup: string): Promise<ClusterBackupPoint | BackupRefusal> {
     const { routes, random } = this.#context
     const refusal = await this.#checkCluster()
     if (refusal !== null) return refusal
     for (const { restoreId } of routes.image.topics()) {
-      if (restoreId !== undefined) return conflict('restoring', 'a restore into this cluster has not finished')
+      if (restoreId !== undefined) return backupConflictRefusal('restoring', 'a restore into this cluster has not finished')
     }
     const attempt = new Uint32Array(1)
     random.fill(new Uint8Array(attempt.buffer))
     const send = (nodeId: number, command: BackupCommand): Promise<BackupReply> => this.#send(nodeId, command)
-    return new CutTaker({ ...this.#context, image: () => routes.image, send }, backup, attempt[0]).take()
+    return new BackupOffsetCapturer({ ...this.#context, image: () => routes.image, send }, backup, attempt[0]).take()
   }
 
   /** Extends or ends the backup's lease on every broker. On an unreachable broker, the lease expires instead. */
@@ -112,10 +112,10 @@ export class BackupService {
 
   async #checkCluster(): Promise<BackupRefusal | null> {
     const { routes, isUpToDate } = this.#context
-    if (!(await isUpToDate())) return unavailable('the cluster has no controller')
+    if (!(await isUpToDate())) return backupUnavailableRefusal('the cluster has no controller')
     const { featureLevel } = routes.image
     if (featureLevel >= RECOVERY_FEATURE_LEVEL) return null
-    return conflict(
+    return backupConflictRefusal(
       'level-too-low',
       `the cluster is at feature level ${featureLevel}, but backups need level ${RECOVERY_FEATURE_LEVEL}. ` +
         'Run naru cluster upgrade',

@@ -21,11 +21,11 @@ import {
   TRANSACTIONS_TOPIC,
 } from '../cluster/index.ts'
 import type { Clock } from '../ports/index.ts'
-import { type ClusterCut, type PartitionCut, STATE_TOPICS, type TopicDefinition } from './cut.ts'
-import { type BackupCommand, type BackupReply, CAPTURE_PARTITIONS_MAX } from './peer-commands.ts'
-import { type BackupRefusal, describePartition, unavailable } from './refusal.ts'
+import { type ClusterBackupPoint, type PartitionBackupRange, BACKED_UP_INTERNAL_TOPICS, type TopicDefinition } from './cut.ts'
+import { type BackupCommand, type BackupReply, BACKUP_CAPTURE_PARTITIONS_MAX } from './peer-commands.ts'
+import { type BackupRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
 
-export interface CutTakerContext {
+export interface BackupOffsetCapturerContext {
   readonly clusterId: string
   readonly clock: Clock
   readonly topicDefaults: TopicConfigPatch
@@ -39,24 +39,24 @@ export interface CutTakerContext {
 /** Thrown if an attempt to capture a consistent cluster state for a backup fails. A later attempt may succeed. */
 class CutError extends Error {}
 
-export class CutTaker {
-  readonly #context: CutTakerContext
+export class BackupOffsetCapturer {
+  readonly #context: BackupOffsetCapturerContext
   readonly #backup: string
   readonly #attempt: number
-  readonly #captured = new Map<TopicId, PartitionCut[]>()
+  readonly #captured = new Map<TopicId, PartitionBackupRange[]>()
 
   /** `attempt` distinguishes this attempt to capture the cluster state from earlier attempts for the same backup. */
-  constructor(context: CutTakerContext, backup: string, attempt: number) {
+  constructor(context: BackupOffsetCapturerContext, backup: string, attempt: number) {
     this.#context = context
     this.#backup = backup
     this.#attempt = attempt
   }
 
-  async take(): Promise<ClusterCut | BackupRefusal> {
+  async take(): Promise<ClusterBackupPoint | BackupRefusal> {
     try {
       return await this.#describe(await this.#captureWhilePaused())
     } catch (error) {
-      if (error instanceof CutError) return unavailable(error.message)
+      if (error instanceof CutError) return backupUnavailableRefusal(error.message)
       throw error
     }
   }
@@ -105,8 +105,8 @@ export class CutTaker {
 
   #capture(topics: readonly TopicImage[]): Promise<void> {
     return forAll([...groupByLeader(topics)], async ([nodeId, all]) => {
-      for (let at = 0; at < all.length; at += CAPTURE_PARTITIONS_MAX) {
-        const partitions = all.slice(at, at + CAPTURE_PARTITIONS_MAX)
+      for (let at = 0; at < all.length; at += BACKUP_CAPTURE_PARTITIONS_MAX) {
+        const partitions = all.slice(at, at + BACKUP_CAPTURE_PARTITIONS_MAX)
         const reply = await this.#send(nodeId, { kind: 'backup-capture', backup: this.#backup, partitions })
         if (reply.kind !== 'backup-captured') throw new CutError(`broker ${nodeId} sent an unexpected reply`)
         for (const { topicId, ...cut } of reply.partitions) addTo(this.#captured, topicId, cut)
@@ -120,9 +120,9 @@ export class CutTaker {
     return reply
   }
 
-  async #describe(image: ClusterImage): Promise<ClusterCut> {
+  async #describe(image: ClusterImage): Promise<ClusterBackupPoint> {
     const { clusterId, clock, topicDefaults } = this.#context
-    const topics: ClusterCut['topics'][number][] = []
+    const topics: ClusterBackupPoint['topics'][number][] = []
     await forEachTimeSliced(clock, image.topics(), (topic) => {
       const partitions = this.#captured.get(topic.id)?.sort((a, b) => a.partition - b.partition)
       if (partitions !== undefined) topics.push({ ...defineTopic(topic), partitions })
@@ -135,7 +135,7 @@ export class CutTaker {
 }
 
 function isBackedUp({ name }: TopicImage): boolean {
-  return !isInternalName(name) || STATE_TOPICS.includes(name)
+  return !isInternalName(name) || BACKED_UP_INTERNAL_TOPICS.includes(name)
 }
 
 function topicsNamed(image: ClusterImage, ...names: string[]): TopicImage[] {
@@ -159,7 +159,7 @@ function groupByLeader(topics: readonly TopicImage[]): Map<number, TopicPartitio
  * changes if one of these topics is created or gets a new leader.
  */
 function describeCoordinators(image: ClusterImage): string {
-  return topicsNamed(image, TRANSACTIONS_TOPIC, ...STATE_TOPICS)
+  return topicsNamed(image, TRANSACTIONS_TOPIC, ...BACKED_UP_INTERNAL_TOPICS)
     .map(({ name, partitions }) => `${name}:${partitions.map(({ leaderEpoch }) => leaderEpoch).join()}`)
     .join(' ')
 }

@@ -11,9 +11,9 @@ const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdFie
  * The internal topics that a backup contains. `__transactions` is not needed, because a backup has no undecided
  * transaction. `__archive` is not needed, because a backup contains the archived records themselves.
  */
-export const STATE_TOPICS: readonly string[] = [GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC]
+export const BACKED_UP_INTERNAL_TOPICS: readonly string[] = [GROUPS_TOPIC, QUEUES_TOPIC, SCHEDULES_TOPIC]
 
-export const PARTITION_CUT_SCHEMA = {
+export const PARTITION_BACKUP_RANGE_SCHEMA = {
   partition: isPartitionNumber,
   leaderEpoch: isCount,
   startOffset: isCount,
@@ -29,7 +29,7 @@ export const PARTITION_CUT_SCHEMA = {
   bytes: isCount,
 }
 
-export type PartitionCut = Infer<typeof PARTITION_CUT_SCHEMA>
+export type PartitionBackupRange = Infer<typeof PARTITION_BACKUP_RANGE_SCHEMA>
 
 export const TOPIC_DEFINITION_SCHEMA = {
   id: isTopicIdField,
@@ -48,7 +48,7 @@ export const TOPIC_DEFINITION_SCHEMA = {
 
 export type TopicDefinition = Infer<typeof TOPIC_DEFINITION_SCHEMA>
 
-export interface ClusterCut {
+export interface ClusterBackupPoint {
   readonly clusterId: string
   readonly createdAt: number
   readonly featureLevel: number
@@ -58,5 +58,5 @@ export interface ClusterCut {
   readonly topicDefaults: TopicConfigPatch
   /** Metadata other than topics, such as API keys, as encoded metadata records. */
   readonly metadata: readonly string[]
-  readonly topics: readonly (TopicDefinition & { readonly partitions: readonly PartitionCut[] })[]
+  readonly topics: readonly (TopicDefinition & { readonly partitions: readonly PartitionBackupRange[] })[]
 }

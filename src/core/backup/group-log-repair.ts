@@ -11,7 +11,7 @@ import { UnreadableRecordError } from '../machine/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import {
   appendedAtOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   batchBytesOf,
   lastOffsetOf,
   leaderEpochOf,
@@ -64,7 +64,7 @@ export class GroupLogRepair {
     const records = Array.from(this.#corrections.values(), (record) => groupRecordCodec.encode(record))
     for (let at = 0; at < records.length; at += RECORDS_PER_BATCH) {
       const batch = encoder.encodeBatch(records.slice(at, at + RECORDS_PER_BATCH))
-      assignLeaderHeader(batch, 0, endOffset + at, appendedAt, leaderEpoch)
+      writeLeaderAssignedFields(batch, 0, endOffset + at, appendedAt, leaderEpoch)
       yield batch
     }
   }

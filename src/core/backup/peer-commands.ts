@@ -4,12 +4,12 @@
 import { type InferByKind, schema } from '../base/index.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 import type { PeerProtocol, RemoteCoordinatorCall } from '../coordinator/index.ts'
-import { PARTITION_CUT_SCHEMA } from './cut.ts'
+import { PARTITION_BACKUP_RANGE_SCHEMA } from './cut.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isTopicIdField, listOf, objectWith, stringUpTo } = schema
 
 /** Maximum number of partitions in one `backup-capture` command, so that its reply fits a peer message. */
-export const CAPTURE_PARTITIONS_MAX = 200
+export const BACKUP_CAPTURE_PARTITIONS_MAX = 200
 
 const backup = stringUpTo(64)
 const partitionId = { topicId: isTopicIdField, partition: isPartitionNumber }
@@ -23,7 +23,7 @@ const COMMANDS = {
     schedules: listOf(isPartitionNumber),
   },
   /** Captures the offset ranges of partitions that the broker leads, and protects them from deletion. */
-  'backup-capture': { backup, partitions: listOf(objectWith(partitionId), CAPTURE_PARTITIONS_MAX) },
+  'backup-capture': { backup, partitions: listOf(objectWith(partitionId), BACKUP_CAPTURE_PARTITIONS_MAX) },
   /** Ends the pause. Fails if the pause has already timed out. */
   'backup-resume': { backup, attempt: isCount },
   /** Extends or ends the backup's lease. */
@@ -32,7 +32,7 @@ const COMMANDS = {
 
 const REPLIES = {
   'backup-done': {},
-  'backup-captured': { partitions: listOf(objectWith({ ...partitionId, ...PARTITION_CUT_SCHEMA })) },
+  'backup-captured': { partitions: listOf(objectWith({ ...partitionId, ...PARTITION_BACKUP_RANGE_SCHEMA })) },
   'backup-failed': { detail: stringUpTo(1_000) },
 }
 

@@ -19,11 +19,11 @@ export type BackupRefusal =
   | { readonly kind: 'backup-unavailable'; readonly detail: string }
   | { readonly kind: 'no-space' }
 
-export function conflict(why: BackupConflictReason, detail: string): BackupRefusal {
+export function backupConflictRefusal(why: BackupConflictReason, detail: string): BackupRefusal {
   return { kind: 'backup-conflict', why, detail }
 }
 
-export function unavailable(detail: string): BackupRefusal {
+export function backupUnavailableRefusal(detail: string): BackupRefusal {
   return { kind: 'backup-unavailable', detail }
 }
 

@@ -30,8 +30,8 @@ import {
 } from '../record/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
 import type { Timers } from '../timers/index.ts'
-import { STATE_TOPICS, TOPIC_DEFINITION_SCHEMA } from './cut.ts'
-import { type BackupRefusal, conflict, describePartition, unavailable } from './refusal.ts'
+import { BACKED_UP_INTERNAL_TOPICS, TOPIC_DEFINITION_SCHEMA } from './cut.ts'
+import { type BackupRefusal, backupConflictRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
 
 const { integerBetween, isCount, listOf, objectWith } = schema
 
@@ -106,7 +106,7 @@ export class RestoreTarget {
     const occupied = checkEmpty(image, backup)
     if (occupied !== null) return occupied
     const records = metadata.map(parsePortableRecord)
-    if (records.includes(null)) return conflict('invalid', 'a metadata record is invalid or from a newer version')
+    if (records.includes(null)) return backupConflictRefusal('invalid', 'a metadata record is invalid or from a newer version')
     const warnings: string[] = []
     for (const topic of topics) {
       const refusal = await this.#createTopic(backup, topic, warnings)
@@ -128,12 +128,12 @@ export class RestoreTarget {
   async #createTopic(backup: string, given: unknown, warnings: string[]): Promise<BackupRefusal | null> {
     const { routes } = this.#context
     if (!objectWith(RESTORED_TOPIC_SCHEMA)(given) || !isConsistent(given)) {
-      return conflict('invalid', 'a topic definition is invalid or from a newer version')
+      return backupConflictRefusal('invalid', 'a topic definition is invalid or from a newer version')
     }
     const { id, name, partitionCount, replicationFactor, createdAt, removed, begins } = given
     // Brokers delete the folders of a deleted topic id whenever they find them.
     if (routes.image.isDeleted(id)) {
-      return conflict('not-empty', `topic "${name}" was deleted in this cluster. Restore into a new cluster`)
+      return backupConflictRefusal('not-empty', `topic "${name}" was deleted in this cluster. Restore into a new cluster`)
     }
     const retiring = given.retiring.map(({ partition, retiredAt, removeAt }) => ({ partition, retiredAt, removeAt }))
     const topic = { id, name, partitionCount, replicationFactor, createdAt, removed, retiring, begins }
@@ -176,7 +176,7 @@ export class RestoreTarget {
   async #submit(command: TopicCommand): Promise<BackupRefusal | null> {
     const { kind } = await this.#context.submit(command)
     if (kind === 'created' || kind === 'exists' || kind === 'done') return null
-    return kind === 'no-space' ? { kind } : unavailable(`the controller did not accept the metadata (${kind})`)
+    return kind === 'no-space' ? { kind } : backupUnavailableRefusal(`the controller did not accept the metadata (${kind})`)
   }
 
   /**
@@ -191,30 +191,30 @@ export class RestoreTarget {
     const name = describePartition(topic?.name ?? topicId, partition)
     if (topic !== null && topic.restoreId === undefined && bytes.length === 0)
       return { kind: 'appended', endOffset: null }
-    if (topic?.restoreId !== backup) return conflict('not-restoring', `${name} is not being restored from this backup`)
+    if (topic?.restoreId !== backup) return backupConflictRefusal('not-restoring', `${name} is not being restored from this backup`)
     if (!topic.partitions.some((one) => one.partition === partition)) return { kind: 'appended', endOffset: null }
     const replica = routes.route(topicId)?.replica(partition) ?? null
-    if (replica === null || replica.hasEnded) return unavailable(`${name} is not ready on its leader`)
+    if (replica === null || replica.hasEnded) return backupUnavailableRefusal(`${name} is not ready on its leader`)
     if (bytes.length > 0 && isDiskLow()) return { kind: 'no-space' }
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       const error = validateStoredBatch(bytes, at, bytes.length, codec)
-      if (error !== null) return conflict('invalid', `a batch for ${name} is invalid: ${error.detail}`)
+      if (error !== null) return backupConflictRefusal('invalid', `a batch for ${name} is invalid: ${error.detail}`)
       if (isTransactional(bytes, at) || isControlBatch(bytes, at) || leaderEpochOf(bytes, at) >= replica.leaderEpoch) {
-        return conflict('invalid', `a batch for ${name} is not from a backup`)
+        return backupConflictRefusal('invalid', `a batch for ${name} is not from a backup`)
       }
       if (lastOffsetOf(bytes, at) < replica.endOffset) continue
       const result = replica.backupAccess.appendRestored(bytes.subarray(at, at + batchBytesOf(bytes, at)))
-      if (result === 'unavailable') return unavailable(`${name} is not ready on its leader`)
-      if (result === 'misplaced') return conflict('invalid', `a batch does not continue the log of ${name}`)
+      if (result === 'unavailable') return backupUnavailableRefusal(`${name} is not ready on its leader`)
+      if (result === 'misplaced') return backupConflictRefusal('invalid', `a batch does not continue the log of ${name}`)
     }
     const { endOffset } = replica
     if (endOffset > replica.highWatermark) {
       const outcome = await timers.within(COMMIT_TIMEOUT_MS, Promise.resolve(replica.whenCommitted(endOffset - 1)))
       if (outcome === 'disk-full') return { kind: 'no-space' }
-      if (outcome !== 'committed') return unavailable(`${name} cannot commit, because too few replicas are in sync`)
+      if (outcome !== 'committed') return backupUnavailableRefusal(`${name} cannot commit, because too few replicas are in sync`)
     }
     if (startOffset > replica.startOffset && !('logStartOffset' in (await trim(topic.name, partition, startOffset)))) {
-      return unavailable(`the start offset of ${name} cannot be set`)
+      return backupUnavailableRefusal(`the start offset of ${name} cannot be set`)
     }
     return { kind: 'appended', endOffset }
   }
@@ -228,14 +228,14 @@ function checkEmpty(image: ClusterImage, backup: string): BackupRefusal | null {
   for (const { restoreId } of image.topics()) {
     if (restoreId === backup) return null
     if (restoreId === undefined) continue
-    return conflict('not-empty', 'this cluster has an unfinished restore of another backup. Restore into a new cluster')
+    return backupConflictRefusal('not-empty', 'this cluster has an unfinished restore of another backup. Restore into a new cluster')
   }
-  const used = image.names.at(0) ?? STATE_TOPICS.find((name) => image.topicNamed(name) !== null)
+  const used = image.names.at(0) ?? BACKED_UP_INTERNAL_TOPICS.find((name) => image.topicNamed(name) !== null)
   return used === undefined ? null : notEmpty(used)
 }
 
 function notEmpty(topic: string): BackupRefusal {
-  return conflict('not-empty', `this cluster is not empty: it has the topic "${topic}". Restore into a new cluster`)
+  return backupConflictRefusal('not-empty', `this cluster is not empty: it has the topic "${topic}". Restore into a new cluster`)
 }
 
 /** Returns the larger of two retention limits. A limit of -1 means unlimited. */
@@ -255,7 +255,7 @@ function isOpen(image: ClusterImage, id: TopicId): boolean {
 function isConsistent({ name, partitionCount, begins, removed, retiring }: RestoredTopic): boolean {
   const special = [...removed, ...retiring.map(({ partition }) => partition)]
   return (
-    (!isInternalName(name) || STATE_TOPICS.includes(name)) &&
+    (!isInternalName(name) || BACKED_UP_INTERNAL_TOPICS.includes(name)) &&
     begins.length === partitionCount &&
     special.length < partitionCount &&
     partitionCount - removed.length <= limits.PARTITIONS_PER_TOPIC_MAX &&

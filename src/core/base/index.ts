@@ -25,7 +25,7 @@ export {
 } from './ids.ts'
 export type { Borrowed, BorrowedBytesCallback } from './borrowed.ts'
 export * as limits from './limits.ts'
-export { type PersistentMapVisitCounter, PersistentMap } from './persistent-map.ts'
+export { type PersistentMapOperationStats, PersistentMap } from './persistent-map.ts'
 export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'
 export * as schema from './schema.ts'
 export type { Infer, InferByKind, Schema, SchemasByKind, Validator } from './schema.ts'

@@ -32,23 +32,23 @@ interface Branch<Value> {
 type Node<Value> = Leaf<Value> | Collision<Value> | Branch<Value>
 
 /** Counts the nodes that updates create and comparisons visit, so that tests can check how the cost scales. */
-export interface PersistentMapVisitCounter {
+export interface PersistentMapOperationStats {
   nodes: number
 }
 
 export class PersistentMap<Value extends {} | null> {
   readonly size: number
   readonly #root: Node<Value> | null
-  readonly #work: PersistentMapVisitCounter | null
+  readonly #work: PersistentMapOperationStats | null
 
-  private constructor(root: Node<Value> | null, size: number, work: PersistentMapVisitCounter | null) {
+  private constructor(root: Node<Value> | null, size: number, work: PersistentMapOperationStats | null) {
     this.#root = root
     this.size = size
     this.#work = work
   }
 
   /** Creates an empty map. All versions derived from it share the `work` counter. */
-  static empty<Value extends {} | null>(work: PersistentMapVisitCounter | null = null): PersistentMap<Value> {
+  static empty<Value extends {} | null>(work: PersistentMapOperationStats | null = null): PersistentMap<Value> {
     return new PersistentMap<Value>(null, 0, work)
   }
 
@@ -108,7 +108,7 @@ function withLeaf<Value>(
   node: Node<Value>,
   leaf: Leaf<Value>,
   shift: number,
-  work: PersistentMapVisitCounter | null,
+  work: PersistentMapOperationStats | null,
 ): Node<Value> {
   if (work !== null) work.nodes++
   if (node.kind === 'branch') {
@@ -140,7 +140,7 @@ function withoutKey<Value>(
   hash: number,
   key: string,
   shift: number,
-  work: PersistentMapVisitCounter | null,
+  work: PersistentMapOperationStats | null,
 ): Node<Value> | null {
   if (work !== null) work.nodes++
   if (node.kind === 'leaf') return null
@@ -172,7 +172,7 @@ function compare<Value>(
   before: Node<Value> | null,
   shift: number,
   visit: DiffVisitor<Value>,
-  work: PersistentMapVisitCounter | null,
+  work: PersistentMapOperationStats | null,
 ): void {
   if (now === before) return
   if (work !== null) work.nodes++

@@ -52,7 +52,7 @@ import {
   PartitionLimitEnforcer,
   TOPICS_FOLDER,
   ReplicaManager,
-  type DataFolderState,
+  type DataFolderRollbackStatus,
   BrokerStartHistory,
   TopicRouter,
   BrokerThroughputMetrics,
@@ -71,7 +71,7 @@ import {
   TransactionService,
   TRANSACTION_PROTOCOL,
 } from '../transactions/index.ts'
-import { type CoordinatedService, PeerCommandRegistry } from '../coordinator/index.ts'
+import { type CoordinatorServiceLifecycle, PeerCommandRegistry } from '../coordinator/index.ts'
 
 export interface BrokerOptions {
   disk: Disk
@@ -156,7 +156,7 @@ export interface BrokerComponents {
   readonly archives: ArchiveService
   readonly backups: BackupService
   /** All services that keep their state in an internal topic. */
-  readonly services: readonly CoordinatedService[]
+  readonly services: readonly CoordinatorServiceLifecycle[]
   /** Records whether the broker shut down cleanly. Null on a standalone broker. */
   readonly cleanStop: CleanShutdownMarker | null
   /** Records broker starts, to detect a rolled-back data folder. Null on a standalone broker. */
@@ -225,7 +225,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   if (metadata.image.featureLevel >= RECOVERY_FEATURE_LEVEL) await starts?.recordStart()
   const previous = metadata.image.broker(nodeId)?.previousIncarnationId
   const isNew = !isUsed && previous === undefined
-  const folderState: DataFolderState = starts === null || isNew ? 'current' : starts.classifyFolder(previous)
+  const folderState: DataFolderRollbackStatus = starts === null || isNew ? 'current' : starts.classifyFolder(previous)
   if (folderState === 'rolled-back') events.warn('data-folder-rolled-back', { nodeId })
   await cleanStop?.begin()
   await folder.markUsed()
@@ -471,7 +471,7 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
 
   // The archive service comes first, so that a topic's archived records are readable before any other service reads the
   // topic.
-  const services: readonly CoordinatedService[] = [archives, groups, queues, schedules, transactions]
+  const services: readonly CoordinatorServiceLifecycle[] = [archives, groups, queues, schedules, transactions]
 
   const retries = new GroupRetryService({
     groups,

@@ -1,7 +1,7 @@
 // The cluster metadata state machine. It decides commands against the current image and applies records to
 // `ClusterState`.
 
-import { assert, type PersistentMapVisitCounter, type TopicId, unreachable } from '../base/index.ts'
+import { assert, type PersistentMapOperationStats, type TopicId, unreachable } from '../base/index.ts'
 import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../machine/index.ts'
 import { decideAccessCommand } from './access.ts'
 import { decideFenceBroker, decideHeartbeat, decideRegisterBroker, brokerSessionTimer } from './brokers/brokers.ts'
@@ -58,7 +58,7 @@ export interface ClusterMachineOptions {
   /** Shared by all state machine instances of this process. */
   producerIdPrefix: ProducerIdPrefixAllocator
   /** Counts map operations, so that tests can measure the cost of a change. */
-  work?: PersistentMapVisitCounter
+  work?: PersistentMapOperationStats
 }
 
 export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage> {

@@ -4,7 +4,7 @@
 // Each method applies one record and makes no decisions. No version writes a record that refers to a missing topic,
 // partition or broker. Such a record throws `InapplicableRecordError` and leaves the state unchanged.
 
-import { Deque, type PersistentMapVisitCounter, PersistentMap, type TopicId } from '../base/index.ts'
+import { Deque, type PersistentMapOperationStats, PersistentMap, type TopicId } from '../base/index.ts'
 import { InapplicableRecordError } from '../machine/index.ts'
 import { type AccessImage, applyAccessRecord, OPEN_ACCESS_IMAGE } from './access/access-image.ts'
 import type { AccessRecord } from './access/access-records.ts'
@@ -63,7 +63,7 @@ export class ClusterState {
   #image: ClusterImage | null = null
 
   /** `work` counts map operations, so that tests can measure the cost of a change. */
-  constructor(work: PersistentMapVisitCounter | null) {
+  constructor(work: PersistentMapOperationStats | null) {
     this.#topics = PersistentMap.empty(work)
     this.#topicByName = PersistentMap.empty(work)
     this.#deletions = PersistentMap.empty(work)

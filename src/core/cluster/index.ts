@@ -59,7 +59,7 @@ export {
   type PartitionHealth,
   REPLICATION_FEATURE_LEVEL,
 } from './placement/in-sync.ts'
-export { REPLICATION_FACTOR_LEVEL_MESSAGE } from './placement/replication-factor.ts'
+export { REPLICATION_UPGRADE_REQUIRED_MESSAGE } from './placement/replication-factor.ts'
 export { brokersNotSupportingFeatureLevel } from './feature-level.ts'
 export {
   type BrokerImage,
@@ -73,7 +73,7 @@ export {
   ARCHIVE_FEATURE_LEVEL,
   type ClusterRecord,
   clusterRecordCodec,
-  CURSOR_SPANS_FEATURE_LEVEL,
+  CURSOR_START_OFFSETS_FEATURE_LEVEL,
   GROUP_START_TIME_FEATURE_LEVEL,
   REMOTE_SCHEDULING_FEATURE_LEVEL,
   NEWEST_FEATURE_LEVEL,

@@ -96,7 +96,7 @@ export const BROKER_OWNED_TRANSACTIONS_FEATURE_LEVEL = 5
 /**
  * The feature level from which the cursor of a group poll also contains the offsets at which that poll started reading.
  */
-export const CURSOR_SPANS_FEATURE_LEVEL = 5
+export const CURSOR_START_OFFSETS_FEATURE_LEVEL = 5
 
 /**
  * The feature level from which the transaction coordinator run-length encodes outcomes. For each producer id, it stores

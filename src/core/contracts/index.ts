@@ -11,7 +11,7 @@ export {
   nearestReadableOffset,
   type ReadMode,
 } from './fetch-request.ts'
-export type { IdempotencyKeyPartitionRecords } from './stored-key-part.ts'
+export type { PartitionIdempotencyKeyState } from './stored-key-part.ts'
 export type {
   PartitionWriter,
   PartitionReadResult,

@@ -3,7 +3,7 @@
 import type { IdempotencyKeyState } from '../partition/index.ts'
 
 /** The committed records that one partition stores under an Idempotency-Key. */
-export interface IdempotencyKeyPartitionRecords {
+export interface PartitionIdempotencyKeyState {
   readonly partition: number
   readonly held: IdempotencyKeyState
   /** The wall-clock append time of the first record. */

@@ -20,7 +20,7 @@ const PROBE_INTERVAL_MS = 250
  * The result of probing one address. The kinds `member` and `empty` are returned only if the broker at that address
  * proved that it knows the cluster secret.
  */
-export type SeedStatus =
+export type SeedBrokerProbeResult =
   | { readonly kind: 'member'; readonly clusterId: string }
   | { readonly kind: 'empty'; readonly processId: string; readonly hasSameSeeds: boolean }
   /** The broker did not respond or rejected the probe, so it is unknown whether it belongs to a cluster. */
@@ -28,7 +28,7 @@ export type SeedStatus =
 
 export type ClusterFormationDecision = { readonly kind: 'form' } | { readonly kind: 'join'; readonly clusterId: string }
 
-export interface FormationOptions {
+export interface ClusterFormationOptions {
   readonly clock: Clock
   /** Identifies this process, so that it recognises its own address among the seeds. */
   readonly processId: string
@@ -40,7 +40,7 @@ export interface FormationOptions {
    */
   readonly mayForm: boolean
   /** Resolves within a bounded time. A rejection ends the search. */
-  probe(address: string): Promise<SeedStatus>
+  probe(address: string): Promise<SeedBrokerProbeResult>
   /** Returns the addresses of the cluster members that have contacted this broker since it started. */
   callers(): readonly string[]
   /**
@@ -50,13 +50,13 @@ export interface FormationOptions {
   onBlocked(address: string, why: string): void
 }
 
-type Probed = readonly (readonly [address: string, status: SeedStatus])[]
+type Probed = readonly (readonly [address: string, status: SeedBrokerProbeResult])[]
 
 /**
  * Probes until the broker can join or form a cluster. When this resolves, the caller must stop responding to probes
  * with the status `empty`.
  */
-export async function discoverOrFormCluster(options: FormationOptions): Promise<ClusterFormationDecision> {
+export async function discoverOrFormCluster(options: ClusterFormationOptions): Promise<ClusterFormationDecision> {
   const { clock, mayForm } = options
   const seeds = [...new Set(options.seeds)].sort()
   const listenUntilMs = clock.monotonic() + CLUSTER_DISCOVERY_WAIT_MS
@@ -83,7 +83,7 @@ function isMember([, status]: Probed[number]): boolean {
  * Returns the id of the cluster to which the probed brokers belong. Returns null if none belongs to a cluster, or if
  * they belong to different clusters.
  */
-function soleClusterId(probed: Probed, options: FormationOptions): string | null {
+function soleClusterId(probed: Probed, options: ClusterFormationOptions): string | null {
   const members = probed.flatMap(([address, status]) => (status.kind === 'member' ? [{ address, ...status }] : []))
   if (members.length === 0) return null
   const [first] = members
@@ -100,7 +100,7 @@ function soleClusterId(probed: Probed, options: FormationOptions): string | null
  * Whether this broker should form the cluster. All seeds must be distinct brokers with empty data folders and identical
  * seed lists, and this broker must be the first seed. A broker without seeds also qualifies.
  */
-function isFounder(probed: Probed, options: FormationOptions): boolean {
+function isFounder(probed: Probed, options: ClusterFormationOptions): boolean {
   const addressOfProcess = new Map<string, string>()
   for (const [address, status] of probed) {
     if (status.kind !== 'empty') continue

@@ -80,7 +80,7 @@ const named = { name: isText, partition: isPartitionNumber }
  * Field validators for each command. They accept out-of-range partition counts, names and settings, so that `decide`
  * can reject those with a message for the client.
  */
-const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalCommandKind>]: Schema } = {
+const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], ControllerInternalCommandKind>]: Schema } = {
   'create-topic': {
     name: isText,
     partitions: optional(isNumber),
@@ -215,7 +215,7 @@ const COMMANDS: { readonly [Kind in Exclude<ControllerCommand['kind'], LocalComm
 }
 
 /** Command kinds that only the controller itself issues. They are never accepted from a peer. */
-export type LocalCommandKind =
+export type ControllerInternalCommandKind =
   | 'fence-broker'
   | 'grow-replicas'
   | 'drain-step'

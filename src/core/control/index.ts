@@ -5,7 +5,7 @@ export {
   discoverOrFormCluster,
   type ClusterFormationDecision,
   CLUSTER_DISCOVERY_WAIT_MS,
-  type SeedStatus,
+  type SeedBrokerProbeResult,
 } from './formation.ts'
 export { type BrokerClusterOptions, ClusterMember } from './member.ts'
 export { MetadataService, type MetadataReply } from './metadata.ts'

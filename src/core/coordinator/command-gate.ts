@@ -1,6 +1,6 @@
 // Delays selected commands of a coordinator while a backup captures the end offsets of all partitions.
 
-export class CommandGate {
+export class BackupCommandBarrier {
   /** One promise for each backup that has closed the gate. */
   readonly #holds = new Set<Promise<void>>()
 

@@ -2,7 +2,7 @@
  * The lifecycle of a feature that keeps its state in an internal topic: archiving, groups, queues, schedules or
  * transactions. The broker keeps these services in one list and calls each method on all of them.
  */
-export interface CoordinatedService {
+export interface CoordinatorServiceLifecycle {
   /**
    * Starts loading this broker's share of the internal topic: the partitions that it leads. Requests wait until loading
    * has finished.

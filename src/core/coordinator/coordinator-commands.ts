@@ -9,7 +9,7 @@ import { assert, type Schema, schema } from '../base/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 import { parseStoredJson, UnreadableRecordError } from '../machine/index.ts'
 import { InvalidPeerMessageError } from '../ports/index.ts'
-import { type CommandReply, isPeerText, type PeerDataTransport } from '../remote/index.ts'
+import { type CoordinatorCommandReply, isBoundedPeerString, type PeerDataTransport } from '../remote/index.ts'
 
 const { isCount, isPartitionNumber, nullable, objectWith } = schema
 
@@ -23,14 +23,14 @@ export interface PeerCommand {
 }
 
 /** The field validators for each kind of reply. */
-export type ReplySchemasByKind<Reply extends CommandReply> = { readonly [Kind in Reply['kind']]?: Schema }
+export type ReplySchemasByKind<Reply extends CoordinatorCommandReply> = { readonly [Kind in Reply['kind']]?: Schema }
 
 /** The commands and replies that the coordinators of one feature exchange with other brokers. */
 export interface PeerProtocol<Command extends PeerCommand> {
   /** Field checks by command kind. A command with any other field is malformed. */
   readonly commands: { readonly [Kind in Command['kind']]: Schema }
   /** Field validators for the replies, excluding `CoordinatorRefusal`, which every coordinator may return. */
-  readonly replies: ReplySchemasByKind<CommandReply>
+  readonly replies: ReplySchemasByKind<CoordinatorCommandReply>
   /** Converts a command to its wire format. It is needed only if that format differs from the command. */
   normalize?(command: Command): Command
 }
@@ -38,7 +38,7 @@ export interface PeerProtocol<Command extends PeerCommand> {
 /** Sends a command to a coordinator on another broker, without retrying. */
 export type RemoteCoordinatorCall<
   Commands extends PeerCommand,
-  Replies extends Record<Commands['kind'], CommandReply>,
+  Replies extends Record<Commands['kind'], CoordinatorCommandReply>,
 > = <Command extends Commands>(
   remoteCoordinator: NotCoordinatorRefusal,
   command: Command,
@@ -48,15 +48,15 @@ export type RemoteCoordinatorCall<
  * Handles a command from another broker. If the coordinator is not local, it returns an error and does not forward the
  * command.
  */
-type LocalCommandHandler<Command extends PeerCommand> = (command: Command) => Promise<CommandReply>
+type LocalCommandHandler<Command extends PeerCommand> = (command: Command) => Promise<CoordinatorCommandReply>
 
 const COORDINATOR_REFUSALS: { readonly [Kind in CoordinatorRefusal['kind']]: Schema } = {
   'coordinator-loading': {},
-  'not-coordinator': { leader: nullable(objectWith({ nodeId: isCount, address: isPeerText })) },
-  'coordinator-offline': { topic: isPeerText, partition: isPartitionNumber, why: isPeerText },
+  'not-coordinator': { leader: nullable(objectWith({ nodeId: isCount, address: isBoundedPeerString })) },
+  'coordinator-offline': { topic: isBoundedPeerString, partition: isPartitionNumber, why: isBoundedPeerString },
   closing: {},
   'no-space': {},
-  undecidable: { why: isPeerText },
+  undecidable: { why: isBoundedPeerString },
   'unknown-outcome': {},
 }
 
@@ -73,7 +73,7 @@ export class PeerCommandRegistry {
   }
 
   /** Routes the incoming commands of `protocol` to `handle`. Returns the function that sends them to another broker. */
-  register<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CommandReply>>(
+  register<Commands extends PeerCommand, Replies extends Record<Commands['kind'], CoordinatorCommandReply>>(
     protocol: PeerProtocol<Commands>,
     handle: LocalCommandHandler<NoInfer<Commands>>,
   ): RemoteCoordinatorCall<Commands, Replies> {
@@ -87,7 +87,7 @@ export class PeerCommandRegistry {
   }
 
   /** Decodes a command and returns a function that runs its handler. Throws `InvalidPeerMessageError` if it is malformed. */
-  decode(kind: string, bytes: Uint8Array): () => Promise<CommandReply> {
+  decode(kind: string, bytes: Uint8Array): () => Promise<CoordinatorCommandReply> {
     const handler = this.#handlers.get(kind)
     if (handler === undefined) throw new InvalidPeerMessageError(`unknown coordinator command ${JSON.stringify(kind)}`)
     try {
@@ -103,7 +103,7 @@ export class PeerCommandRegistry {
    * Sends one command. Returns `unknown-outcome` if no reply arrives, in which case the caller may retry at the current
    * coordinator.
    */
-  async #send(remoteCoordinator: NotCoordinatorRefusal, { kind, ...fields }: PeerCommand): Promise<CommandReply> {
+  async #send(remoteCoordinator: NotCoordinatorRefusal, { kind, ...fields }: PeerCommand): Promise<CoordinatorCommandReply> {
     const to = remoteCoordinator.leader?.nodeId
     if (to === undefined || !this.#peers.isUp(to)) return remoteCoordinator
     const bytes = encoder.encode(JSON.stringify(fields))

@@ -1,5 +1,5 @@
-export { CommandGate } from './command-gate.ts'
-export type { CoordinatedService } from './coordinated-service.ts'
+export { BackupCommandBarrier } from './command-gate.ts'
+export type { CoordinatorServiceLifecycle } from './coordinated-service.ts'
 export {
   type RemoteCoordinatorCall,
   PeerCommandRegistry,

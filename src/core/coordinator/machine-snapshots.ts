@@ -18,7 +18,7 @@ import type { StoredRecord } from '../machine/index.ts'
 import { type Clock, type Disk, DiskError, type DiskFile, type EventLogger } from '../ports/index.ts'
 import {
   appendedAtOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   BATCH_HEADER_BYTES,
   baseOffsetOf,
   batchBytesOf,
@@ -128,7 +128,7 @@ export class StateSnapshotStore {
     const savedAt = clock.now()
     const put = (some: readonly StoredRecord[]): void => {
       const batch = batchEncoder.encodeBatch(some)
-      assignLeaderHeader(batch, 0, nextOffset, savedAt, epoch)
+      writeLeaderAssignedFields(batch, 0, nextOffset, savedAt, epoch)
       append(batch)
     }
     let some: StoredRecord[] = []

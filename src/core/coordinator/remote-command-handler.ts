@@ -1,7 +1,7 @@
 // Runs the commands that other brokers send to local coordinators, within a memory limit.
 
 import { limits } from '../base/index.ts'
-import type { CoordinatorCommandItem, PeerDataTransport, CommandReply } from '../remote/index.ts'
+import type { PeerCoordinatorCommandRequest, PeerDataTransport, CoordinatorCommandReply } from '../remote/index.ts'
 import type { PeerCommandRegistry } from './coordinator-commands.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 
@@ -23,7 +23,7 @@ export class RemoteCommandHandler {
     this.#context = context
   }
 
-  handleCommand(from: number, { id, command: kind }: CoordinatorCommandItem, bytes: Uint8Array): void {
+  handleCommand(from: number, { id, command: kind }: PeerCoordinatorCommandRequest, bytes: Uint8Array): void {
     const { peers, commands, onFailure } = this.#context
     const run = commands.decode(kind, bytes)
     const { length } = bytes
@@ -37,8 +37,8 @@ export class RemoteCommandHandler {
       .then((reply) => peers.send(from, { kind: 'reply', id, reply }), onFailure)
   }
 
-  async #replyTo(run: () => Promise<CommandReply>): Promise<CommandReply & { why?: string }> {
-    const reply: CommandReply & { why?: string } = await run()
+  async #replyTo(run: () => Promise<CoordinatorCommandReply>): Promise<CoordinatorCommandReply & { why?: string }> {
+    const reply: CoordinatorCommandReply & { why?: string } = await run()
     return reply.why === undefined ? reply : { ...reply, why: reply.why.slice(0, REASON_CHARS_MAX) }
   }
 }

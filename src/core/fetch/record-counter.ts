@@ -24,7 +24,7 @@ import { type FetchSessionDependencies, FetchSession } from './session.ts'
  * An offset range to count, together with the reader's filters. `from` is inclusive. `end` is exclusive and must be a
  * batch boundary.
  */
-export interface CountedRange {
+export interface RecordCountQuery {
   readonly topicId: TopicId
   readonly partition: number
   readonly from: number
@@ -64,7 +64,7 @@ export class RecordCounter {
     return this.#bytesLeft <= 0
   }
 
-  count(range: CountedRange): Promise<RecordCount> {
+  count(range: RecordCountQuery): Promise<RecordCount> {
     const { from, end } = range
     if (from >= end || end - from > limits.COUNT_SCAN_OFFSETS_MAX || this.isExhausted)
       return Promise.resolve(addUnreadOffsets(emptyCount(), from, end))
@@ -73,7 +73,7 @@ export class RecordCounter {
     return counted
   }
 
-  async #scan(range: CountedRange): Promise<RecordCount> {
+  async #scan(range: RecordCountQuery): Promise<RecordCount> {
     const { topicId, partition, from, end } = range
     const host = this.#host
     const total = emptyCount()
@@ -111,7 +111,7 @@ export class RecordCounter {
     }
   }
 
-  #countBatches(bytes: Uint8Array, { from, end, tags = [] }: CountedRange, total: RecordCount): void {
+  #countBatches(bytes: Uint8Array, { from, end, tags = [] }: RecordCountQuery, total: RecordCount): void {
     const wanted = tags.length === 0 ? null : new Set(tags)
     for (let at = 0; at < bytes.length && baseOffsetOf(bytes, at) < end; at += batchBytesOf(bytes, at)) {
       if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || lastOffsetOf(bytes, at) < from) continue

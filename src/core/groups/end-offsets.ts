@@ -9,7 +9,7 @@ import type { FetchSessionDependencies } from '../fetch/index.ts'
 import type { GroupServiceRefusal } from './requests.ts'
 import { leaderEpochBeforeOffset } from './fetch-positions.ts'
 
-export const LATEST_FETCH_REQUEST: FetchRequest = {
+export const FETCH_FROM_LATEST_REQUEST: FetchRequest = {
   topics: [],
   partition: null,
   start: { kind: 'latest' },
@@ -36,7 +36,7 @@ export async function fetchOffsetBounds(
 ): Promise<ConsumerOffsetBounds | FetchRefusal> {
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return { kind: 'loading' }
-  const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [route.topic.name] })
+  const position = await host.positionIn(route, partition, { ...FETCH_FROM_LATEST_REQUEST, topics: [route.topic.name] })
   if (!('reader' in position)) return position
   const { offset: nextOffset, reader, problem } = position
   const { startOffset: logStartOffset, highWatermark, visibleEnd } = reader

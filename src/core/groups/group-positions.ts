@@ -13,7 +13,7 @@ import type {
   OffsetResetRequest,
   PartitionResetResult,
 } from './requests.ts'
-import { LATEST_FETCH_REQUEST, fetchOffsetBounds } from './end-offsets.ts'
+import { FETCH_FROM_LATEST_REQUEST, fetchOffsetBounds } from './end-offsets.ts'
 import { leaderEpochBeforeOffset, offsetAfterTruncation } from './fetch-positions.ts'
 
 /** Maximum number of concurrent end offset lookups. */
@@ -154,7 +154,7 @@ export async function resolveResetOffsets(
   for (const { topic, topicId, partition, nextOffset: before } of selectResetPartitions(host, positions, only)) {
     const route = host.route(topicId)
     if (route?.has(partition) !== true) return { kind: 'topic-opening', group, topic }
-    const position = await host.positionIn(route, partition, { ...LATEST_FETCH_REQUEST, topics: [topic], start: to })
+    const position = await host.positionIn(route, partition, { ...FETCH_FROM_LATEST_REQUEST, topics: [topic], start: to })
     if ('reader' in position) {
       const { offset: nextOffset, reader, problem } = position
       const leaderEpoch = leaderEpochBeforeOffset(reader, nextOffset)

@@ -20,7 +20,7 @@ import type {
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Clock, Codec, EventLogger } from '../ports/index.ts'
 import {
-  type CoordinatedService,
+  type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
@@ -91,7 +91,7 @@ type GroupPollRequest = GroupMemberRequest & Pick<PollCommand, 'commit' | 'owned
 /** The successful state machine reply of the given kind. */
 type ReplyOf<Kind extends GroupReply['kind']> = Extract<GroupReply, { kind: Kind }>
 
-export class GroupService implements CoordinatedService {
+export class GroupService implements CoordinatorServiceLifecycle {
   readonly #routes: TopicRouter
   readonly #hasLease: () => boolean
   readonly #fetchPath: FetchSessionDependencies

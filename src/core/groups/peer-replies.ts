@@ -3,22 +3,22 @@
 
 import { schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
-import { isPeerText } from '../remote/index.ts'
+import { isBoundedPeerString } from '../remote/index.ts'
 import type { GroupServiceRefusal } from './requests.ts'
 
 const { isCount, isNumber, isPartitionNumber, isTopicIdField, nullable, objectWith } = schema
 
 const isTransaction = objectWith({ producerId: isCount, producerEpoch: isCount, coordinator: isPartitionNumber })
-const inGroup = { group: isPeerText, topicId: isTopicIdField, partition: isNumber }
+const inGroup = { group: isBoundedPeerString, topicId: isTopicIdField, partition: isNumber }
 
 export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<{ kind: 'held' | 'settled' } | GroupServiceRefusal> = {
   held: {},
   settled: {},
-  'unknown-group': { group: isPeerText },
-  'unknown-member': { group: isPeerText, member: isPeerText },
-  fenced: { group: isPeerText, member: isPeerText, generation: isNumber, currentGeneration: isCount },
-  'not-held': { ...inGroup, member: isPeerText },
-  'foreign-topic': { group: isPeerText, topicId: isTopicIdField },
+  'unknown-group': { group: isBoundedPeerString },
+  'unknown-member': { group: isBoundedPeerString, member: isBoundedPeerString },
+  fenced: { group: isBoundedPeerString, member: isBoundedPeerString, generation: isNumber, currentGeneration: isCount },
+  'not-held': { ...inGroup, member: isBoundedPeerString },
+  'foreign-topic': { group: isBoundedPeerString, topicId: isTopicIdField },
   'invalid-offset': {
     topicId: isTopicIdField,
     partition: isNumber,
@@ -30,9 +30,9 @@ export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<{ kind: 'held' | 'settled' 
   'metadata-too-large': { bytes: isCount, bytesMax: isCount },
   'too-many-offsets': { given: isCount, offsetsMax: isCount },
   'offsets-moved': { ...inGroup, nextOffset: isCount },
-  'offsets-settled': { group: isPeerText, producerId: isCount, producerEpoch: isCount },
+  'offsets-settled': { group: isBoundedPeerString, producerId: isCount, producerEpoch: isCount },
   'offsets-pending': { ...inGroup, transaction: isTransaction },
   'too-many-groups': { groupsMax: isCount },
-  'invalid-name': { field: isPeerText, name: isPeerText },
-  'group-not-empty': { group: isPeerText, members: isCount },
+  'invalid-name': { field: isBoundedPeerString, name: isBoundedPeerString },
+  'group-not-empty': { group: isBoundedPeerString, members: isCount },
 }

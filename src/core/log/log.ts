@@ -10,7 +10,7 @@ import { assert, SerialExecutor, type BorrowedBytesCallback, yieldToEventLoop } 
 import { DiskError, type DiskFile } from '../ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import { LogAppender } from './append/log-appender.ts'
-import { appendReplicated, type ReplicatedAppendResult } from './append/replicated.ts'
+import { appendReplicatedBatches, type ReplicatedAppendResult } from './append/replicated.ts'
 import { type CompactableLog, Compactor } from './compact/compactor.ts'
 import { computeRetentionStartOffset } from './compact/retention.ts'
 import { swapSegments } from './compact/segment-swap.ts'
@@ -211,7 +211,7 @@ export class Log implements CompactableLog, RepairableLog {
     if (this.damage !== null) return { kind: 'unavailable', why: 'damaged' }
     if (this.#isClosed) return { kind: 'unavailable', why: 'closed' }
     if (this.#isTruncating) return { kind: 'unavailable', why: 'truncating' }
-    return appendReplicated(this, bytes, this.#context.codec, (batch) => this.#tail.append(batch))
+    return appendReplicatedBatches(this, bytes, this.#context.codec, (batch) => this.#tail.append(batch))
   }
 
   /**

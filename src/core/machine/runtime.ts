@@ -55,7 +55,7 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
   onUndecided?: (error: unknown) => void
 }
 
-export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'closed'
+export type StateMachineRuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'closed'
 
 /**
  * The result of a command or read. `refused` means that nothing was changed. `lost` means that the reply depended on an
@@ -63,7 +63,7 @@ export type RuntimePhase = 'loading' | 'following' | 'active' | 'failed' | 'clos
  */
 export type SubmitResult<Reply> =
   | { kind: 'committed'; reply: Reply }
-  | { kind: 'refused'; reason: Exclude<RuntimePhase, 'active'> | StateLogRefusal['kind'] }
+  | { kind: 'refused'; reason: Exclude<StateMachineRuntimePhase, 'active'> | StateLogRefusal['kind'] }
   | { kind: 'refused'; reason: 'undecided'; why: string }
   | { kind: 'lost'; outcome: 'none' | 'unknown' }
 
@@ -91,7 +91,7 @@ const NO_RECORDS: readonly StoredRecord[] = []
 
 export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogListener {
   readonly #options: StateMachineRuntimeOptions<Command, Rec, Reply, View>
-  #phase: RuntimePhase = 'loading'
+  #phase: StateMachineRuntimePhase = 'loading'
   #machine: StateMachine<Command, Rec, Reply, View>
   #timers: MachineTimers<Command>
   /** Generation number of the current load. A load stops if a newer one has started. */
@@ -137,7 +137,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     return runtime
   }
 
-  get phase(): RuntimePhase {
+  get phase(): StateMachineRuntimePhase {
     return this.#phase
   }
 

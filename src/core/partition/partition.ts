@@ -12,7 +12,7 @@
 import { assert, isBugInjected, SerialExecutor } from '../base/index.ts'
 import { Log, type LogListener } from '../log/index.ts'
 import { DiskError } from '../ports/index.ts'
-import { assignLeaderHeader, batchBytesOf, lastOffsetDeltaOf, recordCountOf } from '../record/index.ts'
+import { writeLeaderAssignedFields, batchBytesOf, lastOffsetDeltaOf, recordCountOf } from '../record/index.ts'
 import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
@@ -388,7 +388,7 @@ export class Partition extends ReadablePartition implements LogListener {
     })
     if (result !== null) return result
     if (offer.isRetiring === true) return { kind: 'retiring' }
-    assignLeaderHeader(batch, 0, baseOffset, appendedAt, this.#leaderEpoch)
+    writeLeaderAssignedFields(batch, 0, baseOffset, appendedAt, this.#leaderEpoch)
     log.append(batch)
     this.keeper.apply(batch, 0, batch.length)
     if (role.inSync.hasFollowers) this.#onChange('appended')

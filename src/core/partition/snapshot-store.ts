@@ -16,7 +16,7 @@ import {
   readSnapshotHeader,
   type SnapshotHeader,
   restoreSnapshot,
-  snapshotBytes,
+  producerSnapshotSizeBytes,
   type ProducerStateSnapshot,
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
@@ -106,7 +106,7 @@ export class ProducerSnapshotStore {
         return 'not-saved'
       }
       this.#offsets.push(nextOffset)
-      this.newestBytes = snapshotBytes(capture)
+      this.newestBytes = producerSnapshotSizeBytes(capture)
     }
     if (durably) await this.#sync(this.newestOffset)
     while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log))

@@ -3,7 +3,7 @@
 
 import { readU32, type TopicId } from '../base/index.ts'
 import type { IdempotencyKeyState } from '../partition/index.ts'
-import type { PartitionProduceResult, ProduceRefusal, IdempotencyKeyPartitionRecords } from '../contracts/index.ts'
+import type { PartitionProduceResult, ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 
 /**
@@ -15,10 +15,10 @@ import type { Replica } from '../replicas/index.ts'
 export async function findRecordsByIdempotencyKey(
   replicas: readonly Replica[],
   keyHash: Uint8Array,
-): Promise<IdempotencyKeyPartitionRecords[] | ProduceRefusal> {
+): Promise<PartitionIdempotencyKeyState[] | ProduceRefusal> {
   for (;;) {
     if (replicas.some(({ isLoading }) => isLoading)) return { kind: 'loading' }
-    const parts: IdempotencyKeyPartitionRecords[] = []
+    const parts: PartitionIdempotencyKeyState[] = []
     const commits: Promise<ProduceRefusal | null>[] = []
     for (const replica of replicas) {
       const stored = replica.findStoredKey(keyHash)
@@ -53,7 +53,7 @@ export class PreviousProduceAttempt {
   readonly #byPartition: ReadonlyMap<number, IdempotencyKeyState>
 
   /** `partitionCount` is the topic's current count, which is used if no records are stored under the key. */
-  constructor(parts: readonly IdempotencyKeyPartitionRecords[], partitionCount: number, keyHash: Uint8Array) {
+  constructor(parts: readonly PartitionIdempotencyKeyState[], partitionCount: number, keyHash: Uint8Array) {
     this.spread = readU32(keyHash, 0)
     this.#byPartition = new Map(parts.map(({ partition, held }) => [partition, held]))
     this.partitionCount = parts.at(-1)?.held.partitionCount ?? partitionCount

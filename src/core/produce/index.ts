@@ -12,4 +12,4 @@ export type {
   IdempotencyKeyInfo,
 } from './request.ts'
 export { ProduceSession } from './session.ts'
-export { WriterPolicy } from './writer-policy.ts'
+export { WriterHeaderPolicy } from './writer-policy.ts'

@@ -32,7 +32,7 @@ import { findRecordsByIdempotencyKey, PreviousProduceAttempt, IdempotencyKeyLock
 import { TransactionalPartitionWriter } from './transactional-writer.ts'
 import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest, IdempotencyKeyInfo } from './request.ts'
 import { ProduceSession } from './session.ts'
-import { addWriterToBatches } from './writer-batches.ts'
+import { addWriterHeaderToBatches } from './writer-batches.ts'
 import { writerNameOf } from './writer-policy.ts'
 
 interface ProducePathContext {
@@ -146,7 +146,7 @@ export class ProduceService implements ProduceSessionDependencies {
       this.appendRefusal(writer)
     if (refusal !== null) return refusal
     if (route.config.writerHeader === 'off') return appendBatches(this, route, writer, request, bytes)
-    const rebuilt = await addWriterToBatches(bytes, writerNameOf(request), this.codec, () => this.#yieldToEventLoop())
+    const rebuilt = await addWriterHeaderToBatches(bytes, writerNameOf(request), this.codec, () => this.#yieldToEventLoop())
     return rebuilt instanceof Uint8Array ? appendBatches(this, route, writer, request, rebuilt) : rebuilt
   }
 

@@ -16,7 +16,7 @@ import type { PreviousProduceAttempt } from './idempotency.ts'
 import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
 import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
-import { WriterPolicy } from './writer-policy.ts'
+import { WriterHeaderPolicy } from './writer-policy.ts'
 
 export class ProduceSession {
   readonly topic: TopicImage
@@ -31,7 +31,7 @@ export class ProduceSession {
   readonly #nowMs: number
   readonly #buffers: PartitionBuffers
   readonly #queue: AppendQueue
-  readonly #policy: WriterPolicy | null
+  readonly #policy: WriterHeaderPolicy | null
   #freshCount = 0
   /** The running digest, including the record that is being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
@@ -53,7 +53,7 @@ export class ProduceSession {
     this.#compression = compression
     this.#previousAttempt = previousAttempt
     this.#nowMs = host.nowMs()
-    this.#policy = WriterPolicy.of(request, route.config)
+    this.#policy = WriterHeaderPolicy.of(request, route.config)
     this.#buffers = new PartitionBuffers(host, request, route, previousAttempt)
     this.#queue = new AppendQueue(host, request, route.topic, this.#buffers.list)
   }

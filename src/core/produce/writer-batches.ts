@@ -11,9 +11,9 @@ import {
   BatchAttribute,
   BatchBuilder,
   batchBytesOf,
-  BatchCodec,
+  CompressionCodecId,
   type BatchHeaderOptions,
-  codecOf,
+  compressionCodecIdOf,
   encodeSharedHeaders,
   hasProducerSequence,
   inflateRecordsAsync,
@@ -38,7 +38,7 @@ const YIELD_AFTER_RECORDS = 4_096
 const GROWTH_BYTES_MAX = limits.BATCH_INFLATED_BYTES_MAX
 
 /** Returns the rebuilt batches. `bytes` must contain validated batches, and must not change until the call resolves. */
-export async function addWriterToBatches(
+export async function addWriterHeaderToBatches(
   bytes: Uint8Array,
   writerName: string,
   codec: Codec,
@@ -96,8 +96,8 @@ export async function addWriterToBatches(
  * record at index `firstOrdinal`.
  */
 function copyHeaderFields(bytes: Uint8Array, at: number, firstOrdinal: number): BatchHeaderOptions {
-  const codecId = codecOf(bytes, at)
-  const compression = codecId === BatchCodec.none ? 'none' : codecId === BatchCodec.gzip ? 'gzip' : 'zstd'
+  const codecId = compressionCodecIdOf(bytes, at)
+  const compression = codecId === CompressionCodecId.none ? 'none' : codecId === CompressionCodecId.gzip ? 'gzip' : 'zstd'
   const producerId = producerIdOf(bytes, at)
   if (producerId === NO_PRODUCER) return { compression }
   return {

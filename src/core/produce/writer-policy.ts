@@ -14,7 +14,7 @@ export const WRITER_HEADER = 'naru-writer'
  */
 const BROKER_WRITER = 'broker'
 
-export class WriterPolicy {
+export class WriterHeaderPolicy {
   readonly #writerName: string | null
   readonly #keys: RecordKeySet | null
   readonly #tags: ReadonlySet<string> | null
@@ -30,10 +30,10 @@ export class WriterPolicy {
    * Returns the policy for a request. Returns null if the topic has `writerHeader` disabled and the request has no
    * ticket.
    */
-  static of(request: ProduceRequest, { writerHeader }: TopicConfig): WriterPolicy | null {
+  static of(request: ProduceRequest, { writerHeader }: TopicConfig): WriterHeaderPolicy | null {
     const ticket = request.author?.ticket ?? null
     if (writerHeader === 'off' && ticket === null) return null
-    return new WriterPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket)
+    return new WriterHeaderPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket)
   }
 
   /** Returns an error if the ticket does not allow the key or the tags of the record at `index`. */

@@ -5,9 +5,9 @@
 import { isBugInjected } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, EventLogger } from '../ports/index.ts'
-import type { DeadLetterGroup, QueueState } from './machine/queue.ts'
+import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import type { QueueId } from './machine/commands.ts'
-import type { QueueDispatcherCoordinator } from './queue-feed.ts'
+import type { QueueOperationsForDispatcher } from './queue-feed.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext {
@@ -26,7 +26,7 @@ const BACKOFF_MS_MIN = 10
 const BACKOFF_MS_MAX = 1_000
 
 export class DeadLetterWriter {
-  readonly #coordinator: QueueDispatcherCoordinator
+  readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: DeadLetterWriterContext
   readonly #copier: RecordCopier
   /**
@@ -34,7 +34,7 @@ export class DeadLetterWriter {
    */
   readonly #copying = new Map<string, boolean>()
 
-  constructor(coordinator: QueueDispatcherCoordinator, context: DeadLetterWriterContext) {
+  constructor(coordinator: QueueOperationsForDispatcher, context: DeadLetterWriterContext) {
     this.#coordinator = coordinator
     this.#context = context
     this.#copier = new RecordCopier(context)
@@ -71,7 +71,7 @@ export class DeadLetterWriter {
   }
 
   /** Copies the given dead records. Resolves to false if some must be retried later. */
-  async #copySome(queue: QueueState, topic: string, deaths: readonly DeadLetterGroup[]): Promise<boolean> {
+  async #copySome(queue: QueueState, topic: string, deaths: readonly DeadLetterRecordSet[]): Promise<boolean> {
     const { name } = queue
     // Use `describe` as a read barrier, because the change that marked the records as dead may be uncommitted and could
     // be rolled back. If the command fails, retry later: a briefly disconnected broker rejects it but may remain the
@@ -92,7 +92,7 @@ export class DeadLetterWriter {
     return !copied.includes(RETRY_LATER)
   }
 
-  async #copyOne(queue: QueueState, topic: string, death: DeadLetterGroup): Promise<CopyOutcome> {
+  async #copyOne(queue: QueueState, topic: string, death: DeadLetterRecordSet): Promise<CopyOutcome> {
     const { topicId, queue: name } = queue.name
     const { partition, records } = death
     const route = this.#context.fetchPath.route(topicId)

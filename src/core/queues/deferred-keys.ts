@@ -13,7 +13,7 @@ import type { DeferredKey } from './machine/records.ts'
 /** Maximum number of records that one read examines. */
 const SCAN_RECORDS_MAX = 2_000
 
-export interface ResumableKey {
+export interface ResumableDeferredKey {
   readonly partition: QueuePartition
   readonly key: DeferredKey
 }
@@ -22,8 +22,8 @@ export interface ResumableKey {
  * Returns the deferred keys that can be read again. Such a key has no tracked records left, and its partition has
  * capacity to track more.
  */
-export function findResumableKeys({ keyOrder, partitions }: QueueState): ResumableKey[] {
-  const resumable: ResumableKey[] = []
+export function findResumableDeferredKeys({ keyOrder, partitions }: QueueState): ResumableDeferredKey[] {
+  const resumable: ResumableDeferredKey[] = []
   for (const partition of partitions.values()) {
     for (const key of partition.deferred) {
       if (!partition.isFull && (keyOrder?.countIn(key.keyHash, partition.partition) ?? 0) === 0)
@@ -40,7 +40,7 @@ export function findResumableKeys({ keyOrder, partitions }: QueueState): Resumab
 export async function readDeferredKey(
   host: FetchSessionDependencies,
   { name, record }: QueueState,
-  { partition: state, key: { keyHash, offset: from } }: ResumableKey,
+  { partition: state, key: { keyHash, offset: from } }: ResumableDeferredKey,
 ): Promise<ResumeKeyCommand | null> {
   const { partition } = state
   const route = host.route(name.topicId)

@@ -2,13 +2,13 @@
 
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind, MinRequiredOffsets } from '../coordinator/index.ts'
-import { isPeerText } from '../remote/index.ts'
+import { isBoundedPeerString } from '../remote/index.ts'
 
 const { isBoolean, isCount, isPartitionNumber, listOf, objectWith } = schema
 
 export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<MinRequiredOffsets> = {
   needed: {
     offsets: listOf(objectWith({ partition: isPartitionNumber, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
-    queues: listOf(objectWith({ queue: isPeerText, deletesDone: isBoolean }), limits.QUEUES_MAX),
+    queues: listOf(objectWith({ queue: isBoundedPeerString, deletesDone: isBoolean }), limits.QUEUES_MAX),
   },
 }

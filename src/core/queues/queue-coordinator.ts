@@ -34,7 +34,7 @@ import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import { type QueueDispatcherCoordinator, QueueDispatcher, type QueueDispatcherContext } from './queue-feed.ts'
+import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-feed.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, QueueMachineOptions {
@@ -52,7 +52,7 @@ const REFRESH_RETRY_MS = 1_000
 /** Interval at which feeds without receivers are closed to release their partition readers. */
 const IDLE_FEED_CHECK_MS = 30_000
 
-export class QueueCoordinator implements QueueDispatcherCoordinator, TimerListener {
+export class QueueCoordinator implements QueueOperationsForDispatcher, TimerListener {
   readonly #context: QueueCoordinatorContext
   readonly #coordinator: Coordinator<QueueCommand, QueueRecord, QueueReply, null>
   /** The most recently loaded state machine. */

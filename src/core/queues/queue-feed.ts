@@ -11,7 +11,7 @@ import type { QueueCommand, QueueId, QueueReply } from './machine/commands.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import { FetchWaitList } from '../contracts/index.ts'
 import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from './requests.ts'
-import { findResumableKeys, readDeferredKey } from './deferred-keys.ts'
+import { findResumableDeferredKeys, readDeferredKey } from './deferred-keys.ts'
 import type { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { type LeaseCandidates, QueueRecordPrefetcher, type QueueRecordPrefetcherContext } from './queue-source.ts'
@@ -23,7 +23,7 @@ export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
 }
 
 /** The coordinator operations that a queue feed depends on. */
-export interface QueueDispatcherCoordinator {
+export interface QueueOperationsForDispatcher {
   /** Returns the applied state of a queue, or null if it does not exist. */
   queue(name: QueueId): QueueState | null
   submit(command: QueueCommand): Promise<QueueReply | CoordinatorRefusal>
@@ -47,7 +47,7 @@ interface Receiver {
 export class QueueDispatcher {
   readonly #name: QueueId
   readonly #context: QueueDispatcherContext
-  readonly #coordinator: QueueDispatcherCoordinator
+  readonly #coordinator: QueueOperationsForDispatcher
   /** Returns the queue's rate limiter. Called only while the queue has a rate limit. */
   readonly #rateLimiter: () => DeliveryRateLimiter
   #receivers: Receiver[] = []
@@ -57,7 +57,7 @@ export class QueueDispatcher {
 
   constructor(
     name: QueueId,
-    coordinator: QueueDispatcherCoordinator,
+    coordinator: QueueOperationsForDispatcher,
     context: QueueDispatcherContext,
     rateLimiter: () => DeliveryRateLimiter,
   ) {
@@ -165,7 +165,7 @@ export class QueueDispatcher {
       leasing.push(this.#lease(receiver, queue, settings.leaseMs, found, ratePerS !== null))
     }
     if (leasing.length > 0) return (await Promise.all(leasing)).find((refusal) => refusal !== null) ?? null
-    if (resumed === 'advanced' || (resumed === 'none' && findResumableKeys(queue).length > 0)) return null
+    if (resumed === 'advanced' || (resumed === 'none' && findResumableDeferredKeys(queue).length > 0)) return null
     // Store the offset that follows the skipped records as the queue's position, so that those records count as
     // processed.
     await Promise.all(source.takeSkipped().map((skipped) => this.#propose(queue, skipped, settings.leaseMs, false)))
@@ -177,7 +177,7 @@ export class QueueDispatcher {
   /** Reads the next records of each deferred key that can now be resumed, and marks those records as ready. */
   async #resumeKeys(queue: QueueState): Promise<'none' | 'advanced' | 'failed'> {
     let outcome: 'none' | 'advanced' | 'failed' = 'none'
-    for (const key of findResumableKeys(queue)) {
+    for (const key of findResumableDeferredKeys(queue)) {
       const command = await readDeferredKey(this.#context.fetchPath, queue, key)
       const reply = command === null ? null : await this.#coordinator.submit(command)
       if (reply?.kind === 'taken') outcome = 'advanced'

@@ -19,7 +19,7 @@ import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import {
-  type CoordinatedService,
+  type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type CoordinatorRefusal,
@@ -84,7 +84,7 @@ export interface QueueServiceOptions
 
 type ReplyOf<Kind extends QueueReply['kind']> = Extract<QueueReply, { kind: Kind }>
 
-export class QueueService implements CoordinatedService {
+export class QueueService implements CoordinatorServiceLifecycle {
   readonly push: QueuePushService
   readonly #routes: TopicRouter
   readonly #fetchPath: FetchSessionDependencies

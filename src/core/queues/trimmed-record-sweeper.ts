@@ -12,7 +12,7 @@ import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
-import type { QueueDispatcherCoordinator } from './queue-feed.ts'
+import type { QueueOperationsForDispatcher } from './queue-feed.ts'
 
 export interface TrimmedRecordSweeperContext {
   readonly fetchPath: FetchSessionDependencies
@@ -34,7 +34,7 @@ const READS_MAX = 4
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
 
 export class TrimmedRecordSweeper implements TimerListener {
-  readonly #coordinator: QueueDispatcherCoordinator
+  readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: TrimmedRecordSweeperContext
   readonly #views: () => readonly QueueView[]
   #timer: TimerHandle | null = null
@@ -44,7 +44,7 @@ export class TrimmedRecordSweeper implements TimerListener {
 
   /** `views` returns the views of the coordinator's queues. */
   constructor(
-    coordinator: QueueDispatcherCoordinator,
+    coordinator: QueueOperationsForDispatcher,
     context: TrimmedRecordSweeperContext,
     views: () => readonly QueueView[],
   ) {

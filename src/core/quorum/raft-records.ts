@@ -3,7 +3,7 @@
 
 import { assert } from '../base/index.ts'
 import type { StoredRecord } from '../machine/index.ts'
-import { type BatchBuilder, RecordAttribute, RecordFieldSpans, assignLeaderHeader } from '../record/index.ts'
+import { type BatchBuilder, RecordAttribute, RecordFieldSpans, writeLeaderAssignedFields } from '../record/index.ts'
 
 /** The header fields that the leader assigns to a batch. */
 export interface RaftBatchHeader {
@@ -31,7 +31,7 @@ export function encodeRecordsBatch(
     assert(builder.add(spans, nowMs), 'a decision fits one batch')
   }
   const batch = builder.finish()
-  assignLeaderHeader(batch, 0, index, nowMs, term)
+  writeLeaderAssignedFields(batch, 0, index, nowMs, term)
   return batch
 }
 

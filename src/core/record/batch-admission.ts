@@ -18,8 +18,8 @@ import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   firstTimestampOf,
   isBatchBodyIntact,
   isControlBatch,
@@ -149,7 +149,7 @@ function inflateAndValidateRecords(
   recordBytesMax: number,
   inflate: typeof inflateRecords,
 ): BatchValidationError | null {
-  if (codecOf(bytes, at) === BatchCodec.none) {
+  if (compressionCodecIdOf(bytes, at) === CompressionCodecId.none) {
     const start = at + BATCH_HEADER_BYTES + metaBytesOf(bytes, at)
     return validateRecords(bytes, at, bytes, start, at + batchBytesOf(bytes, at), codec, recordBytesMax)
   }

@@ -14,7 +14,7 @@ import {
 } from './meta/meta.ts'
 import { TagTable } from './meta/tag-table.ts'
 import { NO_TIMESTAMP, maxEncodedRecordBytes, readRecord, RecordFieldSpans, writeRecord } from './record/record.ts'
-import { BATCH_HEADER_BYTES, BATCH_MAGIC, BatchCodec } from './batch/batch.ts'
+import { BATCH_HEADER_BYTES, BATCH_MAGIC, CompressionCodecId } from './batch/batch.ts'
 import { isWithinInflationLimits } from './batch/decompression.ts'
 
 export type BatchCompression = 'none' | 'gzip' | 'zstd'
@@ -137,7 +137,7 @@ export class BatchBuilder {
    * are not. If `buffers` is given, it provides the buffer, whose contents may be arbitrary.
    */
   finish(fields: BatchHeaderOptions = {}, buffers: { take(bytes: number): Uint8Array } | null = null): Uint8Array {
-    let codecId: number = BatchCodec.none
+    let codecId: number = CompressionCodecId.none
     let records: Uint8Array = this.#records
     let storedBytes = this.#recordsBytes
     if (fields.compression !== undefined && fields.compression !== 'none') {
@@ -147,7 +147,7 @@ export class BatchBuilder {
       if (compressed.length < storedBytes && isWithinInflationLimits(storedBytes, compressed.length)) {
         records = compressed
         storedBytes = compressed.length
-        codecId = BatchCodec[fields.compression]
+        codecId = CompressionCodecId[fields.compression]
       }
     }
     const { idempotency } = fields

@@ -15,8 +15,8 @@ import {
   BATCH_MAGIC,
   BatchAttribute,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   isBatchBodyIntact,
   isLeaderHeaderIntact,
   isTransactional,
@@ -66,7 +66,7 @@ export function validateStoredBatch(
 /** Validates the header and meta section of a batch whose frame and body checksum are valid. */
 export function validateBatchHeader(bytes: Uint8Array, at: number): BatchValidationError | null {
   if (magicOf(bytes, at) !== BATCH_MAGIC) return batchVersionError(`unknown magic number ${magicOf(bytes, at)}`)
-  if (codecOf(bytes, at) > BatchCodec.zstd) return batchVersionError(`unknown compression codec ${codecOf(bytes, at)}`)
+  if (compressionCodecIdOf(bytes, at) > CompressionCodecId.zstd) return batchVersionError(`unknown compression codec ${compressionCodecIdOf(bytes, at)}`)
   const unknown = attributesOf(bytes, at) & ~KNOWN_ATTRIBUTES
   if (unknown !== 0) return batchVersionError(`unknown batch attributes 0x${unknown.toString(16)}`)
   const batchBytes = batchBytesOf(bytes, at)
@@ -94,7 +94,7 @@ function validateCounts(bytes: Uint8Array, at: number, storedBytes: number): Bat
   if (lastOffsetDeltaOf(bytes, at) < recordCount - 1)
     return batchStructureError('the offset range is smaller than the record count')
   const recordsBytes = recordsBytesOf(bytes, at)
-  if (codecOf(bytes, at) === BatchCodec.none && recordsBytes !== storedBytes) {
+  if (compressionCodecIdOf(bytes, at) === CompressionCodecId.none && recordsBytes !== storedBytes) {
     return batchStructureError(`recordsBytes is ${recordsBytes}, but the records take ${storedBytes} bytes`)
   }
   return null

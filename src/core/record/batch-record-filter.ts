@@ -11,13 +11,13 @@ import {
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   firstTimestampOf,
   leaderEpochOf,
   metaBytesOf,
   recordCountOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from './batch/batch.ts'
 import { inflateRecords } from './batch/decompression.ts'
 
@@ -60,7 +60,7 @@ export class BatchRecordFilter {
     this.droppedCount = 0
     this.deleteHorizon = readDeleteHorizon(bytes, metaAt, recordsAt)
     this.#runs.length = 0
-    const isPlain = codecOf(bytes, at) === BatchCodec.none
+    const isPlain = compressionCodecIdOf(bytes, at) === CompressionCodecId.none
     const opened = isPlain ? bytes : (records ?? inflateRecords(bytes, at, codec))
     if (!(opened instanceof Uint8Array)) return false
     this.#records = opened
@@ -141,7 +141,7 @@ export class BatchRecordFilter {
       at += run.length
     }
     writeU32(batch, 28, batch.length)
-    batch[33] = BatchCodec.none
+    batch[33] = CompressionCodecId.none
     writeU16(batch, 36, this.retainedCount)
     writeU32(batch, 72, recordsBytes)
     writeU32(batch, 76, meta.length)
@@ -152,5 +152,5 @@ export class BatchRecordFilter {
 /** Recomputes both checksums of a modified batch and preserves its leader-assigned header fields. */
 export function recomputeBatchChecksums(batch: Uint8Array, codec: Codec): void {
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))
-  assignLeaderHeader(batch, 0, baseOffsetOf(batch, 0), appendedAtOf(batch, 0), leaderEpochOf(batch, 0))
+  writeLeaderAssignedFields(batch, 0, baseOffsetOf(batch, 0), appendedAtOf(batch, 0), leaderEpochOf(batch, 0))
 }

@@ -24,8 +24,8 @@ export {
   BATCH_HEADER_BYTES,
   BatchAttribute,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   firstTimestampOf,
   isBatchBodyIntact,
   isControlBatch,
@@ -41,7 +41,7 @@ export {
   producerIdOf,
   recordCountOf,
   recordsBytesOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from './batch/batch.ts'
 export { inflateRecordsAsync, needsAsyncInflate } from './batch/decompression.ts'
 export { isCommitMarker, isTransactionMarker, createTransactionMarker } from './batch/marker.ts'

@@ -9,8 +9,8 @@ import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   firstTimestampOf,
   magicOf,
   metaBytesOf,
@@ -115,14 +115,14 @@ export class RecordReader {
   }
 
   #openRecords(bytes: Uint8Array, at: number, codec: Pick<Codec, 'inflate'>, records: Uint8Array | null): boolean {
-    const codecId = codecOf(bytes, at)
-    if (codecId === BatchCodec.none) {
+    const codecId = compressionCodecIdOf(bytes, at)
+    if (codecId === CompressionCodecId.none) {
       this.#records = bytes
       this.#at = at + BATCH_HEADER_BYTES + metaBytesOf(bytes, at)
       this.#end = at + batchBytesOf(bytes, at)
       return true
     }
-    if (codecId > BatchCodec.zstd) return false
+    if (codecId > CompressionCodecId.zstd) return false
     const inflated = records ?? inflateRecords(bytes, at, codec)
     if (!(inflated instanceof Uint8Array)) return false
     this.#records = inflated

@@ -21,7 +21,7 @@ import {
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { type ProduceService, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import { DeferredTransactionHandle, runOneShotTransaction, type TransactionService } from '../transactions/index.ts'
+import { DeferredTransactionHandle, runSingleRequestTransaction, type TransactionService } from '../transactions/index.ts'
 import { readRecordsAtOffsets } from './record-reading.ts'
 
 export interface RecordCopierContext {
@@ -132,7 +132,7 @@ export class RecordCopier {
     const isNow = session.recordCount > 0
     if (!isNow) session.abandon()
     if (!isNow && delayed.count === 0) return { kind: 'copied', result: '', refused, gone }
-    const outcome = await runOneShotTransaction(transactions, {
+    const outcome = await runSingleRequestTransaction(transactions, {
       sessions: isNow ? [session] : [],
       transaction,
       offsets: null,

@@ -1,19 +1,19 @@
 export { RemoteAppendStream, type RemoteAppendStreamContext } from './append-pipe.ts'
 export { AppendSendWindows } from './append-windows.ts'
 export { LeaderLocator } from './locator.ts'
-export { isPeerText } from './message-fields.ts'
+export { isBoundedPeerString } from './message-fields.ts'
 export type {
   PeerResponseItem,
-  AppendItem,
+  PeerAppendRequest,
   PeerRequestItem,
-  KeyLookupRequestItem,
-  CoordinatorCommandItem,
-  CommandReply,
+  PeerIdempotencyKeyLookupRequest,
+  PeerCoordinatorCommandRequest,
+  CoordinatorCommandReply,
   ReportedPartitionOffsets,
   WireIdempotencyKeyRecords,
-  LockIdempotencyKeyItem,
-  OpenFetchItem,
-  TrimRequestItem,
+  PeerIdempotencyKeyLockRequest,
+  PeerOpenFetchRequest,
+  PeerTrimRequest,
 } from './message.ts'
 export { PeerDataTransport, type PeerRequestServer } from './peer-data-transport.ts'
 export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './remote-idempotency-keys.ts'

@@ -9,7 +9,7 @@
 // message closes the sender's channel. Batch payloads are validated when they are appended or read.
 
 import { limits, readU32, schema, type SchemasByKind, writeU32 } from '../base/index.ts'
-import { ITEM_SCHEMAS, type PeerItemWithPayload, type PeerDataItem } from './message.ts'
+import { PEER_DATA_ITEM_SCHEMAS, type PeerItemWithPayload, type PeerDataItem } from './message.ts'
 
 const { findInvalidFieldByKind, integerBetween, isObject, parseJson, unionByKind } = schema
 
@@ -50,7 +50,7 @@ export const peerDataCodec = {
     let at = 4 + headBytes
     for (const value of head as unknown[]) {
       if (!isObject(value)) return malformed('an item is not an object')
-      const wrong = findInvalidFieldByKind(value, ITEM_SCHEMAS)
+      const wrong = findInvalidFieldByKind(value, PEER_DATA_ITEM_SCHEMAS)
       if (wrong !== null) return malformed(`${wrong} is invalid or unsupported by this version`)
       const item = value as unknown as PeerDataItem
       if (item.kind === 'reply' && !unionByKind(replies)(item.reply)) {

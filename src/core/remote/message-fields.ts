@@ -29,7 +29,7 @@ const {
 const TEXT_CHARS_MAX = 1_024
 
 /** Accepts a name or message in a peer item or a coordinator reply. */
-export const isPeerText = stringUpTo(TEXT_CHARS_MAX)
+export const isBoundedPeerString = stringUpTo(TEXT_CHARS_MAX)
 
 const isEntry = objectWith({
   topicId: nullable(isTopicIdField),
@@ -46,7 +46,7 @@ export const isFetchStart: Validator<FetchStart> = unionByKind({
   time: { ms: isTimestampMs },
   cursor,
 })
-export const isFetchUntil: Validator<FetchEndBound> = unionByKind({
+export const isFetchEndBound: Validator<FetchEndBound> = unionByKind({
   latest: {},
   time: { ms: isTimestampMs },
   future: { ms: isTimestampMs },
@@ -62,46 +62,46 @@ const isResult = objectWith({
 })
 
 const FETCH_REFUSAL_SCHEMAS = {
-  'unknown-topic': { topic: isPeerText, recentlyDeleted: isBoolean },
-  'unknown-partition': { topic: isPeerText, partition: isPartitionNumber, partitionCount: isCount },
-  'internal-topic': { topic: isPeerText },
-  'invalid-name': { topic: isPeerText },
+  'unknown-topic': { topic: isBoundedPeerString, recentlyDeleted: isBoolean },
+  'unknown-partition': { topic: isBoundedPeerString, partition: isPartitionNumber, partitionCount: isCount },
+  'internal-topic': { topic: isBoundedPeerString },
+  'invalid-name': { topic: isBoundedPeerString },
   loading: {},
   closing: {},
-  busy: { topic: isPeerText },
+  busy: { topic: isBoundedPeerString },
   'not-leader': {
-    topic: isPeerText,
-    leader: nullable(objectWith({ nodeId: isCount, address: isPeerText })),
+    topic: isBoundedPeerString,
+    leader: nullable(objectWith({ nodeId: isCount, address: isBoundedPeerString })),
   },
-  'leader-lost': { topic: isPeerText, partition: isPartitionNumber },
-  'several-leaders': { topic: isPeerText },
-  'topic-recreated': { topic: isPeerText },
+  'leader-lost': { topic: isBoundedPeerString, partition: isPartitionNumber },
+  'several-leaders': { topic: isBoundedPeerString },
+  'topic-recreated': { topic: isBoundedPeerString },
   diverged: {
-    topic: isPeerText,
+    topic: isBoundedPeerString,
     partition: isPartitionNumber,
     offset: isCount,
     nearestOffset: isCount,
   },
   'below-start': {
-    topic: isPeerText,
+    topic: isBoundedPeerString,
     partition: isPartitionNumber,
     offset: isCount,
     logStartOffset: isCount,
   },
   'beyond-end': {
-    topic: isPeerText,
+    topic: isBoundedPeerString,
     partition: isPartitionNumber,
     offset: isCount,
     highWatermark: isCount,
   },
   damaged: {
-    topic: isPeerText,
+    topic: isBoundedPeerString,
     partition: isPartitionNumber,
     offset: isCount,
     nextReadableOffset: isCount,
   },
-  'archive-unavailable': { topic: isPeerText, partition: isPartitionNumber, offset: isCount },
-  'trim-unconfirmed': { topic: isPeerText, partition: isPartitionNumber, logStartOffset: isCount },
+  'archive-unavailable': { topic: isBoundedPeerString, partition: isPartitionNumber, offset: isCount },
+  'trim-unconfirmed': { topic: isBoundedPeerString, partition: isPartitionNumber, logStartOffset: isCount },
 } satisfies { readonly [Kind in FetchRefusal['kind']]: Schema }
 
 const BATCH_ERROR_KINDS: readonly BatchValidationError['kind'][] = [
@@ -118,7 +118,7 @@ type CoordinatorOnlyKind = Exclude<TransactionServiceRefusal['kind'], RoutingRef
 
 const PRODUCE_REFUSAL_SCHEMAS = {
   ...FETCH_REFUSAL_SCHEMAS,
-  'may-not-create': { topic: isPeerText },
+  'may-not-create': { topic: isBoundedPeerString },
   'too-many-topics': { topicsMax: isCount },
   'too-many-partitions': {
     partitions: isCount,
@@ -130,21 +130,21 @@ const PRODUCE_REFUSAL_SCHEMAS = {
     bytesMax: isCount,
     record: isCount,
   },
-  'key-required': { topic: isPeerText, record: isCount },
+  'key-required': { topic: isBoundedPeerString, record: isCount },
   'outside-ticket': { field: oneOf('key', 'tags'), record: isCount },
-  'ttl-unsupported': { topic: isPeerText, record: isCount, reason: oneOf('compacted', 'feature-level') },
+  'ttl-unsupported': { topic: isBoundedPeerString, record: isCount, reason: oneOf('compacted', 'feature-level') },
   'bad-batch': {
-    fault: objectWith({ kind: oneOf(...BATCH_ERROR_KINDS), detail: isPeerText }),
+    fault: objectWith({ kind: oneOf(...BATCH_ERROR_KINDS), detail: isBoundedPeerString }),
     batch: isCount,
   },
   'too-many-batches': { batches: isCount, batchesMax: isCount },
   'not-enough-replicas': {
-    topic: isPeerText,
+    topic: isBoundedPeerString,
     inSyncReplicas: isCount,
     minInSyncReplicas: isCount,
   },
   'disk-low': { freeBytes: isCount, freeBytesMin: isCount },
-  'partition-retiring': { topic: isPeerText, partition: isPartitionNumber },
+  'partition-retiring': { topic: isBoundedPeerString, partition: isPartitionNumber },
   'offset-mismatch': { partition: isPartitionNumber, nextOffset: isCount },
   'producer-fenced': { currentEpoch: isCount },
   'sequence-gap': { expectedSequence: isCount },

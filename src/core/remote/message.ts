@@ -7,7 +7,7 @@
 
 import { type Infer, type InferByKind, limits, schema, type Validator } from '../base/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
-import { isFetchRefusal, isFetchStart, isFetchUntil, isPeerText, isProduceRefusal } from './message-fields.ts'
+import { isFetchRefusal, isFetchStart, isFetchEndBound, isBoundedPeerString, isProduceRefusal } from './message-fields.ts'
 
 const {
   PARTITION_NUMBER_MAX,
@@ -28,7 +28,7 @@ const {
 } = schema
 
 /** The reply of a coordinator. Its other fields are declared by the feature that owns the command. */
-export interface CommandReply {
+export interface CoordinatorCommandReply {
   readonly kind: string
 }
 
@@ -58,7 +58,7 @@ const isReportedStatus = objectWith({
   highWatermark: isCount,
 }) as Validator<ReportedPartitionStatus>
 /** Accepts any object. The codec then validates it against the reply schemas that the features have registered. */
-const isCommandReply = (value: unknown): value is CommandReply => isObject(value)
+const isCommandReply = (value: unknown): value is CoordinatorCommandReply => isObject(value)
 
 const STREAM_POSITION_SCHEMA = { id: isCount, number: isCount }
 
@@ -131,7 +131,7 @@ const REQUEST_SCHEMAS = {
     topicId: isTopicIdField,
     partition: isPartitionNumber,
     start: isFetchStart,
-    until: nullable(isFetchUntil),
+    until: nullable(isFetchEndBound),
     clamp: isBoolean,
     /** If true, a follower replica may serve the fetch. */
     isNearest: isBoolean,
@@ -168,7 +168,7 @@ const REQUEST_SCHEMAS = {
   /** Requests the status of the topic's partitions that the receiver leads. */
   'ask-status': { id: isCount, topicId: isTopicIdField },
   /** Carries a command for a coordinator on the receiver. The command is the payload (see `PeerCommandRegistry`). */
-  command: { id: isCount, command: isPeerText },
+  command: { id: isCount, command: isBoundedPeerString },
 }
 
 const RESPONSE_SCHEMAS = {
@@ -226,17 +226,17 @@ const RESPONSE_SCHEMAS = {
 }
 
 /** The fields of each kind of item. Unknown fields are ignored, so that a newer broker can add one. */
-export const ITEM_SCHEMAS = { ...REQUEST_SCHEMAS, ...RESPONSE_SCHEMAS }
+export const PEER_DATA_ITEM_SCHEMAS = { ...REQUEST_SCHEMAS, ...RESPONSE_SCHEMAS }
 
-export type AppendItem = InferByKind<typeof ITEM_SCHEMAS, 'append'>
-export type OpenFetchItem = InferByKind<typeof ITEM_SCHEMAS, 'open'>
-export type TrimRequestItem = InferByKind<typeof ITEM_SCHEMAS, 'trim'>
-export type LockIdempotencyKeyItem = InferByKind<typeof ITEM_SCHEMAS, 'hold-key'>
-export type KeyLookupRequestItem = InferByKind<typeof ITEM_SCHEMAS, 'ask-key'>
-export type CoordinatorCommandItem = InferByKind<typeof ITEM_SCHEMAS, 'command'>
-export type FetchPositionResolvedItem = InferByKind<typeof ITEM_SCHEMAS, 'placed'>
-export type FetchBatchesItem = InferByKind<typeof ITEM_SCHEMAS, 'batches'>
-export type FetchStoppedItem = InferByKind<typeof ITEM_SCHEMAS, 'stopped'>
+export type PeerAppendRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'append'>
+export type PeerOpenFetchRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'open'>
+export type PeerTrimRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'trim'>
+export type PeerIdempotencyKeyLockRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'hold-key'>
+export type PeerIdempotencyKeyLookupRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'ask-key'>
+export type PeerCoordinatorCommandRequest = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'command'>
+export type PeerFetchPositionResponse = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'placed'>
+export type PeerFetchBatchesResponse = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'batches'>
+export type PeerFetchStoppedResponse = InferByKind<typeof PEER_DATA_ITEM_SCHEMAS, 'stopped'>
 
 /** A request item sent to a partition leader or coordinator. */
 export type PeerRequestItem = InferByKind<typeof REQUEST_SCHEMAS>

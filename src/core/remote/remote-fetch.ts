@@ -30,10 +30,10 @@ import { RemoteFetchBuffer } from './fetch-buffer.ts'
 import type { LeaderLocator, TopicChangeListener } from './locator.ts'
 import type {
   PeerResponseItem,
-  FetchBatchesItem,
+  PeerFetchBatchesResponse,
   ReportedPartitionOffsets,
-  FetchPositionResolvedItem,
-  FetchStoppedItem,
+  PeerFetchPositionResponse,
+  PeerFetchStoppedResponse,
 } from './message.ts'
 import type { PeerResponseListener, PeerDataTransport } from './peer-data-transport.ts'
 
@@ -366,7 +366,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     return Math.max(1, limits.PLACE_CREDIT_BYTES_MAX - this.#buffer.bytes)
   }
 
-  #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: FetchPositionResolvedItem): void {
+  #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: PeerFetchPositionResponse): void {
     this.#state = 'open'
     this.#openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
     this.#updateOffsets(ends)
@@ -384,7 +384,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#wake()
   }
 
-  #handleBatches({ turn, fromOffset, nextOffset, untilOffset, ...ends }: FetchBatchesItem, bytes: Uint8Array): void {
+  #handleBatches({ turn, fromOffset, nextOffset, untilOffset, ...ends }: PeerFetchBatchesResponse, bytes: Uint8Array): void {
     this.#updateOffsets(ends)
     if (turn !== this.#seekGeneration || fromOffset !== this.#streamOffset) return
     if (!this.#buffer.add(bytes, fromOffset, nextOffset)) return
@@ -394,7 +394,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#wake()
   }
 
-  #handleStopped({ turn, offset, refusal }: FetchStoppedItem): void {
+  #handleStopped({ turn, offset, refusal }: PeerFetchStoppedResponse): void {
     if (turn !== this.#seekGeneration) return
     if (refusal.kind === 'not-leader' || refusal.kind === 'loading' || refusal.kind === 'closing') {
       this.#context.peers.forget(this.#id)

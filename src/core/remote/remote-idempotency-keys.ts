@@ -4,7 +4,7 @@
 
 import type { TopicImage } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
-import type { ProduceRefusal, IdempotencyKeyPartitionRecords } from '../contracts/index.ts'
+import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../contracts/index.ts'
 import type { LeaderLocator } from './locator.ts'
 import type { PeerResponseItem, PeerRequestItem, WireIdempotencyKeyRecords } from './message.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
@@ -59,7 +59,7 @@ export class RemoteIdempotencyKeys {
     topic: TopicImage,
     isRemote: (partition: number) => boolean,
     request: IdempotencyKeyRequest,
-  ): Promise<IdempotencyKeyPartitionRecords[] | ProduceRefusal> {
+  ): Promise<PartitionIdempotencyKeyState[] | ProduceRefusal> {
     const byLeader = new Map<number, number[]>()
     for (const { partition } of topic.partitions) {
       if (!isRemote(partition)) continue
@@ -70,7 +70,7 @@ export class RemoteIdempotencyKeys {
     const result = await Promise.all(
       [...byLeader.values()].map((partitions) => this.#queryLeader(topic, partitions, request)),
     )
-    const parts: IdempotencyKeyPartitionRecords[] = []
+    const parts: PartitionIdempotencyKeyState[] = []
     for (const one of result) {
       if ('kind' in one) return one
       parts.push(...one)
@@ -82,7 +82,7 @@ export class RemoteIdempotencyKeys {
     topic: TopicImage,
     partitions: readonly number[],
     { keyHash, byMs }: IdempotencyKeyRequest,
-  ): Promise<IdempotencyKeyPartitionRecords[] | ProduceRefusal> {
+  ): Promise<PartitionIdempotencyKeyState[] | ProduceRefusal> {
     const result = await this.#requestWithRetry(topic, partitions[0], { withinMs: LOOKUP_TIMEOUT_MS, byMs }, (id) => {
       return { kind: 'ask-key', id, topicId: topic.id, keyHash: keyHash.toHex() }
     })
@@ -165,7 +165,7 @@ function fromWireKeyPart({
   partitionCount,
   nextOrdinal,
   ranges,
-}: WireIdempotencyKeyRecords): IdempotencyKeyPartitionRecords {
+}: WireIdempotencyKeyRecords): PartitionIdempotencyKeyState {
   const stored = { partitionCount, nextOrdinal, ranges: ranges.map((one) => ({ ...one, digest: BigInt(one.digest) })) }
   return { partition, firstAppendedMs, held: stored }
 }

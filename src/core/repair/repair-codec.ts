@@ -31,7 +31,7 @@ export interface OffsetRange {
   readonly endOffset: number
 }
 
-export interface VerifyResponse {
+export interface ReplicaVerifyResponse {
   readonly kind: 'verified'
   readonly bytes: number
   /** The offset at which to continue, or null at the end of the log. */
@@ -46,7 +46,7 @@ export interface VerifyResponse {
 
 export type RepairResponse =
   | { readonly kind: 'batches'; readonly anchorEpoch: number }
-  | VerifyResponse
+  | ReplicaVerifyResponse
   /** The replica has no intact batch at the offset. */
   | { readonly kind: 'missing' }
   /** The replica is not open or the broker is busy. A retry may succeed. */

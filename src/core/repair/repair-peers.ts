@@ -11,7 +11,7 @@ export interface RepairReply {
 }
 
 export const NO_PAYLOAD = new Uint8Array(0)
-export const UNAVAILABLE_REPLY: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
+export const REPAIR_UNAVAILABLE_REPLY: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
 
 export class RepairTransport implements PeerListener {
   readonly #peers: PeerNetwork
@@ -39,18 +39,18 @@ export class RepairTransport implements PeerListener {
 
   close(): void {
     this.#isClosed = true
-    for (const { resolve } of this.#pending.removeLost(() => true)) resolve(UNAVAILABLE_REPLY)
+    for (const { resolve } of this.#pending.removeLost(() => true)) resolve(REPAIR_UNAVAILABLE_REPLY)
   }
 
   /** Sends a repair request. Resolves to `unavailable` if the broker is down or does not respond in time. */
   async request(nodeId: number, body: RepairRequest, timeoutMs: number): Promise<RepairReply> {
     const id = this.#pending.allocateId()
     const parts = encodeRepairMessage({ id, body, payload: NO_PAYLOAD })
-    if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return UNAVAILABLE_REPLY
+    if (this.#isClosed || !this.#peers.send(nodeId, 'bulk', 'repair', parts)) return REPAIR_UNAVAILABLE_REPLY
     const response = new Promise<RepairReply>((resolve) => this.#pending.add(id, { to: nodeId, resolve }))
     const reply = await this.#timers.within(timeoutMs, response)
     this.#pending.remove(id)
-    return reply ?? UNAVAILABLE_REPLY
+    return reply ?? REPAIR_UNAVAILABLE_REPLY
   }
 
   async onMessage({ nodeId }: Peer, bytes: Uint8Array): Promise<void> {
@@ -66,6 +66,6 @@ export class RepairTransport implements PeerListener {
   }
 
   onDown({ nodeId }: Peer): void {
-    for (const { resolve } of this.#pending.removeLost((to) => to === nodeId)) resolve(UNAVAILABLE_REPLY)
+    for (const { resolve } of this.#pending.removeLost((to) => to === nodeId)) resolve(REPAIR_UNAVAILABLE_REPLY)
   }
 }

@@ -7,8 +7,8 @@ import type { Timers } from '../timers/index.ts'
 import type { RepairSourceReplica } from '../log/index.ts'
 import type { Clock, Counter, EventLogger, Meter, PeerNetwork } from '../ports/index.ts'
 import type { LocalPartition, ReplicaRepairState } from '../replicas/index.ts'
-import { CORRUPT_RANGES_MAX, type RepairRequest, type VerifyResponse } from './repair-codec.ts'
-import { NO_PAYLOAD, RepairTransport, type RepairReply, UNAVAILABLE_REPLY } from './repair-peers.ts'
+import { CORRUPT_RANGES_MAX, type RepairRequest, type ReplicaVerifyResponse } from './repair-codec.ts'
+import { NO_PAYLOAD, RepairTransport, type RepairReply, REPAIR_UNAVAILABLE_REPLY } from './repair-peers.ts'
 
 /** A corrupt replica stays in the ISR for this long, so that a quick repair causes no failover. */
 const ISR_GRACE_MS = 2_000
@@ -48,7 +48,7 @@ export interface ReplicaRepairContext {
  * The result of verifying one replica. `unsupported` means that the replica is remote and the feature level is below 6.
  */
 export type ReplicaVerification = { readonly nodeId: number } & (
-  VerifyResponse | { readonly kind: 'unavailable' | 'unsupported' }
+  ReplicaVerifyResponse | { readonly kind: 'unavailable' | 'unsupported' }
 )
 
 /**
@@ -234,7 +234,7 @@ export class ReplicaRepairManager {
   async #isRebuildSafe(replica: LocalPartition, unreachable: ReadonlySet<number>): Promise<boolean> {
     const { topicId, partition, leader, image } = replica
     if (leader === null || unreachable.has(leader) || isEligibleReplica(image!, this.#context.nodeId)) return false
-    const verifyLeader = async (offset: number): Promise<VerifyResponse | null> => {
+    const verifyLeader = async (offset: number): Promise<ReplicaVerifyResponse | null> => {
       const { body } = await this.#peers.request(
         leader,
         { kind: 'verify', topicId, partition, offset },
@@ -259,13 +259,13 @@ export class ReplicaRepairManager {
   async #handle(request: RepairRequest): Promise<RepairReply> {
     const replica = this.#context.findLocalPartition(request.topicId, request.partition)
     if (replica === null || replica.isClosed || this.#isClosed || this.#requests >= CONCURRENT_REQUESTS_MAX)
-      return UNAVAILABLE_REPLY
+      return REPAIR_UNAVAILABLE_REPLY
     this.#requests++
     try {
       const reply = await (request.kind === 'read'
         ? this.#read(replica, request)
         : this.#verify(replica, request.offset))
-      return replica.isClosed ? UNAVAILABLE_REPLY : reply
+      return replica.isClosed ? REPAIR_UNAVAILABLE_REPLY : reply
     } finally {
       this.#requests--
     }
@@ -301,7 +301,7 @@ export class ReplicaRepairManager {
       .slice(0, CORRUPT_RANGES_MAX)
       .map((damage) => ({ offset: damage.offset, endOffset: damage.nextReadableOffset }))
     const repaired = (this.#repairCounts.get(replica) ?? 0) - repairsBefore
-    const body: VerifyResponse = {
+    const body: ReplicaVerifyResponse = {
       kind: 'verified',
       bytes,
       nextOffset,

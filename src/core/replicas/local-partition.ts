@@ -15,7 +15,7 @@ import type { LeaderAssignment, ReplicaLagLimits, Partition, PartitionChange } f
 import type { ReplicaUnavailableRefusal } from '../contracts/index.ts'
 import { FollowerReplica } from './follower-replica.ts'
 import { Replica, type ReplicaContext } from './replica.ts'
-import type { DataFolderState } from './start-history.ts'
+import type { DataFolderRollbackStatus } from './start-history.ts'
 
 /** Receives the events of replicated partitions. The replication module is the only implementation. */
 export interface ReplicationListener {
@@ -42,7 +42,7 @@ type PartitionRole =
 interface OpenConditions {
   readonly isRenewed?: boolean
   readonly mayLack?: boolean
-  readonly folderState?: DataFolderState
+  readonly folderState?: DataFolderRollbackStatus
 }
 
 /**
@@ -87,7 +87,7 @@ export class LocalPartition {
   #repair: ReplicaRepairState | null = null
   #blockedReaders: PromiseWithResolvers<void> | null = null
   #mayLackTail: boolean
-  #folderState: DataFolderState
+  #folderState: DataFolderRollbackStatus
   readonly #context: ReplicaContext
   readonly #listener: ReplicationListener
 

@@ -23,7 +23,7 @@ import { CreatedPartitionRegistry } from './partition-registry.ts'
 import { PartitionFolders } from './partition-folders.ts'
 import type { ReplicaContext } from './replica.ts'
 import { TopicRoutingTable } from './routing.ts'
-import type { DataFolderState } from './start-history.ts'
+import type { DataFolderRollbackStatus } from './start-history.ts'
 import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
 /**
@@ -45,7 +45,7 @@ export interface ReplicaManagerOptions extends ReplicaContext {
   /** True if the host crashed or lost power during the previous run. */
   isUnclean: boolean
   /** Whether the data folder may have been rolled back before this start. */
-  folderState: DataFolderState
+  folderState: DataFolderRollbackStatus
   /** Copies data between the replicas of a partition. */
   replication: ReplicationListener
 }

@@ -12,7 +12,7 @@ import { type ChecksummedFileContext, readChecksummedFile, writeChecksummedFile 
  *   disk snapshot taken while it was running.
  * - `rolled-back`: that process never ran on this folder, so the folder is an older copy.
  */
-export type DataFolderState = 'current' | 'unproven' | 'rolled-back'
+export type DataFolderRollbackStatus = 'current' | 'unproven' | 'rolled-back'
 
 interface StoredStarts {
   /** The incarnation ids of recent processes, oldest first. */
@@ -50,7 +50,7 @@ export class BrokerStartHistory {
    * Determines the folder's state. `previous` is the incarnation that was registered before this one, if the controller
    * recorded one.
    */
-  classifyFolder(previous: string | undefined): DataFolderState {
+  classifyFolder(previous: string | undefined): DataFolderRollbackStatus {
     if (this.#found === null || previous === undefined) return 'unproven'
     if (this.#found.stoppedCleanly === previous) return 'current'
     const { incarnations } = this.#found

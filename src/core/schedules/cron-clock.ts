@@ -16,17 +16,17 @@ import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { ScheduleServiceRefusal } from './requests.ts'
 import { dueCronOccurrences, skipsFutureOccurrence } from './cron-rules.ts'
-import type { ScheduledDeliveryHost } from './delivery-host.ts'
+import type { ScheduledDeliveryDependencies } from './delivery-host.ts'
 
 const FIRE_RETRY_INTERVAL_MS = 1_000
 /** Maximum interval between checks of the wall clock, which may jump. */
 const CLOCK_CHECK_INTERVAL_MS = 10_000
 
 export class CronTrigger {
-  readonly #host: ScheduledDeliveryHost
+  readonly #host: ScheduledDeliveryDependencies
   readonly #timers = new Map<string, TimerHandle>()
 
-  constructor(host: ScheduledDeliveryHost) {
+  constructor(host: ScheduledDeliveryDependencies) {
     this.#host = host
   }
 
@@ -77,7 +77,7 @@ export class CronTrigger {
  * computes the next occurrence. Returns null on success. If it returns an error, the call must be retried.
  */
 export async function fireCron(
-  host: Pick<ScheduledDeliveryHost, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
+  host: Pick<ScheduledDeliveryDependencies, 'clock' | 'codec' | 'cronTimes' | 'routes' | 'events' | 'submit'>,
   cron: CronScheduleRecord,
   dueAt: number | null,
 ): Promise<ScheduleServiceRefusal | ProduceRefusal | null> {
@@ -122,7 +122,7 @@ export function buildCronRecords(
   stored: Uint8Array,
   topicId: TopicId,
   times: readonly number[],
-  { clock, codec }: Pick<ScheduledDeliveryHost, 'clock' | 'codec'>,
+  { clock, codec }: Pick<ScheduledDeliveryDependencies, 'clock' | 'codec'>,
 ): ScheduledRecordBuffer {
   const record = new RecordFieldSpans()
   decodeScheduledRecord(stored, record)

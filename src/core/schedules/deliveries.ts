@@ -4,7 +4,7 @@
 import { type TopicId, yieldToEventLoop } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import { CronTrigger } from './cron-clock.ts'
-import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from './delivery-host.ts'
+import type { ScheduledDeliveryContext, ScheduledDeliveryDependencies } from './delivery-host.ts'
 import type { ScheduledRecordReader } from './stored-records.ts'
 import { ScheduledTopicDelivery } from './topic-delivery.ts'
 
@@ -12,7 +12,7 @@ const START_RETRY_INTERVAL_MS = 100
 
 export class ScheduledDeliveries {
   readonly machine: ScheduleMachine
-  readonly #host: ScheduledDeliveryHost
+  readonly #host: ScheduledDeliveryDependencies
   readonly #topics = new Map<TopicId, ScheduledTopicDelivery>()
   readonly #crons: CronTrigger
   #hasBegun = false
@@ -23,7 +23,7 @@ export class ScheduledDeliveries {
     context: ScheduledDeliveryContext,
     machine: ScheduleMachine,
     stored: ScheduledRecordReader,
-    submit: ScheduledDeliveryHost['submit'],
+    submit: ScheduledDeliveryDependencies['submit'],
   ) {
     this.machine = machine
     const { timers, clock } = context

@@ -26,7 +26,7 @@ export interface ScheduledDeliveryContext {
   readonly traffic: ScheduleMetrics
 }
 
-export interface ScheduledDeliveryHost extends ScheduledDeliveryContext {
+export interface ScheduledDeliveryDependencies extends ScheduledDeliveryContext {
   /**
    * The most recently loaded state machine. If an append is lost, the state machine is replaced and deliveries restart.
    */

@@ -2,7 +2,7 @@
 
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
-import { isPeerText } from '../remote/index.ts'
+import { isBoundedPeerString } from '../remote/index.ts'
 import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
@@ -12,7 +12,7 @@ const isEnded = objectWith({
   kind: oneOf('ended'),
   place: isCount,
   topicId: isTopicIdField,
-  id: nullable(isPeerText),
+  id: nullable(isBoundedPeerString),
   endedAt: isTimestampMs,
   isCancelled: isBoolean,
   partition: nullable(isPartitionNumber),
@@ -21,6 +21,6 @@ const isEnded = objectWith({
 
 export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<StoreScheduledRecordsResult | ScheduleServiceRefusal> = {
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
-  'scheduled-ended': { id: nullable(isPeerText), ended: nullable(isEnded) },
+  'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },
 }

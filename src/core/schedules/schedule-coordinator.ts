@@ -9,7 +9,7 @@ import type { ScheduleCommand, ScheduleReply } from './machine/commands.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
-  CommandGate,
+  BackupCommandBarrier,
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -37,7 +37,7 @@ export class ScheduleCoordinator {
   /** The most recent state machine, which may still be loading. */
   #machine: ScheduleMachine
   #deliveries: ScheduledDeliveries | null = null
-  readonly #bindGate = new CommandGate()
+  readonly #bindGate = new BackupCommandBarrier()
 
   constructor(replica: Replica, context: ScheduleCoordinatorContext) {
     this.#context = context

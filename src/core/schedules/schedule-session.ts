@@ -7,7 +7,7 @@ import type { Codec } from '../ports/index.ts'
 import { SharedHeaderMerger, type RecordFieldSpans } from '../record/index.ts'
 import type { ScheduledRecordBuffer, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
 import { ScheduledRecordWriter } from './machine/scheduled-record.ts'
-import { validateRecordForTopic, type ProduceRequest, WriterPolicy } from '../produce/index.ts'
+import { validateRecordForTopic, type ProduceRequest, WriterHeaderPolicy } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
@@ -34,7 +34,7 @@ export class DelayedProduceSession {
   readonly #route: TopicRoutingTable
   readonly #request: ProduceRequest
   readonly #writer: ScheduledRecordWriter
-  readonly #policy: WriterPolicy | null
+  readonly #policy: WriterHeaderPolicy | null
   readonly #sharing = new SharedHeaderMerger()
 
   constructor(
@@ -50,7 +50,7 @@ export class DelayedProduceSession {
     this.topic = route.topic
     this.created = created
     this.nowMs = nowMs
-    this.#policy = WriterPolicy.of(request, route.config)
+    this.#policy = WriterHeaderPolicy.of(request, route.config)
     const { partition } = request
     this.#writer = new ScheduledRecordWriter(
       host.codec,

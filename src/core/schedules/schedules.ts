@@ -21,7 +21,7 @@ import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './ma
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
 import {
-  type CoordinatedService,
+  type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
   type NotCoordinatorRefusal,
@@ -58,7 +58,7 @@ const LISTED_BYTES = limits.FETCH_BYTES_DEFAULT
  */
 const RECORDS_PER_LIST_READ = 16
 
-export class ScheduleService implements CoordinatedService {
+export class ScheduleService implements CoordinatorServiceLifecycle {
   /** Delivery counters for the metrics endpoint. */
   readonly metrics: ScheduleMetrics
   readonly #options: ScheduleServiceOptions

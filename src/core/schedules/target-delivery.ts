@@ -24,7 +24,7 @@ import { RemoteAppendStream } from '../remote/index.ts'
 import { awaitCommittedAppend } from '../produce/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
-import type { ScheduledDeliveryHost } from './delivery-host.ts'
+import type { ScheduledDeliveryDependencies } from './delivery-host.ts'
 
 /** Limits of one round. The last record of a round may exceed the byte limit. */
 const ROUND_RECORDS = 1_000
@@ -51,10 +51,10 @@ interface SequencedBatch {
   readonly count: number
 }
 
-type Reply = Awaited<ReturnType<ScheduledDeliveryHost['submit']>>
+type Reply = Awaited<ReturnType<ScheduledDeliveryDependencies['submit']>>
 
 export class ScheduledPartitionDelivery {
-  readonly #host: ScheduledDeliveryHost
+  readonly #host: ScheduledDeliveryDependencies
   readonly #name: DeliveryPartitionId
   readonly #listener: PartitionDeliveryListener
   /** Log positions of the due records that are not yet assigned to a batch, in delivery order. */
@@ -67,7 +67,7 @@ export class ScheduledPartitionDelivery {
   #isRunning = false
   #failures = 0
 
-  constructor(host: ScheduledDeliveryHost, name: DeliveryPartitionId, listener: PartitionDeliveryListener) {
+  constructor(host: ScheduledDeliveryDependencies, name: DeliveryPartitionId, listener: PartitionDeliveryListener) {
     this.#host = host
     this.#name = name
     this.#listener = listener

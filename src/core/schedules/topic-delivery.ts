@@ -6,7 +6,7 @@ import { RecordFieldSpans, hashSlotOfKey } from '../record/index.ts'
 import { decodeScheduledRecord, decodeScheduledRecordMetadata } from './machine/scheduled-record.ts'
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
-import type { ScheduledDeliveryHost } from './delivery-host.ts'
+import type { ScheduledDeliveryDependencies } from './delivery-host.ts'
 import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './target-delivery.ts'
 
 /** Maximum number of records taken from the timing wheel at a time. */
@@ -24,7 +24,7 @@ const STALE_ENTRIES_SWEEP_MIN = 100_000
 const CLOCK_CHECK_INTERVAL_MS = 10_000
 
 export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryListener {
-  readonly #host: ScheduledDeliveryHost
+  readonly #host: ScheduledDeliveryDependencies
   readonly #topic: TopicScheduledRecords
   /** For each target partition, the object that delivers records to it. */
   readonly #targets = new Map<number, ScheduledPartitionDelivery>()
@@ -37,7 +37,7 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
   /** Round-robin counter that spreads batches of records without a key over the partitions. */
   #roundRobin = 0
 
-  constructor(host: ScheduledDeliveryHost, topic: TopicScheduledRecords) {
+  constructor(host: ScheduledDeliveryDependencies, topic: TopicScheduledRecords) {
     this.#host = host
     this.#topic = topic
     for (const { partition, places } of topic.targets.values()) if (places.length > 0) this.#target(partition).run()
@@ -218,7 +218,7 @@ export class ScheduledTopicDelivery implements TimerListener, PartitionDeliveryL
     if (!host.isOver) host.machine.removeTopic(topic)
   }
 
-  async #untilDone(command: Parameters<ScheduledDeliveryHost['submit']>[0]): Promise<void> {
+  async #untilDone(command: Parameters<ScheduledDeliveryDependencies['submit']>[0]): Promise<void> {
     while (!this.#host.isOver) {
       const reply = await this.#host.submit(command)
       if (reply.kind === 'done') return

@@ -38,7 +38,7 @@ export class DeferredTransactionHandle implements TransactionHandle {
  */
 const GRACE_MS = 1_000
 
-export interface OneShotTransaction<ExtraRefusal = never> {
+export interface SingleRequestTransaction<ExtraRefusal = never> {
   /** Produce sessions that were opened with `transaction` and contain all their records. */
   readonly sessions: readonly ProduceSession[]
   readonly transaction: DeferredTransactionHandle
@@ -64,7 +64,7 @@ interface Refused<ExtraRefusal> {
   readonly refusal: ProduceRefusal | TransactionOffsetsRefusal | ExtraRefusal
 }
 
-export type OneShotOutcome<ExtraRefusal = never> =
+export type SingleRequestTransactionOutcome<ExtraRefusal = never> =
   | { readonly kind: 'committed'; readonly result: string; readonly isRepeat: boolean }
   /**
    * If `isUndecided` is set, the transaction may still have committed. Otherwise none of its records ever become
@@ -72,10 +72,10 @@ export type OneShotOutcome<ExtraRefusal = never> =
    */
   | (Refused<ExtraRefusal> & { readonly isUndecided: boolean })
 
-export async function runOneShotTransaction<ExtraRefusal = never>(
+export async function runSingleRequestTransaction<ExtraRefusal = never>(
   transactions: TransactionService,
-  shot: OneShotTransaction<ExtraRefusal>,
-): Promise<OneShotOutcome<ExtraRefusal>> {
+  shot: SingleRequestTransaction<ExtraRefusal>,
+): Promise<SingleRequestTransactionOutcome<ExtraRefusal>> {
   const { sessions, transaction, request, timeoutMs } = shot
   const { timers } = transactions
   const untilMs = timers.nowMs() + timeoutMs
@@ -116,7 +116,7 @@ export async function runOneShotTransaction<ExtraRefusal = never>(
  */
 async function append<ExtraRefusal>(
   transactions: TransactionService,
-  { sessions, transaction, offsets, more, additionalStep }: OneShotTransaction<ExtraRefusal>,
+  { sessions, transaction, offsets, more, additionalStep }: SingleRequestTransaction<ExtraRefusal>,
   lateness: () => Refused<never> | null,
 ): Promise<{ readonly kind: 'appended'; readonly outcomes: readonly ProduceOutcome[] } | Refused<ExtraRefusal>> {
   const refuse = (refused: Refused<ExtraRefusal>): Refused<ExtraRefusal> => {

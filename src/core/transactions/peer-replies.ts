@@ -2,7 +2,7 @@
 
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
-import { isPeerText } from '../remote/index.ts'
+import { isBoundedPeerString } from '../remote/index.ts'
 import type { TransactionServiceRefusal } from '../contracts/index.ts'
 import type { TransactionBeginResult, TransactionEndResult } from './requests.ts'
 
@@ -32,14 +32,14 @@ const isDescribed = objectWith({
   producerId: isCount,
   producerEpoch: isCount,
   coordinator: isPartitionNumber,
-  name: nullable(isPeerText),
+  name: nullable(isBoundedPeerString),
   state: oneOf('open', 'committing', 'aborting', 'committed', 'aborted'),
   by: oneOf(...ENDINGS),
   partitions: listOf(
     objectWith({ topicId: isTopicIdField, partitions: listOf(isPartitionNumber, limits.TRANSACTION_PARTITIONS_MAX) }),
     limits.TRANSACTION_PARTITIONS_MAX,
   ),
-  groups: listOf(isPeerText, limits.TRANSACTION_GROUPS_MAX),
+  groups: listOf(isBoundedPeerString, limits.TRANSACTION_GROUPS_MAX),
   startedAt: isTimestampMs,
   timeoutMs: isCount,
 })

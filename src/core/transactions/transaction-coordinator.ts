@@ -14,15 +14,15 @@ import type {
   TransactionReply,
 } from './machine/commands.ts'
 import { includesPartition } from './machine/joining.ts'
-import { isTransactionComplete, TransactionMachine, type TransactionsView } from './machine/transaction-machine.ts'
+import { isTransactionComplete, TransactionMachine, type TransactionsByProducerId } from './machine/transaction-machine.ts'
 import {
   type TransactionOwnerBroker,
   type TransactionStateRecord,
   transactionRecordCodec,
-  type TransactionsRecord,
+  type TransactionLogRecord,
 } from './machine/records.ts'
 import {
-  CommandGate,
+  BackupCommandBarrier,
   Coordinator,
   type CoordinatorRefusal,
   type NotCoordinatorRefusal,
@@ -78,13 +78,13 @@ export class TransactionCoordinator {
   readonly partition: number
   readonly #context: TransactionCoordinatorContext
   readonly #replica: Replica
-  readonly #coordinator: Coordinator<TransactionCommand, TransactionsRecord, TransactionReply, TransactionsView>
+  readonly #coordinator: Coordinator<TransactionCommand, TransactionLogRecord, TransactionReply, TransactionsByProducerId>
   /** The latest committed view, or null until the state is loaded. */
-  #view: TransactionsView | null = null
+  #view: TransactionsByProducerId | null = null
   /** Notification progress by producer id, tracked until the transaction is complete. */
   readonly #notifications = new Map<number, NotificationProgress>()
   readonly #waiters = new Map<number, Set<Waiter>>()
-  readonly #commitGate = new CommandGate()
+  readonly #commitGate = new BackupCommandBarrier()
 
   constructor(replica: Replica, context: TransactionCoordinatorContext) {
     this.#context = context
@@ -294,7 +294,7 @@ export class TransactionCoordinator {
     return this.#coordinator.close()
   }
 
-  #onCommitted(view: TransactionsView): void {
+  #onCommitted(view: TransactionsByProducerId): void {
     const before = this.#view
     this.#view = view
     if (before === null) for (const transaction of view.values()) this.#changed(transaction)

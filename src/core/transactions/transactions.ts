@@ -13,7 +13,7 @@ import type { TransactionPartition } from './machine/commands.ts'
 import type { TransactionOwnerBroker } from './machine/records.ts'
 import type { Timers } from '../timers/index.ts'
 import {
-  type CoordinatedService,
+  type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
   type CoordinatorRegistryContext,
   StateBatchEncoder,
@@ -47,7 +47,7 @@ export interface TransactionServiceOptions
 const COORDINATOR_WAIT_MS = 5_000
 const COORDINATOR_RETRY_INTERVAL_MS = 50
 
-export class TransactionService implements CoordinatedService {
+export class TransactionService implements CoordinatorServiceLifecycle {
   /** Transaction counters for the metrics endpoint. */
   readonly metrics = new TransactionMetrics()
   readonly #options: TransactionServiceOptions

@@ -13,7 +13,7 @@ import { z } from 'zod'
 import { parseJsonFile } from '../wire/index.ts'
 import type { Grant } from '../../core/access/index.ts'
 import { isValidGrantList } from './identity.ts'
-import { KeySet } from './key-set.ts'
+import { JwtPublicKeySet } from './key-set.ts'
 
 export interface JwtIssuer {
   /** The required value of the `iss` claim. */
@@ -23,7 +23,7 @@ export interface JwtIssuer {
   /** The claim that contains the audience: `aud`, or for example `client_id` in Amazon Cognito access tokens. */
   readonly audienceClaim: string
   /** The issuer's public keys: a JWKS URL or the key set itself. */
-  readonly jwks: URL | KeySet
+  readonly jwks: URL | JwtPublicKeySet
   /** The paths of the claims that contain roles, such as `realm_access.roles`, `scope` or `sub`. */
   readonly roles: readonly string[]
 }
@@ -92,7 +92,7 @@ function resolveJwks(path: string, jwks: string, contents: unknown[]): JwtIssuer
   const json = readJsonFile(file)
   contents.push(json)
   try {
-    return new KeySet(json)
+    return new JwtPublicKeySet(json)
   } catch {
     throw new Error(`${file} is not a JSON Web Key Set: expected {"keys": […]}`)
   }

@@ -9,7 +9,7 @@ import { Problem } from '../wire/index.ts'
 import { credentialProblem } from './caller.ts'
 import { isRoleList, isValidGrantList, type TokenIdentity } from './identity.ts'
 import { type JwtIssuer, readJwtTrustConfig, type JwtTrustConfig } from './issuers.ts'
-import { fingerprintOf, KeySet, RemoteKeySet } from './key-set.ts'
+import { fingerprintOf, JwtPublicKeySet, RemoteJwtPublicKeySet } from './key-set.ts'
 
 const ALGORITHMS = ['EdDSA', 'Ed25519', 'ES256', 'ES384', 'ES512', 'RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512']
 const SKEW_S = 30
@@ -20,7 +20,7 @@ const SCOPE_CLAIMS = new Set(['scope', 'scp'])
 
 interface LoadedIssuer extends JwtIssuer {
   readonly name: string
-  readonly keys: KeySet | RemoteKeySet
+  readonly keys: JwtPublicKeySet | RemoteJwtPublicKeySet
 }
 
 export interface VerifiedToken extends TokenIdentity {
@@ -61,7 +61,7 @@ export class JwtVerifier {
    * arrives.
    */
   refreshKeys(nowMs: number): void {
-    for (const { keys } of this.#issuers) if (keys instanceof RemoteKeySet) keys.refreshIfDue(nowMs)
+    for (const { keys } of this.#issuers) if (keys instanceof RemoteJwtPublicKeySet) keys.refreshIfDue(nowMs)
   }
 
   /**
@@ -88,7 +88,7 @@ export class JwtVerifier {
     const isStillTrusted = (): boolean => {
       const current = this.#issuers.find(({ name }) => name === issuer.name)
       if (current === undefined || !acceptsClaims(current, claims)) return false
-      const keys = current.keys instanceof KeySet ? current.keys : current.keys.cached
+      const keys = current.keys instanceof JwtPublicKeySet ? current.keys : current.keys.cached
       return keys?.fingerprints.has(fingerprint) === true
     }
     return { ...identity, isStillTrusted }
@@ -102,10 +102,10 @@ export class JwtVerifier {
     })
   }
 
-  #openRemoteKeySet(issuer: string, url: URL): RemoteKeySet {
+  #openRemoteKeySet(issuer: string, url: URL): RemoteJwtPublicKeySet {
     const previous = this.#issuers.find(({ name }) => name === issuer)?.keys
-    if (previous instanceof RemoteKeySet && previous.url.href === url.href) return previous
-    return new RemoteKeySet(url, {
+    if (previous instanceof RemoteJwtPublicKeySet && previous.url.href === url.href) return previous
+    return new RemoteJwtPublicKeySet(url, {
       onChanged: () => this.onKeysChanged(),
       onFetchFailed: (why) => this.#events.warn('issuer-keys-not-fetched', { issuer, host: url.host, why }),
     })
@@ -134,10 +134,10 @@ async function verifyWithIssuer(token: string, { name, keys }: LoadedIssuer, now
     requiredClaims: ['exp', 'sub'],
     currentDate: new Date(nowMs),
   }
-  const attempt = async (current: KeySet | null): Promise<string | Problem> =>
+  const attempt = async (current: JwtPublicKeySet | null): Promise<string | Problem> =>
     current === null ? issuerUnreachableProblem(name) : verifyWithKeys(token, current, options)
   try {
-    if (keys instanceof KeySet) return await attempt(keys)
+    if (keys instanceof JwtPublicKeySet) return await attempt(keys)
     return await attempt(await keys.load(nowMs)).catch(async (error: unknown) => {
       if (!(error instanceof errors.JWKSNoMatchingKey)) throw error
       return attempt(await keys.reload(nowMs))
@@ -148,7 +148,7 @@ async function verifyWithIssuer(token: string, { name, keys }: LoadedIssuer, now
 }
 
 /** Returns the fingerprint of the key that signed the token. Throws if the token is invalid. */
-async function verifyWithKeys(token: string, keys: KeySet, options: JWTVerifyOptions): Promise<string> {
+async function verifyWithKeys(token: string, keys: JwtPublicKeySet, options: JWTVerifyOptions): Promise<string> {
   try {
     const { key } = await jwtVerify(token, keys.findKey, options)
     return fingerprintOf(await exportJWK(key))

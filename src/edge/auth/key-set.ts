@@ -13,7 +13,7 @@ const FETCH_TIMEOUT_MS = 5_000
 const FETCH_COOLDOWN_MS = 5_000
 const RESPONSE_BYTES_MAX = 1 << 20
 
-export interface KeySetListener {
+export interface JwksRefreshListener {
   /** Called after a fetch has added or removed keys. */
   onChanged(): void
   /** Called when a fetch fails, unless the previous fetch failed for the same reason. */
@@ -26,7 +26,7 @@ export function fingerprintOf({ n, x }: JWK): string {
 }
 
 /** An immutable set of public keys. */
-export class KeySet {
+export class JwtPublicKeySet {
   readonly findKey: ReturnType<typeof createLocalJWKSet>
   readonly fingerprints: ReadonlySet<string>
 
@@ -37,27 +37,27 @@ export class KeySet {
   }
 }
 
-export class RemoteKeySet {
+export class RemoteJwtPublicKeySet {
   readonly url: URL
-  readonly #listener: KeySetListener
-  #keys: KeySet | null = null
+  readonly #listener: JwksRefreshListener
+  #keys: JwtPublicKeySet | null = null
   #fetchedAtMs = 0
   #attemptedAtMs = 0
   #pending: Promise<void> | null = null
   #failure: string | null = null
 
-  constructor(url: URL, listener: KeySetListener) {
+  constructor(url: URL, listener: JwksRefreshListener) {
     this.url = url
     this.#listener = listener
   }
 
   /** The result of the last successful fetch, or null if there was none. */
-  get cached(): KeySet | null {
+  get cached(): JwtPublicKeySet | null {
     return this.#keys
   }
 
   /** Returns the keys, fetching them first if none are cached. Returns null if that fetch fails. */
-  async load(nowMs: number): Promise<KeySet | null> {
+  async load(nowMs: number): Promise<JwtPublicKeySet | null> {
     const isUsable = (): boolean => this.#keys !== null && nowMs - this.#fetchedAtMs <= CACHE_MS_MAX
     if (isUsable()) this.refreshIfDue(nowMs)
     else await this.#fetch(nowMs)
@@ -65,7 +65,7 @@ export class RemoteKeySet {
   }
 
   /** Fetches the keys again because a token refers to an unknown key. Returns null if the issuer is unreachable. */
-  async reload(nowMs: number): Promise<KeySet | null> {
+  async reload(nowMs: number): Promise<JwtPublicKeySet | null> {
     await (nowMs - this.#attemptedAtMs >= FETCH_COOLDOWN_MS ? this.#fetch(nowMs) : this.#pending)
     return this.#failure === null ? this.#keys : null
   }
@@ -84,7 +84,7 @@ export class RemoteKeySet {
     this.#attemptedAtMs = nowMs
     const before = this.#keys
     try {
-      this.#keys = new KeySet(await fetchJson(this.url))
+      this.#keys = new JwtPublicKeySet(await fetchJson(this.url))
     } catch (error) {
       const why = classifyTlsError(error)?.cause ?? (error instanceof Error ? error.message : String(error))
       if (why !== this.#failure) this.#listener.onFetchFailed(why)

@@ -6,7 +6,7 @@ import { CommandError } from './output.ts'
 type BrokerCode = Pick<typeof node, 'recoverQuorumOffline' | 'serve'>
 
 /** Loads the broker's code and passes it to `use`. A `StartupError` is rethrown as a `CommandError`. */
-export async function withBrokerCode<T>(use: (code: BrokerCode) => Promise<T>): Promise<T> {
+export async function withLazyLoadedBrokerModule<T>(use: (code: BrokerCode) => Promise<T>): Promise<T> {
   const { recoverQuorumOffline, serve, StartupError } = await import('../node/index.ts')
   try {
     return await use({ recoverQuorumOffline, serve })

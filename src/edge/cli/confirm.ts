@@ -6,7 +6,7 @@ import { CommandError } from './output.ts'
 
 const STANDARD_INPUT = 0
 
-export const YES_OPTION = [
+export const SKIP_CONFIRMATION_OPTION = [
   '--yes',
   'skip the confirmation prompt (shown only if standard input is a terminal)',
 ] as const

@@ -5,12 +5,12 @@ import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
 import { type Command, InvalidArgumentError } from 'commander'
 import type { KeyList, NewKey } from '../../../openapi/client/types.gen.ts'
 import { generateApiKey } from '../auth/index.ts'
-import { hostRandom } from '../host/index.ts'
+import { cryptoRandom } from '../host/index.ts'
 import type { ApiKeyView, WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption } from './duration.ts'
 import { CommandError, isTerminal, print, printJson, printTable, tryPrint } from './output.ts'
 import { ApiClient } from './api-client.ts'
-import { remoteSubcommands } from './remote-command.ts'
+import { createRemoteSubcommandFactory } from './remote-command.ts'
 
 interface KeyOptions {
   server: string
@@ -35,9 +35,9 @@ export function addKeyCommand(program: Command): void {
     .command('new')
     .description('generate an admin key for --admin-key-file, without a running broker')
     .addHelpText('after', '\nExample:\n  naru key new > admin.key && naru serve --admin-key-file admin.key')
-    .action(() => printSecret(`${generateApiKey((bytes) => hostRandom.fill(bytes))}\n`))
+    .action(() => printSecret(`${generateApiKey((bytes) => cryptoRandom.fill(bytes))}\n`))
 
-  const sub = remoteSubcommands(key, { json: false })
+  const sub = createRemoteSubcommandFactory(key, { json: false })
 
   sub('create <name>', 'create an API key and print its secret, which cannot be retrieved later')
     .requiredOption('--actions <names>', 'comma-separated actions to allow, such as read,write,create', parseCommaList)

@@ -192,7 +192,7 @@ export class CommandError extends Error {
 }
 
 /** Appends the outcome of a partly completed command to an error's message. Keeps the error's exit code. */
-export function errorWithOutcome(error: unknown, outcome: string): CommandError {
+export function appendOutcomeToError(error: unknown, outcome: string): CommandError {
   const why = error instanceof Error ? error.message : String(error)
   return new CommandError(`${why} (${outcome})`, error instanceof CommandError ? error.exitCode : undefined)
 }

@@ -5,7 +5,7 @@ import type { Command } from 'commander'
 import { DEFAULT_SERVER_URL, KEY_FILE_VARIABLE } from './api-client.ts'
 
 /** The help text of `--server` for commands that act on the whole cluster. */
-export const ANY_BROKER_HELP = 'URL of any broker in the cluster'
+export const CLUSTER_SERVER_OPTION_HELP = 'URL of any broker in the cluster'
 
 /** Adds `--server` and `--key-file`. The help lists them after the options that the command already has. */
 export function addConnectionOptions(command: Command, serverHelp = 'broker URL'): Command {
@@ -25,7 +25,7 @@ interface RemoteSubcommandOptions {
 }
 
 /** Returns a function that adds subcommands to `parent`, each with `--server`, `--key-file` and `--json`. */
-export function remoteSubcommands(
+export function createRemoteSubcommandFactory(
   parent: Command,
   { serverHelp, json = true }: RemoteSubcommandOptions = {},
 ): AddRemoteSubcommand {

@@ -2,8 +2,8 @@
 
 import type { Command } from 'commander'
 import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
-import { nearestName, parseJsonFile } from '../wire/index.ts'
-import { withBrokerCode } from './broker-code.ts'
+import { findClosestKnownName, parseJsonFile } from '../wire/index.ts'
+import { withLazyLoadedBrokerModule } from './broker-code.ts'
 import { formatBytes, CommandError, EXIT_CODES } from './output.ts'
 
 export function addServeCommand(program: Command): void {
@@ -35,7 +35,7 @@ Examples:
   command.action(async (flags: Record<string, unknown>) => {
     if (flags['color'] === false) process.env['NO_COLOR'] = '1'
     const config = await loadBrokerConfig(flags)
-    await withBrokerCode(({ serve }) => serve(config))
+    await withLazyLoadedBrokerModule(({ serve }) => serve(config))
   })
 }
 
@@ -55,7 +55,7 @@ function formatDefaultAndRange(setting: (typeof SETTINGS)[keyof typeof SETTINGS]
 }
 
 export async function loadBrokerConfig(flags: Record<string, unknown>): Promise<Config> {
-  const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']), nearestName)
+  const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']), findClosestKnownName)
   if (resolved.kind === 'config') return resolved.config
   throw new CommandError(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT_CODES.settings)
 }

@@ -7,7 +7,7 @@ import { WEBHOOK_SCHEMES } from '../../core/cluster/index.ts'
 import { ApiClient } from './api-client.ts'
 import { parseDurationOption } from './duration.ts'
 import { CommandError, print, printJson, printTable, UsageError } from './output.ts'
-import { remoteSubcommands } from './remote-command.ts'
+import { createRemoteSubcommandFactory } from './remote-command.ts'
 
 interface WebhookOptions {
   server: string
@@ -25,7 +25,7 @@ interface PutOptions extends WebhookOptions {
 }
 
 export function addWebhookCommand(program: Command): void {
-  const sub = remoteSubcommands(
+  const sub = createRemoteSubcommandFactory(
     program.command('webhook').description('manage URLs at which a topic receives webhooks'),
   )
 

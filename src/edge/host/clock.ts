@@ -5,7 +5,7 @@ import type { Clock } from '../../core/ports/index.ts'
 /** Longer delays overflow the 32-bit timer and would fire immediately, so they are split into steps. */
 const DELAY_MS_MAX = 0x7fff_ffff
 
-export const hostClock: Clock = {
+export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   wakeAt(monotonicMs, wake) {

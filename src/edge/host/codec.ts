@@ -28,7 +28,7 @@ const zstdCompressAsync = promisify<Uint8Array, Buffer>(zstdCompress)
 const zstdDecompressAsync = promisify<Uint8Array, { maxOutputLength: number }, Buffer>(zstdDecompress)
 const nativeCopy = Buffer.prototype.copy
 
-export const hostCodec: Codec = {
+export const bunCodec: Codec = {
   crc32: (bytes, seed = 0) => crc32(bytes, seed),
   xxHash64: (bytes, seed) => Bun.hash.xxHash64(bytes, seed),
   isUtf8: (bytes) => isUtf8(bytes),

@@ -8,7 +8,7 @@ import * as fs from 'node:fs'
 import { join, sep } from 'node:path'
 import { assert, WeightedSemaphore } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
-import { descriptorLimit, maxOpenFilesFor, type EvictableFile, FileDescriptorCache } from './open-files.ts'
+import { descriptorLimit, maxOpenFilesForDescriptorLimit, type EvictableFile, FileDescriptorCache } from './open-files.ts'
 import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume.ts'
 
 /**
@@ -36,7 +36,7 @@ const FLAGS = {
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 
-export class HostDisk implements Disk {
+export class FileSystemDisk implements Disk {
   readonly #root: string
   /** The normalized root with a trailing separator. */
   readonly #prefix: string
@@ -46,7 +46,7 @@ export class HostDisk implements Disk {
   readonly #files = new Map<string, Set<HostFile>>()
 
   /** Creates the root directory if needed. At most `filesMax` files hold a descriptor at a time. */
-  constructor(root: string, filesMax = maxOpenFilesFor(descriptorLimit())) {
+  constructor(root: string, filesMax = maxOpenFilesForDescriptorLimit(descriptorLimit())) {
     this.#root = root
     this.#prefix = join(root, sep)
     this.openFiles = new FileDescriptorCache(filesMax)
@@ -194,7 +194,7 @@ export class HostDisk implements Disk {
 
 class HostFile implements DiskFile, EvictableFile {
   readonly path: string
-  readonly #disk: HostDisk
+  readonly #disk: FileSystemDisk
   readonly #mode: 'read' | 'write'
   /** Identifies the originally opened file, to detect that the path now refers to a different one. */
   readonly #identity: string
@@ -207,7 +207,7 @@ class HostFile implements DiskFile, EvictableFile {
   #isPinned = false
   #closed = false
 
-  constructor(disk: HostDisk, path: string, mode: keyof typeof FLAGS) {
+  constructor(disk: FileSystemDisk, path: string, mode: keyof typeof FLAGS) {
     this.path = path
     this.#disk = disk
     this.#mode = mode === 'read' ? 'read' : 'write'

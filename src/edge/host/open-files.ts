@@ -139,7 +139,7 @@ export function descriptorLimit(): number {
  * Returns the number of descriptors that are available for files, which is half of the limit. The rest is for sockets
  * and other uses.
  */
-export function maxOpenFilesFor(descriptors: number): number {
+export function maxOpenFilesForDescriptorLimit(descriptors: number): number {
   return Math.min(Math.max(Math.floor(descriptors / 2), FILES_MIN), FILES_MAX)
 }
 
@@ -147,7 +147,7 @@ export function maxOpenFilesFor(descriptors: number): number {
  * Returns the maximum number of partitions for a given number of file descriptors. Each partition has two or three
  * frequently used files. With many more partitions than this limit, almost every access would reopen a file.
  */
-export function maxPartitionsFor(files: number): number {
+export function maxPartitionsForOpenFiles(files: number): number {
   return Math.min(files * PARTITIONS_PER_FILE, limits.PARTITIONS_MAX)
 }
 

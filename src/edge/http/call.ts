@@ -7,7 +7,7 @@ import type { AuthenticatedCaller, RecordFilter, RequestAuthenticator } from '..
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
 import type { BodyMemoryBudget } from './body/body-memory-budget.ts'
 import type { RequestBodyReader } from './body/body.ts'
-import type { BodyKindCache } from './body/media-type.ts'
+import type { ProduceBodyKindCache } from './body/media-type.ts'
 import type { ResponseBufferPool } from './response-buffer-pool.ts'
 import type { ResponseMemoryBudget, ServerConnectionInfo } from './response-memory-budget.ts'
 import type { RequestSpan } from './span.ts'
@@ -69,7 +69,7 @@ export interface DataPathDeps {
   readonly broker: Broker
   readonly authenticator: RequestAuthenticator
   readonly bodies: RequestBodyReader
-  readonly kinds: BodyKindCache
+  readonly kinds: ProduceBodyKindCache
   readonly bodyMemory: BodyMemoryBudget
   readonly buffers: ResponseBufferPool
   readonly responseMemory: ResponseMemoryBudget

@@ -13,12 +13,12 @@ export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memo
 export { BodyMemoryBudget, BodyMemoryReservation } from './body/body-memory-budget.ts'
 export { RequestBodyReader, parseContentLength, type UploadLimits } from './body/body.ts'
 export { parseContentEncoding } from './body/content-encoding.ts'
-export type { Upload } from './body/decoded-upload.ts'
+export type { RequestBodyStream } from './body/decoded-upload.ts'
 export { Deadline, DeadlineList } from './body/deadlines.ts'
-export { RecordLineMap } from './body/line-numbers.ts'
+export { RecordLineNumberMap } from './body/line-numbers.ts'
 export {
   type ProduceBodyKind,
-  BodyKindCache,
+  ProduceBodyKindCache,
   charsetOf,
   isStorableMediaType,
   mediaTypeOf,
@@ -38,7 +38,7 @@ export { negotiateFormat } from './negotiation.ts'
 export {
   submitTopicCommand,
   authorizeRecordCopyToTopics,
-  topicReplyResponse,
+  topicCommandReplyToResponse,
   topicResponse,
 } from './operation/topic-command.ts'
 export { omitUndefined } from './operation/omit-undefined.ts'
@@ -53,7 +53,7 @@ export {
   requiredTextParameter,
   textParameter,
   timeParameter,
-  withQuery,
+  defineQueryParamHandler,
 } from './operation/query-definition.ts'
 export type { ControlRequestContext, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
 export { relayToBroker, fanOutToBrokers, BROKER_ID_MAX, isForwardedRequest, brokerNotLiveProblem } from './fan-out.ts'

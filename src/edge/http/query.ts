@@ -3,7 +3,7 @@
 
 import {
   parseDurationMs,
-  nearestName,
+  findClosestKnownName,
   invalidDurationProblem,
   invalidSizeProblem,
   Problem,
@@ -132,7 +132,7 @@ function decodeComponent(text: string): string | null {
 }
 
 function unknownParameter(name: string, known: readonly string[]): Problem {
-  const nearest = nearestName(name, known)
+  const nearest = findClosestKnownName(name, known)
   const hint =
     nearest === null
       ? known.length === 0

@@ -30,7 +30,7 @@ export function markCompressible(response: Response & { [COMPRESSIBLE]?: true })
 }
 
 /** Marks a response as compressible if its content is large enough. `body` is that content. Returns the response. */
-export function markIfLarge(response: Response, body: string | Uint8Array): Response {
+export function markCompressibleIfLarge(response: Response, body: string | Uint8Array): Response {
   return body.length < COMPRESSIBLE_BYTES_MIN ? response : markCompressible(response)
 }
 

@@ -11,7 +11,7 @@ import { WeightedSemaphore, limits } from '../../core/base/index.ts'
 import type { PrincipalQuota, AuthenticatedCaller } from '../auth/index.ts'
 import { type ByteWriter, Problem } from '../wire/index.ts'
 import { bodyResponse, jsonTextResponse } from './responses.ts'
-import { markIfLarge } from './response-compression.ts'
+import { markCompressibleIfLarge } from './response-compression.ts'
 import type { ResponseBufferPool } from './response-buffer-pool.ts'
 
 /** The fraction of the budget that is reserved for buffered responses. */
@@ -232,7 +232,7 @@ export class ResponseMemoryReservation {
   json(): Response {
     const bytes = this.#buffer!.view()
     const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes)
-    return body === bytes ? jsonTextResponse(bytes) : markIfLarge(bodyResponse(body, JSON_TYPE), bytes)
+    return body === bytes ? jsonTextResponse(bytes) : markCompressibleIfLarge(bodyResponse(body, JSON_TYPE), bytes)
   }
 
   lines(headers: Readonly<Record<string, string>>): Response {
@@ -243,7 +243,7 @@ export class ResponseMemoryReservation {
   text(contentType: string, headers: Readonly<Record<string, string>>): Response {
     const bytes = this.#buffer!.view()
     const body = this.#trySendBuffered(bytes.length) ? this.#bufferedBody(bytes) : this.#stream(bytes)
-    return markIfLarge(bodyResponse(body, contentType, headers), bytes)
+    return markCompressibleIfLarge(bodyResponse(body, contentType, headers), bytes)
   }
 
   /** Creates a response from a copy of `bytes`. */

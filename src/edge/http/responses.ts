@@ -2,7 +2,7 @@
 // directly.
 
 import { COMMON_RESPONSE_HEADERS, type Problem } from '../wire/index.ts'
-import { markIfLarge } from './response-compression.ts'
+import { markCompressibleIfLarge } from './response-compression.ts'
 
 /**
  * Shared response options, which are never modified. Copying a prebuilt `Headers` object is three times as fast as
@@ -25,7 +25,7 @@ export function jsonTextResponse(
     status === 200 && more === undefined
       ? jsonInit
       : { status, headers: { ...COMMON_RESPONSE_HEADERS, 'content-type': 'application/json', ...more } }
-  return markIfLarge(new Response(text, init), json)
+  return markCompressibleIfLarge(new Response(text, init), json)
 }
 
 export function jsonResponse(value: unknown, status = 200, more?: Readonly<Record<string, string>>): Response {

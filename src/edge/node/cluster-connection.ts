@@ -10,20 +10,20 @@ import {
   type BrokerClusterOptions,
   discoverOrFormCluster,
   type ClusterFormationDecision,
-  type SeedStatus,
+  type SeedBrokerProbeResult,
 } from '../../core/control/index.ts'
 import { isRecoveredClusterId } from '../../core/base/index.ts'
 import type { Disk, EventLogger, Meter } from '../../core/ports/index.ts'
 import { DataFolder } from '../../core/volume/index.ts'
 import { ForwardingSigner } from '../auth/index.ts'
 import type { Config } from '../config.ts'
-import { readBootId, hostClock, hostCodec, hostRandom } from '../host/index.ts'
+import { readBootId, systemClock, bunCodec, cryptoRandom } from '../host/index.ts'
 import {
   PeerAddressBook,
   ClusterSecrets,
   type PeerDialDeps,
   ClusterFormationListener,
-  performPeerIntroduction,
+  exchangePeerIdentities,
   isFatalRejection,
   isTlsOrLoopback,
   isAdmissionDecisionPending,
@@ -82,7 +82,7 @@ export async function connectToCluster(
   hooks: ClusterConnectionHooks,
   tls: PeerDialDeps['tls'],
 ): Promise<ClusterConnection | null> {
-  const dependencies = { disk, codec: hostCodec, random: hostRandom, events }
+  const dependencies = { disk, codec: bunCodec, random: cryptoRandom, events }
   const nodeId = resolveNodeId(config, hostname())
   const expected = nodeId === null ? {} : { nodeId }
   if (config.clusterSecretFile === '') {
@@ -91,13 +91,13 @@ export async function connectToCluster(
     return null
   }
   const address = advertisedAddress(config, url, hostname())
-  const processId = generateNonce(hostRandom)
+  const processId = generateNonce(cryptoRandom)
   const seeds = seedAddresses(config)
   const isExposed = config.tlsCert === '' && ![url, address, ...seeds].every(isTlsOrLoopback)
   const secrets = readSecrets(config.clusterSecretFile, isExposed)
   if (secrets.isWorldAccessible) events.warn('cluster-secret-exposed', { file: config.clusterSecretFile })
   hooks.onSecretsLoaded(secrets)
-  const world: PeerDialDeps = { clock: hostClock, random: hostRandom, currentSecrets: () => secrets.current, tls }
+  const world: PeerDialDeps = { clock: systemClock, random: cryptoRandom, currentSecrets: () => secrets.current, tls }
   const book = new PeerAddressBook(config.data, events)
   const isEmpty = !disk.exists('identity') && !disk.exists('identity.copy')
   const self = { clusterId: null, nodeId: nodeId ?? 1, directoryId: null, address, processId }
@@ -209,8 +209,8 @@ async function searchCluster(search: ClusterSearchOptions): Promise<ClusterForma
     if (isFirstTime(`${address} ${why}`)) events.warn('join-waiting', { seed: new URL(address).host, why })
   }
   const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
-  const probe = async (address: string): Promise<SeedStatus> => {
-    const result = await performPeerIntroduction(world, self, address)
+  const probe = async (address: string): Promise<SeedBrokerProbeResult> => {
+    const result = await exchangePeerIdentities(world, self, address)
     if (result.kind === 'met') {
       setBlocker(address, null)
       const { peer, peers } = result
@@ -294,7 +294,7 @@ async function checkSeeds(
   const check = async (address: string): Promise<void> => {
     const seed = new URL(address).host
     for (let isWaiting = false; ; isWaiting = true) {
-      const result = await performPeerIntroduction(deps, self, address)
+      const result = await exchangePeerIdentities(deps, self, address)
       if (result.kind === 'met') return
       const { refused } = result
       if (refused.isOtherCluster === true && ignoresOtherClusters)

@@ -59,7 +59,7 @@ export function createCertificateReloader(
 }
 
 /** Returns a function that reloads the trusted JWT issuers and their keys. */
-export function createIssuerReloader(
+export function createJwtIssuerReloader(
   tokens: JwtVerifier,
   gate: Pick<RequestAuthenticator, 'trustChanged'>,
   events: EventLogger,
@@ -114,7 +114,7 @@ function createFileReloader(
  * Calls reload functions periodically and on SIGHUP. On a terminal, SIGHUP means that the terminal has closed, so it
  * still terminates the process.
  */
-export class ReloadSchedule {
+export class CredentialReloadScheduler {
   readonly #reloads: (() => void)[] = []
   readonly #timer: Timer
   #hasRun = false

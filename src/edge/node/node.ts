@@ -18,18 +18,18 @@ import {
   type TlsCertificateStore,
   availableMemoryBytes,
   descriptorLimit,
-  maxOpenFilesFor,
+  maxOpenFilesForDescriptorLimit,
   checkFolderAccess,
-  hostClock,
-  hostCodec,
-  hostCronEvaluator,
-  HostDisk,
-  createHostEventSink,
-  hostRandom,
+  systemClock,
+  bunCodec,
+  cachingCronEvaluator,
+  FileSystemDisk,
+  createLogLineEventSink,
+  cryptoRandom,
   LOCK_FILES,
   lockFolder,
   openArchive,
-  maxPartitionsFor,
+  maxPartitionsForOpenFiles,
   preferNewestListener,
   restrictFolderPermissions,
 } from '../host/index.ts'
@@ -44,7 +44,7 @@ import {
   registerProcessMetrics,
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
-import { createHostPushSender } from '../outbound/index.ts'
+import { createNetworkPushSender } from '../outbound/index.ts'
 import { PushServer, type PushServerOptions } from '../push/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
@@ -63,9 +63,9 @@ import {
   createAdminKeyReloader,
   createCertificateReloader,
   loadCertificates,
-  ReloadSchedule,
+  CredentialReloadScheduler,
   createClusterSecretReloader,
-  createIssuerReloader,
+  createJwtIssuerReloader,
 } from './credential-reload.ts'
 import { StartupError, wrapStartupErrors, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
@@ -108,7 +108,7 @@ export async function serve(config: Config): Promise<void> {
   const metrics = new MetricsRegistry()
   // If standard error is closed or its disk is full, log lines are lost but the broker keeps serving.
   process.stderr.on('error', () => {})
-  const lines = createHostEventSink(format, (line) => void process.stderr.write(line), Date.now)
+  const lines = createLogLineEventSink(format, (line) => void process.stderr.write(line), Date.now)
   const log = new EventLog(metrics, lines)
   const { events } = log
   // Make all new files accessible only to their owner. This includes the files that SQLite creates for the data
@@ -116,7 +116,7 @@ export async function serve(config: Config): Promise<void> {
   process.umask(0o077)
   const adminKey = loadAdminKey(config)
   const tokens = loadTokenVerifier(config, events)
-  const audit = openAuditLog(config, hostClock, metrics)
+  const audit = openAuditLog(config, systemClock, metrics)
   const allowlist = loadPushAllowlist(config)
   const certificates = loadCertificates(config)
   const error = checkFolderAccess(config.data)
@@ -150,18 +150,18 @@ export async function serve(config: Config): Promise<void> {
     lock.release()
     process.exit(0)
   })
-  const reloads = new ReloadSchedule()
+  const reloads = new CredentialReloadScheduler()
   events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config) })
   const restrictPartitionFiles = restrictFolderPermissions(config.data, ({ tightened, refused }) => {
     if (tightened > 0) events.info('data-folder-tightened', { tightened })
     if (refused > 0) events.warn('data-folder-open', { refused, why: 'owned by another user' })
   })
   const descriptors = descriptorLimit()
-  const filesMax = maxOpenFilesFor(descriptors)
-  const files = await wrapStartupErrors(async () => new HostDisk(config.data, filesMax))
+  const filesMax = maxOpenFilesForDescriptorLimit(descriptors)
+  const files = await wrapStartupErrors(async () => new FileSystemDisk(config.data, filesMax))
   const disk = await openDisk(files, events)
   const loop = new EventLoopMonitor(metrics)
-  const clock = loop.instrumentClock(hostClock)
+  const clock = loop.instrumentClock(systemClock)
   const sockets = new WebSocketRouter(SOCKET_IDLE_TIMEOUT_S, loop)
   const connections = new ConnectionLimiter(descriptors, files.openFiles)
   let startBlocker: string | null = null
@@ -186,8 +186,8 @@ export async function serve(config: Config): Promise<void> {
     connectToCluster(config, disk, server.url, FOREIGN_FILES, events, metrics, hooks, tls),
   )
   link?.transport.start()
-  const pushSender = createHostPushSender({ allowlist, ownPort: server.port, clock: hostClock, codec: hostCodec })
-  broker = await startBroker(disk, loop, config, maxPartitionsFor(filesMax), link, pushSender, events, metrics, halt)
+  const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: systemClock, codec: bunCodec })
+  broker = await startBroker(disk, loop, config, maxPartitionsForOpenFiles(filesMax), link, pushSender, events, metrics, halt)
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
@@ -212,7 +212,7 @@ export async function serve(config: Config): Promise<void> {
   metrics.gauge('naru_http_connections_limit', () => connections.connectionsMax)
   metrics.gauge('naru_log_open_files', () => files.openFiles.count)
   metrics.gauge('naru_log_open_files_limit', () => filesMax)
-  metrics.gauge('naru_partitions_limit', () => maxPartitionsFor(filesMax))
+  metrics.gauge('naru_partitions_limit', () => maxPartitionsForOpenFiles(filesMax))
   const monitor = startMonitoring(broker, metrics, log, config)
   const spans = createSpanExporter(config, broker, events, metrics)
   server.open(broker, {
@@ -220,7 +220,7 @@ export async function serve(config: Config): Promise<void> {
     gate,
     audit,
     proxies,
-    ...createQuotas(config, hostClock),
+    ...createQuotas(config, systemClock),
     events,
     push,
     limits: {
@@ -238,14 +238,14 @@ export async function serve(config: Config): Promise<void> {
   })
   link?.requests.open((request) => server.handleRequest(request))
   reloads.add(
-    ...(tokens === null ? [] : [createIssuerReloader(tokens, gate, events)]),
+    ...(tokens === null ? [] : [createJwtIssuerReloader(tokens, gate, events)]),
     ...(adminKey === null ? [] : [createAdminKeyReloader(config.adminKeyFile, adminKey, gate, events)]),
     () => audit?.reopen(),
   )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
   const unwatch = loop.start()
   events.info('listening', { url: server.url, port: server.port })
-  void restrictPartitionFiles(hostClock)
+  void restrictPartitionFiles(systemClock)
   events.info('stopping', { signal: await signals.next() })
   await shutDown(server, connections, push, broker, link, config)
   monitor.end()
@@ -310,9 +310,9 @@ function openConfiguredArchive(config: Config): ArchiveStorage {
   return openArchive(config.sources.archiveRegion === 'default' ? { ...config, archiveRegion: '' } : config)
 }
 
-async function openDisk(files: HostDisk, events: EventLogger): Promise<JournaledDisk> {
+async function openDisk(files: FileSystemDisk, events: EventLogger): Promise<JournaledDisk> {
   return wrapStartupErrors(() =>
-    JournaledDisk.open(files, { codec: hostCodec, random: hostRandom, events }, isSegmentPath),
+    JournaledDisk.open(files, { codec: bunCodec, random: cryptoRandom, events }, isSegmentPath),
   )
 }
 
@@ -359,10 +359,10 @@ async function startBroker(
   return wrapStartupErrors(() =>
     Broker.start({
       disk,
-      clock: loop.instrumentClock(hostClock),
-      random: hostRandom,
-      codec: loop.instrumentCodec(hostCodec),
-      cronTimes: hostCronEvaluator,
+      clock: loop.instrumentClock(systemClock),
+      random: cryptoRandom,
+      codec: loop.instrumentCodec(bunCodec),
+      cronTimes: cachingCronEvaluator,
       pushSender,
       meter,
       events,

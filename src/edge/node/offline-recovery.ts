@@ -6,7 +6,7 @@ import { type QuorumRecoveryReport, recoverQuorum } from '../../core/control/ind
 import { isSegmentPath } from '../../core/log/index.ts'
 import { createEventLogger } from '../../core/ports/index.ts'
 import { GroupCommit, JournaledDisk } from '../../core/volume/index.ts'
-import { hostClock, hostCodec, HostDisk, createHostEventSink, hostRandom, lockFolder } from '../host/index.ts'
+import { systemClock, bunCodec, FileSystemDisk, createLogLineEventSink, cryptoRandom, lockFolder } from '../host/index.ts'
 import { MetricsRegistry } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES } from '../peer/index.ts'
 import { StartupError, wrapStartupErrors } from './startup-error.ts'
@@ -20,7 +20,7 @@ export async function recoverQuorumOffline(data: string, isDryRun: boolean): Pro
   if (lock.kind === 'held')
     throw new StartupError(`the data directory ${data} is in use by a broker (${lock.holder}): stop the broker first`)
   if (lock.kind === 'link') throw new StartupError(`${lock.path} is a symbolic link: remove it`)
-  const log = createHostEventSink('text', (line) => void process.stderr.write(line), Date.now)
+  const log = createLogLineEventSink('text', (line) => void process.stderr.write(line), Date.now)
   const events = createEventLogger((level, event, fields) => {
     if (level !== 'info') log(level, event, fields)
   })
@@ -30,12 +30,12 @@ export async function recoverQuorumOffline(data: string, isDryRun: boolean): Pro
   }
   try {
     return await wrapStartupErrors(async () => {
-      const dependencies = { codec: hostCodec, random: hostRandom, events }
-      const disk = await JournaledDisk.open(new HostDisk(data), dependencies, isSegmentPath)
+      const dependencies = { codec: bunCodec, random: cryptoRandom, events }
+      const disk = await JournaledDisk.open(new FileSystemDisk(data), dependencies, isSegmentPath)
       try {
-        const commits = new GroupCommit(disk, hostClock, new MetricsRegistry(), halt)
-        const context = { disk, codec: hostCodec, clock: hostClock, events, commits }
-        return await recoverQuorum({ context, random: hostRandom, isDryRun, peerFiles: ADDRESS_BOOK_FILES })
+        const commits = new GroupCommit(disk, systemClock, new MetricsRegistry(), halt)
+        const context = { disk, codec: bunCodec, clock: systemClock, events, commits }
+        return await recoverQuorum({ context, random: cryptoRandom, isDryRun, peerFiles: ADDRESS_BOOK_FILES })
       } finally {
         await disk.close()
       }

@@ -2,7 +2,7 @@
 // address that was checked. A change of the DNS record after the check therefore has no effect.
 
 import { isIP } from 'node:net'
-import { isLoopbackAddress, normalizeAddress, notListedReason, type PushAllowlist } from './allowlist.ts'
+import { isLoopbackAddress, normalizeAddress, formatHostNotAllowedReason, type PushAllowlist } from './allowlist.ts'
 
 export interface AddressPolicyOptions {
   readonly allowlist: PushAllowlist
@@ -42,7 +42,7 @@ export class AddressPolicy {
   /** Resolves the host and returns those of its addresses that are allowed. Never rejects. */
   async decide({ host, port }: HostAndPort, brokerUrls: readonly string[]): Promise<AddressDecision> {
     const { allowlist } = this.#options
-    if (!allowlist.mayAllow(host)) return { kind: 'denied', reason: notListedReason(host) }
+    if (!allowlist.mayAllow(host)) return { kind: 'denied', reason: formatHostNotAllowedReason(host) }
     const brokerHosts = brokerUrls
       .filter((url) => URL.canParse(url))
       .map((url) => hostAndPortOf(new URL(url)))

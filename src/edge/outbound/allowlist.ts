@@ -110,7 +110,7 @@ export class PushAllowlist {
     if (this.#networks.has(address) || (this.#allowsPublic && isPublic(address))) return null
     // The owner of an allowlisted host name must not be able to reach the broker's own host by changing a DNS record.
     if (this.#listsName(host) && (host === 'localhost' || !isLoopbackAddress(address))) return null
-    return notListedReason(host)
+    return formatHostNotAllowedReason(host)
   }
 
   #listsName(host: string): boolean {
@@ -118,7 +118,7 @@ export class PushAllowlist {
   }
 }
 
-export function notListedReason(host: string): string {
+export function formatHostNotAllowedReason(host: string): string {
   return `the broker's --push-allow setting does not allow ${host}`
 }
 

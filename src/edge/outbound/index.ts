@@ -1,4 +1,4 @@
 export { PushAllowlist } from './allowlist.ts'
-export { createHostPushSender } from './sender.ts'
+export { createNetworkPushSender } from './sender.ts'
 export { generateSigningSecret } from './signature.ts'
 export { isReservedPushHeader } from './request-encoder.ts'

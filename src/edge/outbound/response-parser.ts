@@ -20,7 +20,7 @@ export interface HttpResponseHead {
  * - `reusable`: the response has ended, and the connection can carry another request.
  * - `unusable`: the connection must be closed. If `head` is still null, the response was invalid.
  */
-export type ResponseProgress = 'incomplete' | 'reusable' | 'unusable'
+export type HttpResponseParseStatus = 'incomplete' | 'reusable' | 'unusable'
 
 type Expected = 'status' | 'header' | 'body' | 'chunk-size' | 'chunk' | 'chunk-end' | 'trailer' | 'nothing'
 
@@ -38,7 +38,7 @@ export class HttpResponseParser {
   /** The remaining bytes of the body or of the current chunk. */
   #bytesLeft = 0
 
-  push(bytes: Buffer): ResponseProgress {
+  push(bytes: Buffer): HttpResponseParseStatus {
     const end = Math.min(bytes.length, limits.QUEUE_PUSH_RESPONSE_BYTES_MAX - this.receivedBytes)
     this.receivedBytes += bytes.length
     let at = 0

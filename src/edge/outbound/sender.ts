@@ -123,7 +123,7 @@ export class HttpPushSender implements PushSender {
 }
 
 /** Creates a sender that uses the resolver and the network of the operating system. */
-export function createHostPushSender(
+export function createNetworkPushSender(
   options: Pick<HttpPushSenderOptions, 'allowlist' | 'ownPort' | 'clock' | 'codec'>,
 ): PushSender {
   return new HttpPushSender({

@@ -3,10 +3,10 @@
 import type { Clock, Random } from '../../core/ports/index.ts'
 import { classifyTlsError } from '../host/index.ts'
 import { DialerHandshake } from './trust/handshake.ts'
-import { type RequestedChannel, isTlsOrLoopback, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
+import { type RequestedPeerChannel, isTlsOrLoopback, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
 import { EphemeralKeyExchange } from './trust/frame-cipher.ts'
-import { needsLookup, type PeerResolver, portOf, probeTcp, systemResolver } from './resolver.ts'
+import { needsDnsLookup, type PeerResolver, portOf, probeTcp, systemResolver } from './resolver.ts'
 import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 
 export const PEER_PATH = '/v1/peer'
@@ -35,7 +35,7 @@ export function dialPeer(
   deps: PeerDialDeps,
   self: PeerIdentity,
   address: string,
-  channel: RequestedChannel,
+  channel: RequestedPeerChannel,
   owner: PeerSocketOwner,
 ): PeerSocket {
   const { clock, random, tls, resolver = systemResolver } = deps
@@ -60,7 +60,7 @@ export function dialPeer(
       socket.markClosed({ code, reason: reason === '' ? failure : reason })
     })
   }
-  if (needsLookup(url)) {
+  if (needsDnsLookup(url)) {
     resolver.resolve(url).then(
       (target) => open(target, { headers: { host: url.host }, tls: { ...tls?.(), serverName: url.hostname } }),
       () => socket.markClosed({ code: ABNORMAL_CLOSURE, reason: `the host name ${url.hostname} does not resolve` }),
@@ -85,7 +85,7 @@ export type PeerIntroductionResult =
   | { kind: 'refused'; refused: PeerCloseReason }
 
 /** Exchanges identities with the broker at `address`, receives its list of known peers, and closes the connection. */
-export function performPeerIntroduction(
+export function exchangePeerIdentities(
   deps: PeerDialDeps,
   self: PeerIdentity,
   address: string,

@@ -1,6 +1,6 @@
 export { PeerAddressBook, ADDRESS_BOOK_FILES } from './address-book.ts'
 export { ClusterSecrets } from './trust/cluster-secret.ts'
-export { type PeerDialDeps, performPeerIntroduction, generateNonce, PEER_PATH } from './dial.ts'
+export { type PeerDialDeps, exchangePeerIdentities, generateNonce, PEER_PATH } from './dial.ts'
 export { isLoopback, isTlsOrLoopback, type PeerIdentity } from './trust/hello.ts'
 export { ClusterFormationListener } from './formation-listener.ts'
 export {

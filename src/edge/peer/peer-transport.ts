@@ -17,7 +17,7 @@ import {
 } from '../../core/ports/index.ts'
 import type { PeerAddressBook } from './address-book.ts'
 import { PeerRetryScheduler } from './retry-scheduler.ts'
-import { dialPeer, type PeerDialDeps, performPeerIntroduction, isConnectionRefused, generateNonce } from './dial.ts'
+import { dialPeer, type PeerDialDeps, exchangePeerIdentities, isConnectionRefused, generateNonce } from './dial.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'
 import { type PeerHello, isLoopback, isPeerAddress, type KnownPeerAddress, type PeerIdentity } from './trust/hello.ts'
 import { type PeerResolver, systemResolver } from './resolver.ts'
@@ -379,7 +379,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   }
 
   #introduce(address: string, who: string, onRefused?: () => void): void {
-    void performPeerIntroduction(this.#options, this.#self, address).then((introduction) => {
+    void exchangePeerIdentities(this.#options, this.#self, address).then((introduction) => {
       if (this.#isClosed) return
       if (introduction.kind === 'refused') {
         // The seed list may include this broker, so that all brokers can use the same list.

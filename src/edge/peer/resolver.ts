@@ -33,7 +33,7 @@ export class PeerResolver {
    * Rejects if the name has never been resolved.
    */
   async resolve(url: URL): Promise<URL> {
-    if (!needsLookup(url)) return url
+    if (!needsDnsLookup(url)) return url
     const address = await this.#addressOf(url)
     const resolved = new URL(url)
     resolved.hostname = isIP(address) === 6 ? `[${address}]` : address
@@ -68,7 +68,7 @@ export class PeerResolver {
 export const systemResolver = new PeerResolver()
 
 /** Returns true if the host of `url` is a name whose address can change. */
-export function needsLookup({ hostname }: URL): boolean {
+export function needsDnsLookup({ hostname }: URL): boolean {
   return !hostname.startsWith('[') && isIP(hostname) === 0 && !isLoopback(hostname)
 }
 

@@ -9,7 +9,7 @@ const INITIAL_RETRY_DELAY_MS = 100
  * `CLUSTER_DISCOVERY_WAIT_MS` before it forms a new cluster. This delay must be much shorter, so that the brokers of
  * the old cluster reach the restarted broker within that time.
  */
-export const RETRY_INTERVAL_MS_MAX = 300
+export const PEER_RECONNECT_INTERVAL_MS_MAX = 300
 
 export class PeerRetryScheduler {
   readonly #clock: Clock
@@ -31,7 +31,7 @@ export class PeerRetryScheduler {
   schedule(key: string, run: () => void): void {
     if (this.#isClosed || this.#pending.has(key)) return
     const delay = this.#delays.get(key) ?? INITIAL_RETRY_DELAY_MS
-    this.#delays.set(key, Math.min(delay * 2, RETRY_INTERVAL_MS_MAX))
+    this.#delays.set(key, Math.min(delay * 2, PEER_RECONNECT_INTERVAL_MS_MAX))
     const jittered = (delay * (1 + (this.#random.u32() % 1_000) / 1_000)) / 2
     const cancel = this.#clock.wakeAt(this.#clock.monotonic() + jittered, () => {
       this.#pending.delete(key)

@@ -3,8 +3,8 @@
 import type { Broker } from '../../core/broker/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../auth/index.ts'
 import type { CoordinatorRouter } from './coordinator/coordinator-router.ts'
-import type { RoutedGroups } from './coordinator/routed-groups.ts'
-import type { RoutedQueues } from './coordinator/routed-queues.ts'
+import type { GroupCoordinatorClient } from './coordinator/routed-groups.ts'
+import type { QueueCoordinatorClient } from './coordinator/routed-queues.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
 import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import type { PushMemberRegistry } from './member/member-registry.ts'
@@ -15,8 +15,8 @@ import type { SlowConsumerTracker } from './slow-readers.ts'
 export interface PushContext {
   readonly broker: Broker
   readonly router: CoordinatorRouter
-  readonly groups: RoutedGroups
-  readonly queues: RoutedQueues
+  readonly groups: GroupCoordinatorClient
+  readonly queues: QueueCoordinatorClient
   readonly gate: RequestAuthenticator
   readonly audit: AuditLog | null
   readonly nodeId: number

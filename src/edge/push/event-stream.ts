@@ -4,7 +4,7 @@
 import type { PrincipalQuota } from '../auth/index.ts'
 import { Problem } from '../wire/index.ts'
 import type { SubscriptionSink, Subscription } from './subscription.ts'
-import type { ChunkOffsetReset } from './feed/chunk-reader.ts'
+import type { SubscriptionOffsetReset } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 import {
   encodeDrainEvent,
@@ -50,7 +50,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
    * Sends the start position, then a reset event for each requested offset that no longer exists. Then starts
    * delivering records.
    */
-  start(subscription: Subscription, cursor: string, resets: readonly ChunkOffsetReset[]): void {
+  start(subscription: Subscription, cursor: string, resets: readonly SubscriptionOffsetReset[]): void {
     if (this.#hasEnded) return subscription.close()
     this.#subscription = subscription
     this.#context.pulse.add(subscription)
@@ -102,7 +102,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
     this.#write(encodePositionEvent(cursor))
   }
 
-  sendReset(_subscription: Subscription, reset: ChunkOffsetReset): void {
+  sendReset(_subscription: Subscription, reset: SubscriptionOffsetReset): void {
     this.#write(encodeResetEvent(reset))
   }
 

@@ -24,7 +24,7 @@ import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'
 import { ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 import { FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
-import type { RoutedGroups } from './coordinator/routed-groups.ts'
+import type { GroupCoordinatorClient } from './coordinator/routed-groups.ts'
 import type { PushContext } from './context.ts'
 import { type AssignedPartitionOffset, AssignedPartitions, type MemberPartition } from './member/assigned-partitions.ts'
 
@@ -53,7 +53,7 @@ export class PushGroupMember implements ActiveSubscription {
   readonly #isUncommitted: boolean
   readonly #outlet: GroupMemberMessageSink
   readonly #context: PushContext
-  readonly #groups: RoutedGroups
+  readonly #groups: GroupCoordinatorClient
   readonly #assigned = new AssignedPartitions()
   #isAtMostOnce = false
   #joinedGeneration = 0

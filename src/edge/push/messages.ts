@@ -2,7 +2,7 @@
 // topic names contain only [A-Za-z0-9._-], so they need no escaping.
 
 import type { Problem } from '../wire/index.ts'
-import type { ChunkOffsetReset } from './feed/chunk-reader.ts'
+import type { SubscriptionOffsetReset } from './feed/chunk-reader.ts'
 import type { AssignedPartitionOffset, MemberPartition } from './member/assigned-partitions.ts'
 
 const encoder = new TextEncoder()
@@ -66,7 +66,7 @@ export function encodeDeliveryMessage(sub: string, records: string, full: readon
   return `{"op":"delivery","sub":${JSON.stringify(sub)},"records":${records}${fullField}}`
 }
 
-export function encodeResetMessage(sub: string, reset: ChunkOffsetReset): string {
+export function encodeResetMessage(sub: string, reset: SubscriptionOffsetReset): string {
   return JSON.stringify({ op: 'reset', sub, ...resetFields(reset) })
 }
 
@@ -103,7 +103,7 @@ export function encodePositionEvent(cursor: string): Uint8Array {
   return encodeEvent('position', { cursor }, cursor)
 }
 
-export function encodeResetEvent(reset: ChunkOffsetReset): Uint8Array {
+export function encodeResetEvent(reset: SubscriptionOffsetReset): Uint8Array {
   return encodeEvent('reset', resetFields(reset), reset.cursor)
 }
 
@@ -121,6 +121,6 @@ function encodeEvent(type: string, fields: object, id: string | null): Uint8Arra
   return encoder.encode(`${idLine}event: ${type}\ndata: ${JSON.stringify({ type, ...fields })}\n\n`)
 }
 
-function resetFields({ topic, partition, from, to, reason, cursor }: ChunkOffsetReset): object {
+function resetFields({ topic, partition, from, to, reason, cursor }: SubscriptionOffsetReset): object {
   return { topic, partition, from, to, reason, cursor }
 }

@@ -11,7 +11,7 @@ import { RecordMatcher, fetchSessionCursor, Problem, refusalToProblem, toOffsetR
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import { type SubscriptionSink, Subscription } from './subscription.ts'
-import { type ChunkOffsetReset, ChunkReader } from './feed/chunk-reader.ts'
+import { type SubscriptionOffsetReset, ChunkReader } from './feed/chunk-reader.ts'
 
 /** Describes the records that a subscription reads. It is a fetch with no end offset. */
 export interface PushSubscriptionRequest extends ReadMode, RecordFilter {
@@ -24,7 +24,7 @@ export interface PushSubscriptionRequest extends ReadMode, RecordFilter {
 export interface OpenedPushSession {
   readonly session: FetchSession
   /** One reset for each requested offset that no longer exists. */
-  readonly resets: readonly ChunkOffsetReset[]
+  readonly resets: readonly SubscriptionOffsetReset[]
 }
 
 export async function openPushSession(
@@ -42,7 +42,7 @@ export async function openPushSession(
   const cursor = fetchSessionCursor(opened)
   const resets = opened
     .takeJumps()
-    .map((jump): ChunkOffsetReset => ({ kind: 'reset', ...toOffsetResetView(jump), cursor }))
+    .map((jump): SubscriptionOffsetReset => ({ kind: 'reset', ...toOffsetResetView(jump), cursor }))
   return { session: opened, resets }
 }
 

@@ -15,8 +15,8 @@ import {
   servingBrokerIds,
 } from '../wire/index.ts'
 import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
-import { RoutedGroups } from './coordinator/routed-groups.ts'
-import { RoutedQueues } from './coordinator/routed-queues.ts'
+import { GroupCoordinatorClient } from './coordinator/routed-groups.ts'
+import { QueueCoordinatorClient } from './coordinator/routed-queues.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
 import { openPushSession, type PushSubscriptionRequest, createSubscription } from './open-subscription.ts'
@@ -103,8 +103,8 @@ export class PushServer {
     this.#context = {
       broker,
       router,
-      groups: new RoutedGroups(broker, router),
-      queues: new RoutedQueues(broker, router),
+      groups: new GroupCoordinatorClient(broker, router),
+      queues: new QueueCoordinatorClient(broker, router),
       gate,
       audit,
       nodeId,

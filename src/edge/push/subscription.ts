@@ -7,7 +7,7 @@ import type { Problem } from '../wire/index.ts'
 import type { PushContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SharedFeed, SharedFeedSubscriber } from './feed/feed.ts'
-import type { ChunkOffsetReset, ChunkReadResult, ChunkReader } from './feed/chunk-reader.ts'
+import type { SubscriptionOffsetReset, ChunkReadResult, ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 
 /** Number of bytes to send before yielding to the event loop. This takes about half a millisecond. */
@@ -45,7 +45,7 @@ export interface SubscriptionSink {
    */
   sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
   sendPosition(to: ActiveSubscription, cursor: string): void
-  sendReset(to: ActiveSubscription, reset: ChunkOffsetReset): void
+  sendReset(to: ActiveSubscription, reset: SubscriptionOffsetReset): void
   /** Sends an error that ends the subscription. */
   sendEnd(to: ActiveSubscription, problem: Problem): void
   /** Reports an unexpected failure, and ends the subscription. */

@@ -18,7 +18,7 @@ import {
   parseContentLength,
   type UploadLimits,
   DeadlineList,
-  BodyKindCache,
+  ProduceBodyKindCache,
   type HttpRequestContext,
   type ServerConnectionControls,
   type RequestHeaderMap,
@@ -33,7 +33,7 @@ import {
 import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admission-control.ts'
 import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './door/authorise.ts'
 import type { HostOriginGuard } from './door/host-origin-guard.ts'
-import { corsPreflightResponse, allowBeacon, addCorsHeaders, isCorsPreflight } from './door/cors.ts'
+import { corsPreflightResponse, allowCorsCredentialsForProduce, addCorsHeaders, isCorsPreflight } from './door/cors.ts'
 import { keepEventSourceOpen } from './door/event-source.ts'
 import type { PeerRequestSender } from './pass-on/forwarded-request.ts'
 import { RequestForwarder } from './pass-on/request-forwarder.ts'
@@ -132,7 +132,7 @@ class HttpApp implements HttpApplication {
         broker,
         authenticator: options.gate,
         bodies: this.#bodies,
-        kinds: new BodyKindCache(),
+        kinds: new ProduceBodyKindCache(),
         bodyMemory: bodyMemory,
         records: new RecordsJsonWriter(broker.codec),
         buffers,
@@ -284,7 +284,7 @@ class HttpApp implements HttpApplication {
   ): Promise<Response> {
     const { request, headers } = call
     if (isCorsPreflight(request.method, headers))
-      return allowBeacon(corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null), call)
+      return allowCorsCredentialsForProduce(corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null), call)
     let response: Response
     try {
       response = await this.#routeIfAuthorized(found, call, unauthorized)
@@ -292,7 +292,7 @@ class HttpApp implements HttpApplication {
       response = this.failed(error, call)
     }
     return this.#options.hostOriginGuard.isTrustedOrigin(origin, headers['host'])
-      ? allowBeacon(addCorsHeaders(response, origin), call)
+      ? allowCorsCredentialsForProduce(addCorsHeaders(response, origin), call)
       : response
   }
 

@@ -2,7 +2,7 @@
 // rejects invalid requests and runs the operation.
 
 import { limits } from '../../core/base/index.ts'
-import { decodeByteOrderMark, Problem } from '../wire/index.ts'
+import { transcodeToUtf8ByBom, Problem } from '../wire/index.ts'
 import {
   problemResponse,
   parseContentLength,
@@ -41,7 +41,7 @@ async function runOperation(
       share,
     )
     if (content instanceof Problem) return await bodies.refuse(request, declared, content)
-    const body = binary === undefined ? decodeByteOrderMark(content) : content
+    const body = binary === undefined ? transcodeToUtf8ByBom(content) : content
     const error = validateBody(operation, headers, body)
     if (error !== null) return problemResponse(error)
     const response = await operation.run(control, { address, caller, query, headers, body, request, connection })

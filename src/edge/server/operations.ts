@@ -13,7 +13,7 @@ import {
   flagParameter,
   jsonResponse,
   problemResponse,
-  withQuery,
+  defineQueryParamHandler,
   type ControlOperation,
   type ControlPathDeps,
   type ControlRequestContext,
@@ -52,7 +52,7 @@ export const monitoringOperations: readonly ControlOperation[] = [
     summary: 'Check that the broker is ready for requests',
     responses: { 200: { about: 'The broker is ready.', shape: ReadinessResponseSchema } },
     problems: ['malformed', 'shutting-down', 'no-leader', 'loading'],
-    ...withQuery(READINESS_QUERY, getReadiness),
+    ...defineQueryParamHandler(READINESS_QUERY, getReadiness),
   },
   {
     id: 'getMetrics',

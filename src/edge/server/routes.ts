@@ -24,9 +24,9 @@ import {
   statsOperations,
   topicListOperations,
 } from '../api/admin/index.ts'
-import { brokerOperations, replicaOperations, verifyOperations } from '../api/replication/index.ts'
+import { brokerOperations, replicaOperations, topicVerificationOperations } from '../api/replication/index.ts'
 import { createControlHandler } from './control.ts'
-import { groupOffsetOperations, groupOperations, groupListOperations, pollMember } from '../api/groups/index.ts'
+import { groupOffsetOperations, groupOperations, groupListOperations, handleGroupMemberPoll } from '../api/groups/index.ts'
 import { archiveOperations } from '../api/archive/index.ts'
 import { backupOperations } from '../api/backup/index.ts'
 import { monitoringOperations } from './operations.ts'
@@ -111,7 +111,7 @@ const dataRouteBindings: Readonly<Record<DataOperationId, RouteBinding>> = {
       ['read', 'group-topics'],
     ],
     label: 'poll',
-    handle: withDataPath(pollMember),
+    handle: withDataPath(handleGroupMemberPoll),
   },
   receive: { leader: 'queue', needs: CONSUMES_QUEUE, label: 'receive', handle: withDataPath(receiveFromQueue) },
   search: {
@@ -145,7 +145,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...replicaOperations,
   ...archiveOperations,
   ...backupOperations,
-  ...verifyOperations,
+  ...topicVerificationOperations,
   ...accessOperations,
 ]
 

@@ -12,7 +12,7 @@
 
 import { isTopicId, limits, type TopicId } from '../../core/base/index.ts'
 import type { CursorEntry } from '../../core/contracts/index.ts'
-import { PACKED_PREFIX, packPositions, unpackPositions } from './packed-cursor.ts'
+import { PACKED_CURSOR_PREFIX, encodePackedCursorPositions, decodePackedCursorPositions } from './packed-cursor.ts'
 import { Problem } from './problems/problem.ts'
 
 /**
@@ -64,7 +64,7 @@ function writePlainTopic(positions: readonly CursorPosition[]): string {
 function writeShortestTopic(positions: readonly CursorPosition[]): string {
   const plain = writePlainTopic(positions)
   if (positions.some(({ read }) => read !== undefined)) return plain
-  const packed = `${positions[0].topicId}_${packPositions(positions)}`
+  const packed = `${positions[0].topicId}_${encodePackedCursorPositions(positions)}`
   return packed.length < plain.length ? packed : plain
 }
 
@@ -83,8 +83,8 @@ export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | 
       continue
     }
     let parsed: CursorEntry[] | null
-    if (topicId !== null && part.startsWith(PACKED_PREFIX)) {
-      parsed = unpackPositions(part, topicId)
+    if (topicId !== null && part.startsWith(PACKED_CURSOR_PREFIX)) {
+      parsed = decodePackedCursorPositions(part, topicId)
       if (parsed === null)
         return invalidCursorProblem(parameter, 'has a truncated or malformed list of packed positions')
     } else {

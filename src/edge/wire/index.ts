@@ -6,13 +6,13 @@ export { mergeCloudEventAttributes, readCloudEventBody } from './bodies/cloud-ev
 export { parseJsonFile } from './bodies/json-file.ts'
 export { type JsonValueBodyOptions, readJsonValueBody } from './bodies/json-value-body.ts'
 export type { JsonPointerPath, KeyAndTagJsonPointers } from './bodies/json-value-reader.ts'
-export { decodeByteOrderMark, findEncoding, Utf8Transcoder } from './bodies/text-encoding.ts'
+export { transcodeToUtf8ByBom, findEncoding, Utf8Transcoder } from './bodies/text-encoding.ts'
 export { type ChunkDecoder, decodeChunks, DecodingError } from './decoding/chunk-decoder.ts'
 export { compressChunks, CONTENT_CODINGS, createDecompressor } from './decoding/compression.ts'
 export { createCsvDecoder } from './decoding/csv.ts'
 export { CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX, type CsvDelimiterName } from './decoding/csv-layout.ts'
 export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-body.ts'
-export { type RecordParameterInput, RecordParameters } from './bodies/record-parameters.ts'
+export { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './bodies/record-parameters.ts'
 export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'
 export { RecordSizeCheckSink } from './bodies/size-check.ts'
 export { scanMultiTopicBody, readMultiTopicRecords } from './bodies/topics-body.ts'
@@ -34,7 +34,7 @@ export { checkJsonSize } from './json/json-size.ts'
 export { jsonStringEquals, iterateJsonArray, parseJsonStringSpan } from './json/json-text.ts'
 export { RecordMatcher } from './json/record-match.ts'
 export { type InflatedBatch, RecordsJsonWriter, type RecordsWriteOptions } from './json/records-json-writer.ts'
-export { produceResultFields, partialProduceProblem } from './produce-result.ts'
+export { formatProduceResultJsonFields, partialProduceProblem } from './produce-result.ts'
 export {
   findingView,
   type HealthFindingView,
@@ -51,11 +51,11 @@ export {
   topicStatsView,
   type TopicStatsView,
 } from './monitor/topic-list.ts'
-export { TOPIC_SORTS } from './monitor/topic-sorts.ts'
+export { TOPIC_LIST_SORT_KEYS } from './monitor/topic-sorts.ts'
 export { parseStartParameter, parseTimeParam, parseUntilPosition } from './position.ts'
 export { accessRefusalToProblem } from './problems/access-refusal.ts'
 export type { BodyValidationError } from './problems/body-error.ts'
-export { nearestName } from './problems/nearest-name.ts'
+export { findClosestKnownName } from './problems/nearest-name.ts'
 export { allProblemCodes, type ProblemCode, problemCodes } from './problems/problem-code.ts'
 export { Problem } from './problems/problem.ts'
 export { refusalToProblem, bodyErrorToProblem } from './refusal.ts'

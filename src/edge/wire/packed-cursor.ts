@@ -9,14 +9,14 @@
 import { limits, type TopicId } from '../../core/base/index.ts'
 import type { CursorEntry } from '../../core/contracts/index.ts'
 
-export const PACKED_PREFIX = 'p.'
+export const PACKED_CURSOR_PREFIX = 'p.'
 const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-.'
 const PACKED_PATTERN = /^p\.(\d{1,16})\.([1-9])\.(\d{1,16})\.([1-9])\.(\d{1,4})\.([A-Za-z0-9.-]+)$/
 
 type PartitionPosition = Pick<CursorEntry, 'partition' | 'offset' | 'epoch'>
 
 /** Encodes the positions of one topic. The list must not be empty. */
-export function packPositions(positions: readonly PartitionPosition[]): string {
+export function encodePackedCursorPositions(positions: readonly PartitionPosition[]): string {
   const offsets = measureRange(positions.map(({ offset }) => offset))
   const epochs = measureRange(positions.map(({ epoch }) => epoch).filter((epoch) => epoch !== null))
   const count = Math.max(...positions.map(({ partition }) => partition)) + 1
@@ -26,11 +26,11 @@ export function packPositions(positions: readonly PartitionPosition[]): string {
       encodeNumber(offset - offsets.base + 1, offsets.digits) +
       encodeNumber(epoch === null ? 0 : epoch - epochs.base + 1, epochs.digits)
   }
-  return PACKED_PREFIX + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
+  return PACKED_CURSOR_PREFIX + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
 }
 
 /** Decodes the positions of one topic. Returns null if the text is invalid or contains no position. */
-export function unpackPositions(text: string, topicId: TopicId): CursorEntry[] | null {
+export function decodePackedCursorPositions(text: string, topicId: TopicId): CursorEntry[] | null {
   const found = PACKED_PATTERN.exec(text)
   if (found === null) return null
   const [offsetBase, offsetDigits, epochBase, epochDigits, count] = found.slice(1, 6).map(Number)

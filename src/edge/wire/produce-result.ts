@@ -9,7 +9,7 @@ import { writeCursor } from './cursor.ts'
 import type { RequestOutcome, Problem } from './problems/problem.ts'
 
 /** Returns the `partitions` and `cursor` fields of a produce response as JSON text. */
-export function produceResultFields(broker: Broker, { topic, partitions }: ProduceOutcome): string {
+export function formatProduceResultJsonFields(broker: Broker, { topic, partitions }: ProduceOutcome): string {
   if (partitions.length === 1) return singlePartitionFields(broker, topic.id, partitions[0])
   let results = ''
   for (const result of partitions) results += results === '' ? partitionText(result) : `,${partitionText(result)}`

@@ -8,7 +8,7 @@ import {
   RecordFieldSpans,
   setRecordHeaders,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { expectProblem, sendRequest, type TestResponse } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { EXPECTED_ROUTE_PERMISSIONS } from './expected-access.ts'
@@ -217,7 +217,7 @@ function postBatch(
   headers: Record<string, string>,
   shared: Uint8Array | null = null,
 ): Promise<TestResponse> {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   builder.headers = shared
   builder.add(createRecord(headers), Date.now())
   return post(`${path}/partitions/0/batches`, BATCH_TYPE, builder.finish({ compression: 'zstd' }))
@@ -291,7 +291,7 @@ test('if adding the writer header splits a full binary batch, a retry of that ba
     producerId: number
     producerEpoch: number
   }
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   builder.headers = encodeSharedHeaders([['shared', 'x'.repeat(1_000)]])
   const record = createRecord({}, 1_000)
   while (builder.add(record, 1));

@@ -6,10 +6,10 @@ import { basename } from 'node:path'
 import { z } from 'zod'
 import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
 import {
-  BINARY_EXAMPLE,
+  BINARY_BODY_PLACEHOLDER,
   clusterExamples,
   type OperationExample,
-  standaloneExamples,
+  standaloneBrokerExamples,
 } from '../../../src/edge/server/document/reference/examples/index.ts'
 import { operationDescriptions } from '../../../src/edge/server/document/reference/descriptions.ts'
 import { problemCodes } from '../../../src/edge/wire/index.ts'
@@ -159,7 +159,7 @@ describe('OpenAPI document', () => {
   test('the API reference has a description and an example for every OpenAPI operation, and none for unknown operations', () => {
     const ids = operations.map(({ operationId }) => operationId).sort()
     expect(Object.keys(operationDescriptions()).sort()).toEqual(ids)
-    expect([...Object.keys(standaloneExamples()), ...Object.keys(clusterExamples())].sort()).toEqual(ids)
+    expect([...Object.keys(standaloneBrokerExamples()), ...Object.keys(clusterExamples())].sort()).toEqual(ids)
   })
 
   test('every parameter, response and response header has a description', () => {
@@ -259,7 +259,7 @@ class Session {
     }
     const init: RequestInit = { method, headers }
     if (body !== undefined) {
-      const isBinary = body === BINARY_EXAMPLE
+      const isBinary = body === BINARY_BODY_PLACEHOLDER
       headers.set('content-type', isBinary ? 'application/vnd.naru.batch' : 'application/json')
       init.body = isBinary ? this.#batches : JSON.stringify(body)
     }
@@ -271,7 +271,7 @@ class Session {
 
   /** Leases the next record, so that later examples use its receipt. */
   async receive(): Promise<void> {
-    await this.send('receive', standaloneExamples()['receive'])
+    await this.send('receive', standaloneBrokerExamples()['receive'])
   }
 
   #withIssuedValues(example: Partial<OperationExample>): Partial<OperationExample> {
@@ -301,7 +301,7 @@ class Session {
     if (type.includes('ndjson')) return JSON.parse((await reply.text()).trim().split('\n')[0])
     if (type.includes('json')) return reply.json()
     this.#batches = await reply.bytes()
-    return BINARY_EXAMPLE
+    return BINARY_BODY_PLACEHOLDER
   }
 }
 
@@ -326,7 +326,7 @@ function missingFields(path: string, documented: unknown, actual: unknown): stri
 
 test('a standalone broker responds to the example requests with the documented status and fields', async () => {
   const session = new Session()
-  const examples = standaloneExamples()
+  const examples = standaloneBrokerExamples()
   const enqueue = async (): Promise<void> => {
     await session.send('produce', { parameters: { topic: 'emails' }, body: { value: 1 } })
     await session.receive()

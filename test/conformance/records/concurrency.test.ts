@@ -4,7 +4,7 @@
 
 import { expect, test } from 'bun:test'
 import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,
   uniqueTopicName,
@@ -40,7 +40,7 @@ function batchOf(value: string): Uint8Array {
   record.value = new TextEncoder().encode(JSON.stringify(value))
   record.valueEnd = record.value.length
   record.attributes = RecordAttribute.json
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   builder.add(record, Date.now())
   return builder.finish({ compression: 'none', attributes: 0 }).slice()
 }

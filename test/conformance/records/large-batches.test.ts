@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,
   createTopic,
@@ -27,7 +27,7 @@ const valueOf = (partition: number, record: number): string =>
   `${partition} ${record} ${crypto.randomUUID()} ${FILLING}`
 
 function batchOf(values: readonly string[], compression: 'zstd' | 'gzip'): Uint8Array {
-  const builder = new BatchBuilder(hostCodec, limits.BATCH_INFLATED_BYTES_MAX)
+  const builder = new BatchBuilder(bunCodec, limits.BATCH_INFLATED_BYTES_MAX)
   const record = new RecordFieldSpans()
   for (const [i, value] of values.entries()) {
     record.value = new TextEncoder().encode(value)
@@ -126,7 +126,7 @@ forEachTarget((target) => {
     expectProblem(await sendPost(target(), path, batch, BATCH_TYPE), 422, 'key-required')
     const cut = batch.slice()
     cut.fill(0, cut.length - 100)
-    new DataView(cut.buffer).setUint32(24, hostCodec.crc32(cut.subarray(28)), true)
+    new DataView(cut.buffer).setUint32(24, bunCodec.crc32(cut.subarray(28)), true)
     expectProblem(await sendPost(target(), path, cut, BATCH_TYPE), 422, 'bad-batch')
     expect(await fetchRecords(target(), `/v1/topics/${topic}/records`)).toEqual([])
   })

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { batchBytesOf, RecordReader } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   sendRequest,
   createTopic,
@@ -20,7 +20,7 @@ function decodeBatchValues(batches: Uint8Array): string[] {
   const values: string[] = []
   const reader = new RecordReader()
   for (let at = 0; at < batches.length; at += batchBytesOf(batches, at)) {
-    expect(reader.open(batches, at, hostCodec)).toBe(true)
+    expect(reader.open(batches, at, bunCodec)).toBe(true)
     for (let record = reader.next(); record !== null; record = reader.next()) {
       values.push(new TextDecoder().decode(record.value.subarray(record.valueStart, record.valueEnd)))
     }

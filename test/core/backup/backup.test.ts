@@ -2,7 +2,7 @@
 // records.
 
 import { expect, test } from 'bun:test'
-import type { ClusterCut } from '../../../src/core/backup/index.ts'
+import type { ClusterBackupPoint } from '../../../src/core/backup/index.ts'
 import { concatBytes, limits } from '../../../src/core/base/index.ts'
 import { batchBytesOf, lastOffsetOf, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { DelayedProduceSession } from '../../../src/core/schedules/index.ts'
@@ -14,14 +14,14 @@ const backup = 'test'
 const PADDING = 'x'.repeat(8_000)
 const SMALL_SEGMENTS = { segmentBytes: 64 * 1024 }
 
-function takeCut(rig: BrokerRig): ClusterCut {
+function takeCut(rig: BrokerRig): ClusterBackupPoint {
   const cut = rig.run(rig.broker.backups.takeCut(backup))
   if ('kind' in cut) throw new Error(JSON.stringify(cut))
   return cut
 }
 
 /** Returns all batches of a topic's first partition in the cut. */
-function readCut(rig: BrokerRig, cut: ClusterCut, topic: string): Uint8Array {
+function readCut(rig: BrokerRig, cut: ClusterBackupPoint, topic: string): Uint8Array {
   const { id: topicId, partitions } = cut.topics.find(({ name }) => name === topic)!
   const pieces: Uint8Array[] = []
   const { startOffset, endOffset: to } = partitions[0]

@@ -4,19 +4,19 @@ import {
   discoverOrFormCluster,
   type ClusterFormationDecision,
   CLUSTER_DISCOVERY_WAIT_MS,
-  type SeedStatus,
+  type SeedBrokerProbeResult,
 } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-const emptySeed = (processId: string, hasSameSeeds = true): SeedStatus => ({ kind: 'empty', processId, hasSameSeeds })
-const memberSeed = (clusterId: string): SeedStatus => ({ kind: 'member', clusterId })
-const UNAVAILABLE_SEED: SeedStatus = { kind: 'unavailable' }
+const emptySeed = (processId: string, hasSameSeeds = true): SeedBrokerProbeResult => ({ kind: 'empty', processId, hasSameSeeds })
+const memberSeed = (clusterId: string): SeedBrokerProbeResult => ({ kind: 'member', clusterId })
+const UNAVAILABLE_SEED: SeedBrokerProbeResult = { kind: 'unavailable' }
 const OWN_SEED = emptySeed('self')
 
 interface FormationScenario {
-  readonly seeds?: Readonly<Record<string, SeedStatus>>
+  readonly seeds?: Readonly<Record<string, SeedBrokerProbeResult>>
   /** Members that contact the broker shortly before it stops listening. */
-  readonly callers?: Readonly<Record<string, SeedStatus>>
+  readonly callers?: Readonly<Record<string, SeedBrokerProbeResult>>
   readonly mayForm?: boolean
 }
 

@@ -4,7 +4,7 @@ import { MetadataService } from '../../../src/core/control/metadata.ts'
 import { NO_PEER_NETWORK } from '../../../src/core/ports/index.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -19,7 +19,7 @@ test('metadata changes are batched if they arrive while an earlier change is bei
     throw new Error(`${why}: ${String(error)}`)
   }
   const opening = MetadataService.open({
-    world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, halt) },
+    world: { disk, codec: bunCodec, clock, events, commits: new GroupCommit(disk, clock, meter, halt) },
     random: new SimRandom(1, 'metadata'),
     nodeId: 1,
     replica: replicaIdOf(1, 'folder'),

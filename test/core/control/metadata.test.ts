@@ -6,7 +6,7 @@ import { Log } from '../../../src/core/log/index.ts'
 import { StartupRefusedError } from '../../../src/core/quorum/index.ts'
 import { encodeControlBatch } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { addRecordsToSession, BrokerRig } from '../../support/broker-rig.ts'
 
@@ -31,10 +31,10 @@ async function writePreReleaseLog({ disk }: BrokerRig): Promise<void> {
   const log = await Log.open(
     'metadata',
     { ...config, cleanup: 'delete', deleteRetentionMs: 0 },
-    { disk, codec: hostCodec, clock, events: none, commits },
+    { disk, codec: bunCodec, clock, events: none, commits },
     { onDurable: () => {}, onRefused: () => {} },
   )
-  log.append(encodeControlBatch({ kind: 'noop' }, 0, 1, hostCodec))
+  log.append(encodeControlBatch({ kind: 'noop' }, 0, 1, bunCodec))
   await log.close()
 }
 

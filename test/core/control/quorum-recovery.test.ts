@@ -5,7 +5,7 @@ import { isClusterIdRecoveredFrom } from '../../../src/core/base/index.ts'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { type QuorumRecoveryReport, recoverQuorum } from '../../../src/core/control/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, type SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
@@ -15,7 +15,7 @@ const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: 
 
 function recover(disk: SimDisk, isDryRun: boolean): Promise<QuorumRecoveryReport> {
   const { clock } = disk
-  const context = { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, () => {}) }
+  const context = { disk, codec: bunCodec, clock, events, commits: new GroupCommit(disk, clock, meter, () => {}) }
   return recoverQuorum({ context, random: new SimRandom(1, 'recovery'), isDryRun, peerFiles: ['peers'] })
 }
 

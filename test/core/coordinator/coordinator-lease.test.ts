@@ -7,7 +7,7 @@ import { StateBatchEncoder } from '../../../src/core/coordinator/state-batch-enc
 import type { Replica } from '../../../src/core/replicas/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { StateMachine } from '../../../src/core/machine/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { FakeReplica } from '../../support/fake-replica.ts'
 
@@ -35,7 +35,7 @@ function createCoordinator(replica: FakeReplica, clock: SimClock, hasLease: () =
     clock,
     timers: new Timers(clock),
     events,
-    batchEncoder: new StateBatchEncoder(hostCodec, clock),
+    batchEncoder: new StateBatchEncoder(bunCodec, clock),
     create: createCounterMachine,
     records: {
       encode: (count) => ({ key: new Uint8Array(1), value: Uint8Array.of(count) }),

@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { TransactionService, type TransactionServiceOptions } from '../../../src/core/transactions/transactions.ts'
 import { TRANSACTIONS_TOPIC } from '../../../src/core/cluster/index.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 const HANGING_BROKER = { nodeId: 2, address: 'http://two' }
@@ -36,7 +36,7 @@ test.each([
   const topic = { nextPartition: 1, partitions: [] }
   const options = {
     clock,
-    codec: hostCodec,
+    codec: bunCodec,
     timers: new Timers(clock),
     routes: {
       image: { featureLevel: 5, topicNamed: () => topic },

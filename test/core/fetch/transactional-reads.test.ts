@@ -5,7 +5,7 @@ import { FetchSession } from '../../../src/core/fetch/index.ts'
 import type { FetchRequest } from '../../../src/core/contracts/index.ts'
 import { fetchOffsetBounds } from '../../../src/core/groups/end-offsets.ts'
 import { BatchAttribute, NO_SEQUENCE, createTransactionMarker } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildFetchRequest, drainFetchSession } from '../../support/broker-rig.ts'
 import { buildValueBatch, RemotePartitionRig } from '../remote/remote-partition-rig.ts'
 
@@ -28,7 +28,7 @@ class TransactionalLogRig {
   }
 
   end(producerId: number, isCommitted: boolean): void {
-    this.append(createTransactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted, atMs: 0 }))
+    this.append(createTransactionMarker(bunCodec, { producerId, producerEpoch: 0, isCommitted, atMs: 0 }))
   }
 
   open(fields: Partial<FetchRequest> = {}): FetchSession {

@@ -12,7 +12,7 @@ import {
   type OffsetCommit,
 } from '../../../src/core/groups/index.ts'
 import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { BrokerRig, type DecodedTestRecord, drainFetchSession } from '../../support/broker-rig.ts'
 
 export interface GroupPollResult {
@@ -90,7 +90,7 @@ export class GroupRig extends BrokerRig {
     const replica = route instanceof TopicRoutingTable ? route.replica(partition) : null
     const journal = new PartitionStateLog(
       replica!,
-      new StateBatchEncoder(hostCodec, this.clock),
+      new StateBatchEncoder(bunCodec, this.clock),
       () => true,
       () => {},
     )

@@ -8,7 +8,7 @@
 
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -21,7 +21,7 @@ const HOUR_MS = 3_600_000
 const EXPECTED_FILE_NAMES = /^(\d{20}\.(log|index)|durable|epochs|compacted|cut)$/
 
 const journaledDisk: TestDiskFactory = (disk, events) => {
-  const world = { codec: hostCodec, random: new SimRandom(5, 'salts'), events }
+  const world = { codec: bunCodec, random: new SimRandom(5, 'salts'), events }
   const settings = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
   return JournaledDisk.open(disk, world, (path) => path.endsWith('.log'), settings)
 }

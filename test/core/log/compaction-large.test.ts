@@ -9,14 +9,14 @@ import { Log } from '../../../src/core/log/index.ts'
 import {
   baseOffsetOf,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   lastOffsetOf,
   recordsBytesOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostClock, hostCodec, HostDisk } from '../../../src/edge/host/index.ts'
+import { systemClock, bunCodec, FileSystemDisk } from '../../../src/edge/host/index.ts'
 import { buildKeyedBatch, decodeKeyedRecords } from './keyed-log-model.ts'
 import { TEST_LOG_CONFIG, EventRecorder, noopMeter } from './log-rig.ts'
 
@@ -25,11 +25,11 @@ test.each(['gzip', 'zstd'] as const)(
   async (compression) => {
     const root = mkdtempSync(join(tmpdir(), 'naru-compaction-'))
     const events = new EventRecorder()
-    const disk = new HostDisk(root)
-    const commits = new GroupCommit(disk, hostClock, noopMeter, (why) => {
+    const disk = new FileSystemDisk(root)
+    const commits = new GroupCommit(disk, systemClock, noopMeter, (why) => {
       throw new Error(why)
     })
-    const world = { disk, codec: hostCodec, clock: hostClock, events, commits }
+    const world = { disk, codec: bunCodec, clock: systemClock, events, commits }
     const config = { ...TEST_LOG_CONFIG, segmentBytes: 400_000, cleanup: 'compact', deleteRetentionMs: 1_000 } as const
     const log = await Log.open('log', config, world, { onDurable: () => {}, onRefused: () => {} })
     try {
@@ -43,7 +43,7 @@ test.each(['gzip', 'zstd'] as const)(
         })
         const batch = buildKeyedBatch({ records, compression }, 1_000 + i)
         expect(recordsBytesOf(batch, 0)).toBeGreaterThan(200_000)
-        assignLeaderHeader(batch, 0, log.endOffset, 1_000 + i, 0)
+        writeLeaderAssignedFields(batch, 0, log.endOffset, 1_000 + i, 0)
         log.append(batch)
       }
       await commits.idle()
@@ -59,7 +59,7 @@ test.each(['gzip', 'zstd'] as const)(
         for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
           expect(baseOffsetOf(bytes, at)).toBe(from)
           from = lastOffsetOf(bytes, at) + 1
-          if (recordsBytesOf(bytes, at) > 0) expect(codecOf(bytes, at)).toBe(BatchCodec[compression])
+          if (recordsBytesOf(bytes, at) > 0) expect(compressionCodecIdOf(bytes, at)).toBe(CompressionCodecId[compression])
         }
         for (const { key, value } of decodeKeyedRecords(bytes)) view.set(key!, value!)
         count += decodeKeyedRecords(bytes).length

@@ -8,7 +8,7 @@
 import { describe, expect, test } from 'bun:test'
 import type { Codec } from '../../../src/core/ports/index.ts'
 import { JournaledDisk } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -27,19 +27,19 @@ function journaled(codec: Codec): TestDiskFactory {
 
 /** Simulates a previous process that exited after opening the disk but before opening any log. */
 const diskOpenedTwice: TestDiskFactory = async (sim, events) => {
-  await journaled(hostCodec)(sim, events)
-  return journaled(hostCodec)(sim, events)
+  await journaled(bunCodec)(sim, events)
+  return journaled(bunCodec)(sim, events)
 }
 
 /** Injected bug: ignores the journal's report of lost entries. */
 const diskIgnoringGaps: TestDiskFactory = async (sim, events) => {
-  const disk = await journaled(hostCodec)(sim, events)
+  const disk = await journaled(bunCodec)(sim, events)
   disk.remove(`${TEST_LOG_FOLDER}/lost`)
   return disk
 }
 
 /** Injected bug: applies journal entries without verifying their checksums. */
-const diskWithoutChecksums = journaled({ ...hostCodec, crc32: () => 0 })
+const diskWithoutChecksums = journaled({ ...bunCodec, crc32: () => 0 })
 
 const lengths = new SimRandom(9, 'lengths')
 const values = Array.from({ length: 2 * ROUNDS }, (_, i) => `${i} ${'v'.repeat(lengths.pick([5, 60, 700]))}`)
@@ -120,7 +120,7 @@ describe('log recovery after a flipped bit', () => {
     for (const outcome of ['killed', 'power-lost'] as const)
       test(
         `log recovery returns no wrong value and reports any lost records after a bit flip (location: ${kind}, shutdown: ${outcome})`,
-        () => flipEverywhere(journaled(hostCodec), kind, outcome, 1),
+        () => flipEverywhere(journaled(bunCodec), kind, outcome, 1),
         60_000,
       )
 })

@@ -22,10 +22,10 @@ import {
   RecordAttribute,
   RecordReader,
   RecordFieldSpans,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   validateStoredBatch,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { createIdempotencyEntry } from '../partition/partition-bench.ts'
 import type { LogRig } from './log-rig.ts'
 
@@ -64,7 +64,7 @@ interface KeyedModelBatch {
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 const spans = new RecordFieldSpans()
-const builder = new BatchBuilder(hostCodec)
+const builder = new BatchBuilder(bunCodec)
 
 export function buildKeyedBatch(
   { records, compression = 'none', producer, requestKey }: KeyedBatchInput,
@@ -102,7 +102,7 @@ export class KeyedLogModel {
     const now = Math.max(rig.clock.now(), log.appendedAtMax)
     const batch = buildKeyedBatch(given, now)
     const base = log.endOffset
-    assignLeaderHeader(batch, 0, base, now, rig.epoch)
+    writeLeaderAssignedFields(batch, 0, base, now, rig.epoch)
     log.append(batch)
     const records = given.records.map(({ key, value, tags = [] }, i) => {
       return { key, value, tags: [...tags].sort(), offset: base + i, timestamp: now - i * 7 }
@@ -222,8 +222,8 @@ function decodeKeyedBatches(bytes: Uint8Array): KeyedModelBatch[] {
   const batches: KeyedModelBatch[] = []
   const reader = new RecordReader()
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-    expect(validateStoredBatch(bytes, at, bytes.length, hostCodec)).toBeNull()
-    expect(reader.open(bytes, at, hostCodec)).toBe(true)
+    expect(validateStoredBatch(bytes, at, bytes.length, bunCodec)).toBeNull()
+    expect(reader.open(bytes, at, bunCodec)).toBe(true)
     const records: KeyedModelRecord[] = []
     for (let record = reader.next(); record !== null; record = reader.next()) {
       const { key, keyStart, keyEnd, value, valueStart, valueEnd, attributes } = record

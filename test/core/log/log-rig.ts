@@ -17,10 +17,10 @@ import {
   leaderEpochOf,
   RecordReader,
   RecordFieldSpans,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk, type SimDiskOptions } from '../../sim/disk.ts'
 
@@ -68,7 +68,7 @@ export class EventRecorder implements EventLogger {
   }
 }
 
-const builder = new BatchBuilder(hostCodec)
+const builder = new BatchBuilder(bunCodec)
 const spans = new RecordFieldSpans()
 
 /** Builds a batch of `values` with the leader header already assigned. */
@@ -85,7 +85,7 @@ export function buildLogBatch(
     builder.add(spans, appendedAt)
   }
   const batch = builder.finish()
-  assignLeaderHeader(batch, 0, baseOffset, appendedAt, epoch)
+  writeLeaderAssignedFields(batch, 0, baseOffset, appendedAt, epoch)
   return batch
 }
 
@@ -93,7 +93,7 @@ export function decodeBatchValues(bytes: Uint8Array): { offset: number; value: s
   const values: { offset: number; value: string }[] = []
   const reader = new RecordReader()
   for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-    if (!reader.open(bytes, at, hostCodec)) throw new Error(`a read gave a bad batch at ${baseOffsetOf(bytes, at)}`)
+    if (!reader.open(bytes, at, bunCodec)) throw new Error(`a read gave a bad batch at ${baseOffsetOf(bytes, at)}`)
     for (let record = reader.next(); record !== null; record = reader.next()) {
       const value = new TextDecoder().decode(record.value.slice(record.valueStart, record.valueEnd))
       values.push({ offset: record.offset, value })
@@ -143,7 +143,7 @@ export class LogRig implements LogListener {
     this.commits = new GroupCommit(disk, this.clock, noopMeter, (why) => this.halts.push(why))
     // Overwrite returned buffers, so that code that keeps a borrowed view after its callback fails immediately.
     this.commits.readBuffer.onReturned = (bytes) => bytes.fill(0xdd)
-    this.world = { disk, codec: hostCodec, clock: this.clock, events: this.events, commits: this.commits }
+    this.world = { disk, codec: bunCodec, clock: this.clock, events: this.events, commits: this.commits }
     if (this.recentBytesMax > 0) this.world = { ...this.world, recent: new RecentWritesCache(this.recentBytesMax) }
     this.log = this.clock.run(Log.open(TEST_LOG_FOLDER, this.config, this.world, this))
     this.durableEnd = this.log.durableEnd

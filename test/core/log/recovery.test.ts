@@ -2,9 +2,9 @@
 // silently. Above it, the log ends after its last intact batch.
 
 import { describe, expect, test } from 'bun:test'
-import { assignLeaderHeader } from '../../../src/core/record/index.ts'
+import { writeLeaderAssignedFields } from '../../../src/core/record/index.ts'
 import { StorageRefusal } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { loseAllUnsynced, type SimDisk } from '../../sim/disk.ts'
 import { TEST_LOG_CONFIG, TEST_LOG_FOLDER, LogRig } from './log-rig.ts'
 
@@ -337,9 +337,9 @@ test('recovery rejects a batch with a newer format version instead of truncating
   const bytes = rig.disk.contentOf(path)
   const at = bytes.length - batch.length
   bytes[at + 32] = 2
-  const body = hostCodec.crc32(bytes.subarray(at + 28))
+  const body = bunCodec.crc32(bytes.subarray(at + 28))
   new DataView(bytes.buffer).setUint32(at + 24, body, true)
-  assignLeaderHeader(bytes, at, 1, rig.clock.now(), 0)
+  writeLeaderAssignedFields(bytes, at, 1, rig.clock.now(), 0)
   const disk = rig.disk.kill()
   disk.replace(path, bytes)
   expect(() => rig.next(disk).open()).toThrow(StorageRefusal)
@@ -375,7 +375,7 @@ test('recovery rejects a checkpoint with a newer format version', () => {
   const view = new DataView(bytes.buffer)
   for (const slot of [0, 4096]) {
     view.setUint32(slot + 4, 2, true)
-    view.setUint32(slot + 72, hostCodec.crc32(bytes.subarray(slot, slot + 72)), true)
+    view.setUint32(slot + 72, bunCodec.crc32(bytes.subarray(slot, slot + 72)), true)
   }
   disk.replace(CHECKPOINT_PATH, bytes)
   expect(() => rig.next(disk).open()).toThrow(StorageRefusal)
@@ -408,7 +408,7 @@ test('if corrupt bytes are followed by a batch with an older epoch, recovery ign
     const batchBytes = bytes.length / 4
     bytes[batchBytes + 60] ^= 1
     // Simulate a leftover block from an earlier epoch that has a valid checksum.
-    assignLeaderHeader(bytes, 2 * batchBytes, 2, 0, 3)
+    writeLeaderAssignedFields(bytes, 2 * batchBytes, 2, 0, 3)
     disk.replace(path, bytes)
     if (isMarkLost) disk.lose(CHECKPOINT_PATH)
     disk.lose(EPOCHS_PATH)

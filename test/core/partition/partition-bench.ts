@@ -19,7 +19,7 @@ import {
   RecordFieldSpans,
 } from '../../../src/core/record/index.ts'
 import { DiskSpaceMonitor, GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { type PowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 
@@ -53,7 +53,7 @@ export class PartitionRig {
   advances = 0
   onChange: (change: PartitionChange) => void = () => {}
   partition!: Partition
-  readonly #builder = new BatchBuilder(hostCodec)
+  readonly #builder = new BatchBuilder(bunCodec)
 
   readonly nodeId: number
   /** If true, the partition becomes the leader when it opens. Otherwise the test assigns its role. */
@@ -156,7 +156,7 @@ export class PartitionRig {
       if (read.kind === 'below-start') return this.values(read.startOffset, isUncommitted)
       if (read.kind !== 'batches') throw new Error(read.kind)
       for (let at = 0; at < read.bytes.length; at += batchBytesOf(read.bytes, at)) {
-        expect(reader.open(read.bytes, at, hostCodec)).toBe(true)
+        expect(reader.open(read.bytes, at, bunCodec)).toBe(true)
         for (let r = reader.next(); r !== null; r = reader.next()) {
           if (r.offset >= offset) values.push(new TextDecoder().decode(r.value.subarray(r.valueStart, r.valueEnd)))
         }
@@ -187,7 +187,7 @@ export class PartitionRig {
     this.space = new DiskSpaceMonitor(disk, events)
     return {
       disk,
-      codec: hostCodec,
+      codec: bunCodec,
       clock,
       events,
       commits: (this.commits = new GroupCommit(disk, clock, meter, halt)),

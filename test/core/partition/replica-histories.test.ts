@@ -9,7 +9,7 @@ import {
   NO_SEQUENCE,
   createTransactionMarker,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'
@@ -189,7 +189,7 @@ class ReplicaSimulation {
   #end(producerId: number, isCommitted: boolean): void {
     this.#transactions.set(producerId, isCommitted)
     const end = { producerId, producerEpoch: 1, isCommitted, atMs: 0 }
-    this.#bench(this.#leader).partition.append(createTransactionMarker(hostCodec, end), {})
+    this.#bench(this.#leader).partition.append(createTransactionMarker(bunCodec, end), {})
   }
 
   #trim(): void {

@@ -12,7 +12,7 @@ import {
 } from '../../../src/core/partition/producers/producer-snapshot.ts'
 import { ProducerState } from '../../../src/core/partition/producers/producer-state.ts'
 import { ProducerSnapshotStream } from '../../../src/core/partition/producers/state-parts.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { createIdempotencyEntry } from './partition-bench.ts'
 
 const EXPIRY_MS = 100
@@ -61,15 +61,15 @@ test('a replica that receives a producer state snapshot in chunks and replays la
       const whole = new ProducerState(0, new IdempotencyKeyBudget())
       applySteps(whole, steps, 0)
       whole.nextOffset = steps.length
-      const bytes = transferParts(new ProducerSnapshotStream(captureProducerStateBelow(whole, start, 1), hostCodec))
+      const bytes = transferParts(new ProducerSnapshotStream(captureProducerStateBelow(whole, start, 1), bunCodec))
       const restoring = restoreSnapshot(bytes, new IdempotencyKeyBudget())
       let restored = restoring.next()
       while (restored.done !== true) restored = restoring.next()
       const begun = restored.value
       expect(begun.nextOffset).toBe(start)
       applySteps(begun, steps, start)
-      expect(producerSnapshotChecksum(captureProducerState(begun, 1), hostCodec)).toBe(
-        producerSnapshotChecksum(captureProducerState(whole, 1), hostCodec),
+      expect(producerSnapshotChecksum(captureProducerState(begun, 1), bunCodec)).toBe(
+        producerSnapshotChecksum(captureProducerState(whole, 1), bunCodec),
       )
     }),
     { numRuns: 400 },

@@ -12,7 +12,7 @@ import {
   NO_SEQUENCE,
   createTransactionMarker,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { buildKeyedBatch } from '../log/keyed-log-model.ts'
 import { PartitionRig } from './partition-bench.ts'
@@ -55,7 +55,7 @@ class CompactedLogRig {
   }
 
   end(isCommitted: boolean, producerId: number, producerEpoch = 0): void {
-    const marker = createTransactionMarker(hostCodec, {
+    const marker = createTransactionMarker(bunCodec, {
       producerId,
       producerEpoch,
       isCommitted,

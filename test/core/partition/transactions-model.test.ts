@@ -5,7 +5,7 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { BatchAttribute, NO_SEQUENCE, createTransactionMarker } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import type { PartitionRig } from './partition-bench.ts'
@@ -152,7 +152,7 @@ test('readers on every replica see only committed records, in order, across fail
           const producerEpoch = epochs[s.producer]++
           const end = { producerId: s.producer, producerEpoch, isCommitted: s.isCommitted }
           const offset = partition.endOffset
-          const marker = (): Uint8Array => createTransactionMarker(hostCodec, { ...end, atMs: leader.nowMs })
+          const marker = (): Uint8Array => createTransactionMarker(bunCodec, { ...end, atMs: leader.nowMs })
           expect(partition.append(marker(), {})).toMatchObject({ kind: 'appended', baseOffset: offset })
           expect(partition.append(marker(), {})).toMatchObject({ kind: 'duplicate', baseOffset: offset })
           const transaction = `${s.producer} ${producerEpoch}`

@@ -9,13 +9,13 @@ import {
 } from '../../../src/core/partition/transactions/transaction-rows.ts'
 import { PartitionTransactions } from '../../../src/core/partition/transactions/transactions.ts'
 import {
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   BatchAttribute,
   type BatchHeaderOptions,
   NO_SEQUENCE,
   createTransactionMarker,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { loseAllUnsynced } from '../../sim/disk.ts'
 import { createIdempotencyEntry, PartitionRig } from './partition-bench.ts'
 import {
@@ -43,7 +43,7 @@ const transactionalFields = (producerId: number, producerEpoch = 0, baseSequence
 }
 
 function endTransaction(bench: PartitionRig, isCommitted: boolean, producerId: number, producerEpoch = 0) {
-  const marker = createTransactionMarker(hostCodec, { producerId, producerEpoch, isCommitted, atMs: bench.nowMs })
+  const marker = createTransactionMarker(bunCodec, { producerId, producerEpoch, isCommitted, atMs: bench.nowMs })
   return bench.partition.append(marker, {})
 }
 
@@ -189,8 +189,8 @@ describe('appending transactional batches', () => {
   test('a partition that tracks the maximum number of transactions rejects new ones, and evicts none that could still receive batches', () => {
     const transactions = new PartitionTransactions(2)
     const marker = (producerId: number, appendedAt: number): Uint8Array => {
-      const batch = createTransactionMarker(hostCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })
-      assignLeaderHeader(batch, 0, appendedAt, appendedAt, 1)
+      const batch = createTransactionMarker(bunCodec, { producerId, producerEpoch: 0, isCommitted: true, atMs: 0 })
+      writeLeaderAssignedFields(batch, 0, appendedAt, appendedAt, 1)
       return batch
     }
     transactions.apply(marker(1, 0), 0)
@@ -209,7 +209,7 @@ test('remembers an aborted transaction until all of its records are deleted', ()
   const transactions = new PartitionTransactions()
   let offset = 0
   const apply = (batch: Uint8Array): void => {
-    assignLeaderHeader(batch, 0, offset++, 0, 1)
+    writeLeaderAssignedFields(batch, 0, offset++, 0, 1)
     transactions.apply(batch, 0)
   }
   const of = (producerId: number, producerEpoch: number): Uint8Array => {
@@ -229,7 +229,7 @@ test('remembers an aborted transaction until all of its records are deleted', ()
     [7, 0],
     [7, 1],
   ]) {
-    apply(createTransactionMarker(hostCodec, { producerId, producerEpoch, isCommitted: false, atMs: 0 }))
+    apply(createTransactionMarker(bunCodec, { producerId, producerEpoch, isCommitted: false, atMs: 0 }))
   }
   const aborted = (): boolean[] =>
     [

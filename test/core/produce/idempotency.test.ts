@@ -4,7 +4,7 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   addRecordsToSession,
   BrokerRig,
@@ -15,7 +15,7 @@ import {
 
 const HOUR_MS = 3_600_000
 
-const hashText = (text: string): bigint => hostCodec.xxHash64(new TextEncoder().encode(text), 0n)
+const hashText = (text: string): bigint => bunCodec.xxHash64(new TextEncoder().encode(text), 0n)
 
 /**
  * Builds the key options as the HTTP layer does for a fully buffered body: the digest is seeded with the entire body.
@@ -38,7 +38,7 @@ class BrokenBuilder extends BatchBuilder {
 test('if the broker throws while handling a request, the idempotency key is released so that the request can be retried', () => {
   const rig = new BrokerRig().start().create('t')
   const { builders } = rig.broker
-  builders.release(new BrokenBuilder(hostCodec))
+  builders.release(new BrokenBuilder(bunCodec))
   const session = rig.open('t', bufferedKeyOptions('k', ['a']))
   addRecordsToSession(session, ['a'])
   expect(() => rig.run(session.finish())).toThrow('planted')

@@ -7,7 +7,7 @@ import type { TopicConfigPatch } from '../../../src/core/cluster/index.ts'
 import type { ProduceOutcome, ProduceRequest } from '../../../src/core/produce/index.ts'
 import { batchBytesOf, encodeSharedHeaders, RecordReader, ttlMsOf } from '../../../src/core/record/index.ts'
 import { TopicRoutingTable } from '../../../src/core/replicas/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { addRecordsToSession, BrokerRig, buildIdempotencyKey, type TestRecordInput } from '../../support/broker-rig.ts'
 
 const HOUR_MS = 3_600_000
@@ -41,7 +41,7 @@ function readStored(rig: BrokerRig): { records: Record<string, unknown>[]; batch
     if (slice === null) return { records, batchCount }
     const { bytes, position } = slice
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at), batchCount++) {
-      reader.open(bytes, at, hostCodec)
+      reader.open(bytes, at, bunCodec)
       for (let one = reader.next(); one !== null; one = reader.next()) {
         records.push({
           partition: position.reader.partition,

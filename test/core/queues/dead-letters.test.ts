@@ -3,7 +3,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { DeadLetterWriter, type DeadLetterWriterContext } from '../../../src/core/queues/dead-letters.ts'
-import type { QueueDispatcherCoordinator } from '../../../src/core/queues/queue-feed.ts'
+import type { QueueOperationsForDispatcher } from '../../../src/core/queues/queue-feed.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { QueueId } from '../../../src/core/queues/index.ts'
@@ -23,7 +23,7 @@ test('retries dead-letter copying if the local coordinator replies with not-coor
     },
   }
   const context = { timers: new Timers(clock), clock } as unknown as DeadLetterWriterContext
-  new DeadLetterWriter(coordinator as unknown as QueueDispatcherCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueOperationsForDispatcher, context).copy('q', name)
   clock.pass(5_000)
   expect(asked).toBe(3)
 })
@@ -44,7 +44,7 @@ test('a queue backs off between dead-letter copy attempts if it cannot mark the 
   const fetchPath = { route: () => ({ topic: { name: 't' } }) }
   const context = { timers: new Timers(clock), clock, fetchPath } as unknown as DeadLetterWriterContext
   const copy = spyOn(RecordCopier.prototype, 'copy').mockResolvedValue({ kind: 'done', gone: 0, refused: [] } as never)
-  new DeadLetterWriter(coordinator as unknown as QueueDispatcherCoordinator, context).copy('q', name)
+  new DeadLetterWriter(coordinator as unknown as QueueOperationsForDispatcher, context).copy('q', name)
   clock.pass(1_000)
   copy.mockRestore()
   expect(notes).toBeWithin(2, 10)

@@ -16,7 +16,7 @@ import {
 } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -42,7 +42,7 @@ class RaftFolderRig {
     const { disk } = this
     const { clock } = disk
     const commits = new GroupCommit(disk, clock, meter, () => disk.die())
-    const world: LogContext = { disk, codec: hostCodec, clock, events: noopEvents, commits }
+    const world: LogContext = { disk, codec: bunCodec, clock, events: noopEvents, commits }
     this.folder = await DiskRaftStore.open(
       { folder: 'metadata', replica, forms: forms ? [replica] : [], isUsed: false },
       world,
@@ -97,7 +97,7 @@ function formatEntryRange(entry: RaftEntry): string {
 }
 
 function buildRecordsEntry(index: number, term: number, ...values: readonly string[]): RaftEntry {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   const bytes = encodeRecordsBatch(values.map(textRecord), builder, { index, term, nowMs: 1 })
   return { index, count: values.length, term, body: { kind: 'records', bytes } }
 }
@@ -106,9 +106,9 @@ function buildRecordsEntry(index: number, term: number, ...values: readonly stri
 function snapshotBytes(head: RaftSnapshotMetadata, text: string): Uint8Array {
   const { index, term } = head
   const parts = [
-    encodeControlBatch({ kind: 'snapshot', ...head }, index, term, hostCodec),
-    encodeRecordsBatch([textRecord(text)], new BatchBuilder(hostCodec), { index, term, nowMs: 0 }),
-    encodeControlBatch({ kind: 'end' }, index, term, hostCodec),
+    encodeControlBatch({ kind: 'snapshot', ...head }, index, term, bunCodec),
+    encodeRecordsBatch([textRecord(text)], new BatchBuilder(bunCodec), { index, term, nowMs: 0 }),
+    encodeControlBatch({ kind: 'end' }, index, term, bunCodec),
   ]
   return Uint8Array.from(parts.flatMap((part) => [...part]))
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { DiskRollbackEvidenceStore } from '../../../src/core/quorum/rollback-files.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -8,7 +8,7 @@ import { SimRandom } from '../../sim/random.ts'
 const FOLDER = 'metadata'
 
 function open(disk: SimDisk): DiskRollbackEvidenceStore {
-  return new DiskRollbackEvidenceStore(FOLDER, { disk, codec: hostCodec }, false)
+  return new DiskRollbackEvidenceStore(FOLDER, { disk, codec: bunCodec }, false)
 }
 
 /** Returns a durable file-by-file copy of a folder that a broker has used. */

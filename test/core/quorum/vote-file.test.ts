@@ -6,7 +6,7 @@ import type { Meter } from '../../../src/core/ports/index.ts'
 import { VoteFile } from '../../../src/core/quorum/vote-file.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/codec.ts'
+import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 
@@ -22,7 +22,7 @@ function createLogContext(disk: SimDisk): LogContext {
     throw new Error(event)
   }
   const events = { info: () => {}, warn: () => {}, error: fail }
-  return { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail) }
+  return { disk, codec: bunCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail) }
 }
 
 test.each([0, 4096])(

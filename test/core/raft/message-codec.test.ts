@@ -13,14 +13,14 @@ import {
   type ReplicaId,
   replicaIdOf,
 } from '../../../src/core/raft/index.ts'
-import { BatchBuilder, RecordFieldSpans, assignLeaderHeader } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { BatchBuilder, RecordFieldSpans, writeLeaderAssignedFields } from '../../../src/core/record/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 
 const one = replicaIdOf(1, 'abcdefghij234567klmn')
 const two = replicaIdOf(4_294_967_295, 'x')
 
 function buildRecordsEntry(index: number, term: number, values: readonly string[]): RaftEntry {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   const spans = new RecordFieldSpans()
   for (const value of values) {
     spans.value = new TextEncoder().encode(value)
@@ -28,7 +28,7 @@ function buildRecordsEntry(index: number, term: number, values: readonly string[
     builder.add(spans, 7)
   }
   const bytes = builder.finish()
-  assignLeaderHeader(bytes, 0, index, 7, term)
+  writeLeaderAssignedFields(bytes, 0, index, 7, term)
   return { index, count: values.length, term, body: { kind: 'records', bytes } }
 }
 
@@ -97,8 +97,8 @@ const message: fc.Arbitrary<RaftMessage> = fc
   .tuple(replica, replica, term, body)
   .map(([from, to, its, rest]) => ({ from, to, term: Math.max(its, 3), ...rest }))
 
-const decode = (bytes: Uint8Array) => decodeRaftMessage(bytes, hostCodec)
-const encode = (it: RaftMessage) => encodeRaftMessage(it, hostCodec)
+const decode = (bytes: Uint8Array) => decodeRaftMessage(bytes, bunCodec)
+const encode = (it: RaftMessage) => encodeRaftMessage(it, bunCodec)
 
 describe('Raft message codec', () => {
   test('every Raft message is unchanged after encoding and decoding', () => {
@@ -173,7 +173,7 @@ describe('Raft entry codec', () => {
     fc.assert(
       fc.property(entries, (list) => {
         for (const entry of list)
-          expect(decodeRaftEntry(encodeRaftEntry(entry, hostCodec), 0, hostCodec)).toEqual(entry)
+          expect(decodeRaftEntry(encodeRaftEntry(entry, bunCodec), 0, bunCodec)).toEqual(entry)
       }),
     )
   })
@@ -185,6 +185,6 @@ describe('Raft entry codec', () => {
     { kind: 'voters', voters: [1] },
     {},
   ])('returns null for the invalid control batch %p', (value) =>
-    expect(decodeRaftEntry(encodeControlBatch(value, 5, 2, hostCodec), 0, hostCodec)).toBeNull(),
+    expect(decodeRaftEntry(encodeControlBatch(value, 5, 2, bunCodec), 0, bunCodec)).toBeNull(),
   )
 })

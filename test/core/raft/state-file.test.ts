@@ -8,7 +8,7 @@ import {
   type PersistedVoteState,
   VOTE_STATE_FILE_BYTES,
 } from '../../../src/core/raft/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 
 const replica = replicaIdOf(3, 'abcdefghij234567klmn')
 const olderState: PersistedVoteState = { replica, sequence: 8, vote: { term: 4, votedFor: null } }
@@ -16,12 +16,12 @@ const newerState: PersistedVoteState = { replica, sequence: 9, vote: { term: 5, 
 
 function buildStateFile(first: PersistedVoteState | null, second: PersistedVoteState | null): Uint8Array {
   const bytes = new Uint8Array(VOTE_STATE_FILE_BYTES)
-  if (first !== null) bytes.set(encodeVoteState(first, hostCodec), VOTE_STATE_COPY_POSITIONS[0])
-  if (second !== null) bytes.set(encodeVoteState(second, hostCodec), VOTE_STATE_COPY_POSITIONS[1])
+  if (first !== null) bytes.set(encodeVoteState(first, bunCodec), VOTE_STATE_COPY_POSITIONS[0])
+  if (second !== null) bytes.set(encodeVoteState(second, bunCodec), VOTE_STATE_COPY_POSITIONS[1])
   return bytes
 }
 
-const decode = (bytes: Uint8Array) => decodeVoteStateFile(bytes, hostCodec)
+const decode = (bytes: Uint8Array) => decodeVoteStateFile(bytes, bunCodec)
 
 describe('Raft state file', () => {
   test('reading the Raft state file returns the term and vote, and requests no repair, if both stored copies are valid', () =>
@@ -64,7 +64,7 @@ describe('Raft state file', () => {
   })
 
   test('the Raft state file yields either the old or the new term and vote if a write is torn at any byte', () => {
-    const next = encodeVoteState(newerState, hostCodec)
+    const next = encodeVoteState(newerState, bunCodec)
     for (let kept = 0; kept <= VOTE_STATE_COPY_BYTES; kept++) {
       const bytes = buildStateFile(olderState, olderState)
       bytes.set(next.subarray(0, kept), VOTE_STATE_COPY_POSITIONS[0])
@@ -88,7 +88,7 @@ describe('Raft state file', () => {
   })
 
   test('encodes a state to the expected on-disk bytes', () => {
-    const bytes = encodeVoteState(newerState, hostCodec)
+    const bytes = encodeVoteState(newerState, bunCodec)
     expect(Buffer.from(bytes.subarray(0, 60)).toString('hex')).toMatchInlineSnapshot(
       `"4e525654fcddc6c60900000000000000050000000000000004001600312e7a7a332e6162636465666768696a3233343536376b6c6d6e000000000000"`,
     )

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { limits, writeU16, writeU32, writeU64 } from '../../../src/core/base/index.ts'
 import { validateClientBatch, type BatchValidationError } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   buildBatchFromRecords,
   type RawBatchParts,
@@ -16,7 +16,7 @@ import {
 import { createPlainRecord } from './plain-record.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const admit = (batch: Uint8Array): BatchValidationError | null => validateClientBatch(batch, 0, batch.length, hostCodec)
+const admit = (batch: Uint8Array): BatchValidationError | null => validateClientBatch(batch, 0, batch.length, bunCodec)
 const header = (edit: (bytes: Uint8Array) => void): Uint8Array => editBatchCopy(buildSampleBatch(), edit)
 const draft = (records: Uint8Array, rest: Omit<RawBatchParts, 'records'> = {}): Uint8Array =>
   assembleRawBatch({ records, ...rest })
@@ -31,9 +31,9 @@ test('validateClientBatch accepts a batch inside a larger buffer and ignores the
   batch.fill(0xee, 0, 24)
   const bytes = new Uint8Array(batch.length + 300).fill(0xdd)
   bytes.set(batch, 100)
-  expect(validateClientBatch(bytes, 100, bytes.length, hostCodec)).toBeNull()
-  expect(validateClientBatch(bytes, 100, 100 + batch.length, hostCodec)).toBeNull()
-  expect(validateClientBatch(bytes, 100, 99 + batch.length, hostCodec)?.kind).toBe('cut')
+  expect(validateClientBatch(bytes, 100, bytes.length, bunCodec)).toBeNull()
+  expect(validateClientBatch(bytes, 100, 100 + batch.length, bunCodec)).toBeNull()
+  expect(validateClientBatch(bytes, 100, 99 + batch.length, bunCodec)?.kind).toBe('cut')
   expect(admit(draft(EMPTY_RECORD))).toBeNull()
 })
 
@@ -396,8 +396,8 @@ describe('admission of values flagged as JSON', () => {
 
 test('validateClientBatch enforces a lower record size limit set by the topic', () => {
   const batch = buildBatchFromRecords([createPlainRecord({ key: 'abc', value: 'x'.repeat(97) })])
-  expect(validateClientBatch(batch, 0, batch.length, hostCodec, 100)).toBeNull()
-  expect(validateClientBatch(batch, 0, batch.length, hostCodec, 99)?.detail).toBe(
+  expect(validateClientBatch(batch, 0, batch.length, bunCodec, 100)).toBeNull()
+  expect(validateClientBatch(batch, 0, batch.length, bunCodec, 99)?.detail).toBe(
     'record 0 is 100 bytes, which exceeds the limit of 99',
   )
 })

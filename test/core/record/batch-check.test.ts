@@ -10,10 +10,10 @@ import {
   leaderEpochOf,
   NO_PRODUCER,
   producerIdOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   validateStoredBatch,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   assembleRawBatch,
   editBatchCopy,
@@ -24,11 +24,11 @@ import {
 } from './batch-draft.ts'
 
 function withLeaderHeader(batch: Uint8Array): Uint8Array {
-  assignLeaderHeader(batch, 0, 42, 1_800_000_000_000, 7)
+  writeLeaderAssignedFields(batch, 0, 42, 1_800_000_000_000, 7)
   return batch
 }
 
-const check = (batch: Uint8Array): BatchValidationError | null => validateStoredBatch(batch, 0, batch.length, hostCodec)
+const check = (batch: Uint8Array): BatchValidationError | null => validateStoredBatch(batch, 0, batch.length, bunCodec)
 
 test('setting the offset, append time and leader epoch of a batch leaves the rest of the batch unchanged', () => {
   const batch = buildSampleBatch({ producerId: 5, producerEpoch: 1, baseSequence: 9 })
@@ -44,7 +44,7 @@ test('setting the offset, append time and leader epoch of a batch leaves the res
 test('the batch header can hold very small and very large offsets and append times, and the largest leader epoch', () => {
   for (const offset of [0, 2 ** 32, Number.MAX_SAFE_INTEGER - 1]) {
     const batch = buildSampleBatch()
-    assignLeaderHeader(batch, 0, offset, offset, 0xffff_ffff)
+    writeLeaderAssignedFields(batch, 0, offset, offset, 0xffff_ffff)
     expect(check(batch)).toBeNull()
     expect([baseOffsetOf(batch, 0), lastOffsetOf(batch, 0)]).toEqual([offset, offset + 1])
     expect([appendedAtOf(batch, 0), leaderEpochOf(batch, 0)]).toEqual([offset, 0xffff_ffff])

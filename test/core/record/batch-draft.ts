@@ -7,13 +7,13 @@ import {
   BatchBuilder,
   batchBytesOf,
   type BatchHeaderOptions,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { addRecordsToBuilder, type PlainRecord, createPlainRecord } from './plain-record.ts'
 
 export function buildBatchFromRecords(records: readonly PlainRecord[], fields: BatchHeaderOptions = {}): Uint8Array {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   addRecordsToBuilder(builder, records)
   return builder.finish(fields)
 }
@@ -48,8 +48,8 @@ export function editBatchCopy(batch: Uint8Array, edit: (bytes: Uint8Array) => vo
 }
 
 export function recomputeBatchChecksums(bytes: Uint8Array, stamped = false): Uint8Array {
-  writeU32(bytes, 24, hostCodec.crc32(bytes.subarray(28)))
-  if (stamped) assignLeaderHeader(bytes, 0, 42, 1_800_000_000_000, 7)
+  writeU32(bytes, 24, bunCodec.crc32(bytes.subarray(28)))
+  if (stamped) writeLeaderAssignedFields(bytes, 0, 42, 1_800_000_000_000, 7)
   return bytes
 }
 

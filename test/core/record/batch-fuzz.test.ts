@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { writeU16, writeU32 } from '../../../src/core/base/index.ts'
 import { validateClientBatch, RecordReader, validateStoredBatch } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildBatchFromRecords, encodeRawMetaEntry, recomputeBatchChecksums, truncateRawBatch } from './batch-draft.ts'
 import { type PlainRecord, createPlainRecord, plainRecordsArbitrary } from './plain-record.ts'
 import { readPlainRecords } from './read-batch.ts'
@@ -71,7 +71,7 @@ test('validateClientBatch and the reference decoder agree on randomly mutated ba
         const below = createSeededRandom(seed)
         for (let i = 0; i < MUTATIONS_PER_BATCH; i++) {
           const bytes = mutateBatch(batch, below)
-          const fault = validateClientBatch(bytes, 0, bytes.length, hostCodec)
+          const fault = validateClientBatch(bytes, 0, bytes.length, bunCodec)
           const twin = tryReferenceDecode(bytes)
           if ((fault === null) !== (twin !== null)) throw new Error(`mutant ${i}: ${fault?.detail ?? 'admitted'}`)
           if (twin === null) continue
@@ -93,7 +93,7 @@ test('validateClientBatch rejects a zstd frame that declares a checksum but omit
     tryReferenceDecode(recomputeBatchChecksums(whole)),
     tryReferenceDecode(recomputeBatchChecksums(cut)),
   ]).toEqual([[expect.anything()], null])
-  expect(validateClientBatch(cut, 0, cut.length, hostCodec)).toMatchObject({ kind: 'structure' })
+  expect(validateClientBatch(cut, 0, cut.length, bunCodec)).toMatchObject({ kind: 'structure' })
 })
 
 test('random bytes fail stored-batch validation and never make the reader loop forever', () => {
@@ -118,11 +118,11 @@ test('random bytes fail stored-batch validation and never make the reader loop f
         )
       if (i % 4 > 1) recomputeBatchChecksums(withSize(bytes))
     }
-    expect(validateStoredBatch(bytes, 0, bytes.length, hostCodec)).not.toBeNull()
-    const fault = validateClientBatch(bytes, 0, bytes.length, hostCodec)
+    expect(validateStoredBatch(bytes, 0, bytes.length, bunCodec)).not.toBeNull()
+    const fault = validateClientBatch(bytes, 0, bytes.length, bunCodec)
     if (fault === null) expect(tryReferenceDecode(bytes)).not.toBeNull()
     // The reader does not validate records, but it must still terminate on invalid ones.
-    if (!reader.open(bytes, 0, hostCodec)) continue
+    if (!reader.open(bytes, 0, bunCodec)) continue
     let count = 0
     while (reader.next() !== null) count++
     expect(count).toBeLessThanOrEqual(0xffff)

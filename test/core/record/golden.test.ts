@@ -9,18 +9,18 @@ import {
   MetaEntryType,
   readIdempotencyEntry,
   encodeSharedHeaders,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   validateStoredBatch,
   ttlMsOf,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { type GoldenBatch, goldenBatches, readGoldenBatchFile } from './golden-batches.ts'
 import { toRecordSpans } from './plain-record.ts'
 import { readPlainRecords } from './read-batch.ts'
 import { decodeWithReferenceDecoder } from './reference-decoder.ts'
 
 function buildGoldenBatch(golden: GoldenBatch): Uint8Array {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   if (golden.headers !== undefined) builder.headers = encodeSharedHeaders(golden.headers)
   for (const record of golden.records) {
     const spans = toRecordSpans(record)
@@ -28,7 +28,7 @@ function buildGoldenBatch(golden: GoldenBatch): Uint8Array {
     builder.add(spans, 0)
   }
   const batch = builder.finish(golden.fields)
-  assignLeaderHeader(batch, 0, golden.baseOffset, golden.appendedAt, golden.leaderEpoch)
+  writeLeaderAssignedFields(batch, 0, golden.baseOffset, golden.appendedAt, golden.leaderEpoch)
   return batch
 }
 
@@ -41,7 +41,7 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
 
   test('a golden batch file decodes to its original records and matches the output of the current batch builder', async () => {
     const bytes = await readGoldenBatchFile(name)
-    expect(validateStoredBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
+    expect(validateStoredBatch(bytes, 0, bytes.length, bunCodec)).toBeNull()
     expect(readPlainRecords(bytes)).toEqual(expected)
     expect(ttlMsOf(bytes, 0)).toBe(golden.ttlMs ?? 0)
     const { idempotency, attributes, compression } = golden.fields
@@ -49,7 +49,7 @@ describe.each(goldenBatches.map((golden) => [golden.name, golden] as const))('go
       const entry = findMetaEntry(bytes, 80, 80 + metaBytesOf(bytes, 0), MetaEntryType.idempotency)
       expect(readIdempotencyEntry(bytes, entry)).toEqual(idempotency)
     } else if (attributes === undefined) {
-      expect(validateClientBatch(bytes, 0, bytes.length, hostCodec)).toBeNull()
+      expect(validateClientBatch(bytes, 0, bytes.length, bunCodec)).toBeNull()
       expect(decodeWithReferenceDecoder(bytes)).toEqual(expected)
     }
     // Compressed bytes vary between compressor versions, so compare the decoded records instead.

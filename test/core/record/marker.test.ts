@@ -2,7 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import { writeU16, writeU32 } from '../../../src/core/base/index.ts'
 import {
   validateClientBatch,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   BatchAttribute,
   type BatchValidationError,
   isCommitMarker,
@@ -15,7 +15,7 @@ import {
   validateStoredBatch,
   createTransactionMarker,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   buildBatchFromRecords,
   assembleRawBatch,
@@ -29,14 +29,14 @@ import { createPlainRecord } from './plain-record.ts'
 
 const NOON = 1_795_780_800_000
 const TRANSACTION = { producerId: 2 ** 40 + 3, producerEpoch: 2 }
-const check = (batch: Uint8Array): BatchValidationError | null => validateStoredBatch(batch, 0, batch.length, hostCodec)
+const check = (batch: Uint8Array): BatchValidationError | null => validateStoredBatch(batch, 0, batch.length, bunCodec)
 
 test.each([
   ['marker-committed', true],
   ['marker-aborted', false],
 ])('a transaction marker encodes to the golden file %s', async (name, isCommitted) => {
-  const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted, atMs: NOON })
-  assignLeaderHeader(marker, 0, 42, NOON + 7, 3)
+  const marker = createTransactionMarker(bunCodec, { ...TRANSACTION, isCommitted, atMs: NOON })
+  writeLeaderAssignedFields(marker, 0, 42, NOON + 7, 3)
   expect(marker.toHex()).toBe((await readGoldenBatchFile(name)).toHex())
   expect(check(marker)).toBeNull()
   expect([isControlBatch(marker, 0), isTransactional(marker, 0), isTransactionMarker(marker, 0)]).toEqual([
@@ -64,7 +64,7 @@ test.each<[string, (bytes: Uint8Array) => void, RegExp]>([
   ['a key', (bytes) => (bytes[84] = 1), /either a commit or an abort/],
   ['no producer id', (bytes) => (bytes.fill(0xff, 56, 64), bytes.fill(0, 64, 72)), /must have a producer id/],
 ])('validation rejects a transaction marker with %s', (_, edit, detail) => {
-  const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
+  const marker = createTransactionMarker(bunCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
   const fault = check(editBatchCopy(marker, edit, true))
   expect(fault).toMatchObject({ kind: 'structure' })
   expect(fault?.detail).toMatch(detail)
@@ -83,7 +83,7 @@ test('a marker is decoded after a metadata section and rejected if its value has
 
 describe('admission of transactional batches', () => {
   const admit = (batch: Uint8Array, transaction: typeof TRANSACTION | null): string | undefined =>
-    validateClientBatch(batch, 0, batch.length, hostCodec, 1_000, transaction)?.detail
+    validateClientBatch(batch, 0, batch.length, bunCodec, 1_000, transaction)?.detail
   const batch = (attributes: number, producer = TRANSACTION): Uint8Array =>
     buildBatchFromRecords([createPlainRecord({ value: 'v' })], { attributes, baseSequence: NO_SEQUENCE, ...producer })
 
@@ -97,7 +97,7 @@ describe('admission of transactional batches', () => {
   })
 
   test('rejects transaction markers sent by a client', () => {
-    const marker = createTransactionMarker(hostCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
+    const marker = createTransactionMarker(bunCodec, { ...TRANSACTION, isCommitted: true, atMs: NOON })
     for (const transaction of [null, TRANSACTION]) expect(admit(marker, transaction)).toMatch(/only brokers can write/)
   })
 })

@@ -2,12 +2,12 @@
 
 import { readVarint, varintEnd } from '../../../src/core/base/index.ts'
 import { RecordReader, type RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { decodeUtf8Text, type PlainRecord } from './plain-record.ts'
 
 export function readPlainRecords(bytes: Uint8Array, at = 0, from = 0): PlainRecord[] {
   const reader = new RecordReader()
-  if (!reader.open(bytes, at, hostCodec)) throw new Error('not a readable batch')
+  if (!reader.open(bytes, at, bunCodec)) throw new Error('not a readable batch')
   if (from > 0) reader.skipTo(from)
   const records: PlainRecord[] = []
   for (let record = reader.next(); record !== null; record = reader.next()) {

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { type RecordSlice, RecordSlicer, type RecordSliceOptions } from '../../../src/core/redelivery/record-slicer.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'
 
 const RECORD_COUNT = 500
@@ -18,7 +18,7 @@ const ALL_RECORDS_FILTER: RecordSliceOptions = {
 }
 
 function buildBatch(codec: 'none' | 'zstd', valueBytes = 10): Uint8Array {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   for (let i = 0; i < RECORD_COUNT; i++) {
     const record = new RecordFieldSpans()
     record.value = encoder.encode(`${i}`.padEnd(valueBytes, '.'))
@@ -36,7 +36,7 @@ test.each(['none', 'zstd'] as const)(
   'slicing a batch returns every record exactly once and in order (compression: %s)',
   async (codec) => {
     for (const recordsMax of [1, 7, 64, RECORD_COUNT]) {
-      const cut = new RecordSlicer(buildBatch(codec), 0, hostCodec, () => false)
+      const cut = new RecordSlicer(buildBatch(codec), 0, bunCodec, () => false)
       const offsets: number[] = []
       const values: string[] = []
       while (!cut.isExhausted) {
@@ -53,7 +53,7 @@ test.each(['none', 'zstd'] as const)(
 )
 
 test('a slice of a batch is limited by tags, offsets and bytes, and the next slice starts where it ends', async () => {
-  const cut = new RecordSlicer(buildBatch('none'), 10, hostCodec, () => false)
+  const cut = new RecordSlicer(buildBatch('none'), 10, bunCodec, () => false)
   const tagged = await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 4, tags: new Set(['third']) })
   expect(tagged.offsets).toEqual([10, 12, 15, 18])
   const some = await cut.take({ ...ALL_RECORDS_FILTER, offsets: new Set([20, 30, 31]) })
@@ -71,7 +71,7 @@ test('a slice of a batch is limited by tags, offsets and bytes, and the next sli
 test('skips records that expire between two reads, or returns them as expired if takesExpired is set', async () => {
   for (const takesExpired of [false, true]) {
     let isExpired = false
-    const cut = new RecordSlicer(buildBatch('none'), 0, hostCodec, () => isExpired)
+    const cut = new RecordSlicer(buildBatch('none'), 0, bunCodec, () => isExpired)
     expect((await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 3 })).offsets).toEqual([0, 1, 2])
     isExpired = true
     const { offsets, expired } = await cut.take({ ...ALL_RECORDS_FILTER, recordsMax: 3, takesExpired })

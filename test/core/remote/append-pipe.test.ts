@@ -6,7 +6,7 @@ import { limits } from '../../../src/core/base/index.ts'
 import type { PartitionAppendResult } from '../../../src/core/contracts/partition-access.ts'
 import { peerDataCodec } from '../../../src/core/remote/message-codec.ts'
 import { markBatchTransactional, createTransactionMarker } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
 
 const KEPT = { kind: 'kept' }
@@ -73,8 +73,8 @@ describe('forwarding batches to a remote leader', () => {
   test('after a connection failure, a broker forwards a transaction marker again, but not a transactional batch without a sequence number', () => {
     const rig = new RemotePartitionRig().create('t')
     const batch = buildValueBatch(['a'])
-    markBatchTransactional(batch, hostCodec, 7, 1)
-    const marker = createTransactionMarker(hostCodec, { producerId: 7, producerEpoch: 1, isCommitted: true, atMs: 0 })
+    markBatchTransactional(batch, bunCodec, 7, 1)
+    const marker = createTransactionMarker(bunCodec, { producerId: 7, producerEpoch: 1, isCommitted: true, atMs: 0 })
     const outcomes = [batch, marker].map((bytes) => {
       rig.clock.after(1.5, () => rig.wire.cut())
       rig.clock.after(20, () => rig.wire.heal())

@@ -31,7 +31,7 @@ import {
   RecordAttribute,
   RecordFieldSpans,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -151,7 +151,7 @@ export class RemotePartitionRig {
         disk: new SimDisk(clock, {}),
         clock,
         random: new SimRandom(seed, 'leader'),
-        codec: hostCodec,
+        codec: bunCodec,
         meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
         events: quiet,
         settings: {
@@ -213,7 +213,7 @@ export class RemotePartitionRig {
       reads: this.reads,
       timers: timersThere,
       trims: new RemotePartitionAdmin(there),
-      codec: hostCodec,
+      codec: bunCodec,
       clock,
       routes: routesThere as unknown as TopicRouter,
       isReady: () => true,
@@ -300,7 +300,7 @@ async function valuesOf(session: { next(bytesMax: number): unknown }): Promise<s
 }
 
 export function buildValueBatch(values: readonly string[], fields: BatchHeaderOptions = {}): Uint8Array {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   for (const value of values) {
     const record = new RecordFieldSpans()
     record.value = encoder.encode(value)

@@ -6,7 +6,7 @@ import { ReplicaManager } from '../../../src/core/replicas/replicas.ts'
 import { BrokerThroughputMetrics } from '../../../src/core/replicas/traffic.ts'
 import type { ClusterImage } from '../../../src/core/cluster/index.ts'
 import { DiskSpaceMonitor, GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimDisk } from '../../sim/disk.ts'
 import { ClusterMachineRig } from '../cluster/cluster-bench.ts'
@@ -28,7 +28,7 @@ function runBrokerOnce(disk: SimDisk, image: ClusterImage): SimDisk {
     space,
     topicDefaults: {},
     featureLevel: () => image.featureLevel,
-    world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail), space },
+    world: { disk, codec: bunCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail), space },
     hasLease: () => true,
     isUnclean: false,
     folderState: 'current',

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { BrokerStartHistory } from '../../../src/core/replicas/start-history.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { PartitionRig } from '../partition/partition-bench.ts'
 
 /** Returns a data directory on which process `a` stopped cleanly, and a function that starts another process on it. */
@@ -10,7 +10,7 @@ function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: s
   const bench = new PartitionRig().open()
   const start = (incarnationId: string): BrokerStartHistory => {
     const history = new BrokerStartHistory(
-      { disk: bench.disk, commits: bench.commits, codec: hostCodec },
+      { disk: bench.disk, commits: bench.commits, codec: bunCodec },
       incarnationId,
     )
     bench.run(history.recordStart())

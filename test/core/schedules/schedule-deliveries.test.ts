@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { ScheduledDeliveries } from '../../../src/core/schedules/deliveries.ts'
-import type { ScheduledDeliveryContext, ScheduledDeliveryHost } from '../../../src/core/schedules/delivery-host.ts'
+import type { ScheduledDeliveryContext, ScheduledDeliveryDependencies } from '../../../src/core/schedules/delivery-host.ts'
 import type { ScheduledRecordReader } from '../../../src/core/schedules/stored-records.ts'
 import { ScheduledPartitionDelivery } from '../../../src/core/schedules/target-delivery.ts'
 import { ScheduledTopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
@@ -10,7 +10,7 @@ import { Timers } from '../../../src/core/timers/index.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { ScheduledRecordWriter, ScheduleMachine } from '../../../src/core/schedules/index.ts'
 import { TopicScheduledRecords } from '../../../src/core/schedules/machine/topic-schedule.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test('a schedule coordinator that was loaded without a lease starts delivering once it obtains one', () => {
@@ -57,7 +57,7 @@ test('delivery of scheduled records backs off if a full disk prevents it from st
     },
     producePath: { builders: { take: () => ({ finish: () => new Uint8Array(0), clear() {} }), release() {} } },
   }
-  new ScheduledPartitionDelivery(host as unknown as ScheduledDeliveryHost, name, { drained() {}, retired() {} }).run()
+  new ScheduledPartitionDelivery(host as unknown as ScheduledDeliveryDependencies, name, { drained() {}, retired() {} }).run()
   clock.pass(1_000)
   expect(refused).toBeWithin(2, 10)
 })
@@ -65,7 +65,7 @@ test('delivery of scheduled records backs off if a full disk prevents it from st
 test('if a retiring partition rejects a scheduled record, the record goes to another partition once the local metadata shows the retirement', () => {
   const clock = new SimClock()
   const topicId = topicIdFromRandomBytes(new Uint8Array(20).fill(7))
-  const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: 1, topicId, partition: 1 })
+  const writer = new ScheduledRecordWriter(bunCodec, { scheduledAt: 1, topicId, partition: 1 })
   writer.add(new RecordFieldSpans(), null, 1)
   const topic = new TopicScheduledRecords(topicId, clock.now(), () => true)
   topic.due.add(clock.now(), 0)
@@ -94,9 +94,9 @@ test('if a retiring partition rejects a scheduled record, the record goes to ano
     },
     wait: (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve)),
     routes: { image: { isDeleted: () => false }, dataRoute: () => route },
-    producePath: { builders: { take: () => new BatchBuilder(hostCodec), release() {} } },
+    producePath: { builders: { take: () => new BatchBuilder(bunCodec), release() {} } },
   }
-  new ScheduledTopicDelivery(host as unknown as ScheduledDeliveryHost, topic).wake()
+  new ScheduledTopicDelivery(host as unknown as ScheduledDeliveryDependencies, topic).wake()
   clock.pass(1_000)
   expect(takenBack).toBeWithin(1, 10)
   route.active = [0]

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { TransactionService, type TransactionServiceOptions } from '../../../src/core/transactions/transactions.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 
 const id = { producerId: 7, producerEpoch: 1, token: null }
 const describeCommand = { kind: 'describe-transaction', coordinator: 0, id } as const
@@ -16,7 +16,7 @@ function createWithStaleMetadata(partitions: number | null): TransactionService 
   const image = { topicNamed: () => (nextPartition === 0 ? null : { nextPartition }) }
   const checkLocalLeadership = () => ({ kind: 'not-leader', leader: { nodeId: 2, address: 'two' } })
   return new TransactionService({
-    codec: hostCodec,
+    codec: bunCodec,
     routes: { image, checkLocalLeadership },
     isUpToDate: () => {
       nextPartition = partitions ?? 0

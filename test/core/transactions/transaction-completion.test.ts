@@ -10,7 +10,7 @@ import {
 } from '../../../src/core/transactions/transaction-coordinator.ts'
 import { TransactionMetrics } from '../../../src/core/transactions/transaction-metrics.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { FakeReplica } from '../../support/fake-replica.ts'
@@ -31,10 +31,10 @@ function createCoordinator(clock: SimClock, replica: FakeReplica, tell: () => Pr
     replica as unknown as Replica,
     {
       clock,
-      codec: hostCodec,
+      codec: bunCodec,
       random: new SimRandom(1, 'secrets'),
       timers: new Timers(clock),
-      pen: new StateBatchEncoder(hostCodec, clock),
+      pen: new StateBatchEncoder(bunCodec, clock),
       traffic: new TransactionMetrics(),
       hasLease: () => true,
       events: { info: () => {}, warn: () => {}, error: () => {} },

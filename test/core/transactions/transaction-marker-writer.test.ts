@@ -7,7 +7,7 @@ import { TransactionMarkerWriter } from '../../../src/core/transactions/marker-w
 import type { TopicRouter } from '../../../src/core/replicas/topic-router.ts'
 import { createTransactionMarker } from '../../../src/core/record/index.ts'
 import type { TransactionStateRecord } from '../../../src/core/transactions/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { RemotePartitionRig } from '../remote/remote-partition-rig.ts'
 
 test.each([
@@ -17,12 +17,12 @@ test.each([
   const rig = new RemotePartitionRig().create('t')
   const { routes } = rig.leader
   const { id: topicId } = rig.topic('t')
-  const marker = createTransactionMarker(hostCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
+  const marker = createTransactionMarker(bunCodec, { producerId: 3, producerEpoch: epoch, isCommitted: true, atMs: 0 })
   expect(routes.route(topicId)!.replica(0)!.append(marker, null).kind).toBe('appended')
   rig.pass(10)
   const teller = new TransactionMarkerWriter({
     clock: rig.clock,
-    codec: hostCodec,
+    codec: bunCodec,
     timers: rig.leader.timers,
     routes: routes as TopicRouter,
     pipes: {} as RemoteAppendStreamContext,

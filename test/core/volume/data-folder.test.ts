@@ -1,13 +1,13 @@
 import { expect, test } from 'bun:test'
 import { DataFolder, StorageRefusal } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { EventRecorder } from '../log/log-rig.ts'
 
 function open(disk: SimDisk, expected: { clusterId?: string; nodeId?: number } = {}, seed = 1): DataFolder {
-  const world = { disk, codec: hostCodec, random: new SimRandom(seed, 'ids'), events: new EventRecorder() }
+  const world = { disk, codec: bunCodec, random: new SimRandom(seed, 'ids'), events: new EventRecorder() }
   return disk.clock.run(DataFolder.open(world, expected, ['lock']))
 }
 
@@ -86,7 +86,7 @@ test('opening a data folder fails if its identity has a newer format version', (
   const disk = new SimDisk(new SimClock())
   open(disk)
   const line = '{"format":2,"clusterId":"a","nodeId":1,"directoryId":"b"}'
-  const sum = hostCodec.crc32(new TextEncoder().encode(line)).toString(16).padStart(8, '0')
+  const sum = bunCodec.crc32(new TextEncoder().encode(line)).toString(16).padStart(8, '0')
   disk.replace('identity', new TextEncoder().encode(`${line}\n${sum}\n`))
   expect(refusalOf(() => open(disk))).toBe('newer-format')
 })

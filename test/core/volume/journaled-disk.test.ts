@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import type { Disk, DiskFile } from '../../../src/core/ports/index.ts'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock, SimDeadlockError } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, type DiskCall, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -25,7 +25,7 @@ async function openJournaledDisk(
   settings = SMALL_JOURNAL_SETTINGS,
 ): Promise<JournaledDisk> {
   const tell = (kind: string, fields?: Readonly<Record<string, unknown>>) => void told.push({ kind, fields })
-  const world = { codec: hostCodec, random: salts, events: { info: tell, warn: tell, error: tell } }
+  const world = { codec: bunCodec, random: salts, events: { info: tell, warn: tell, error: tell } }
   return JournaledDisk.open(disk, world, (path) => path.endsWith('.log'), settings)
 }
 

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
 import type { Disk } from '../../../src/core/ports/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -13,7 +13,7 @@ const SETTINGS = { filesMin: 2, bytesPerFileMax: 1 << 20, halfBytes: 512 * 4096 
 const salts = new SimRandom(1, 'salt')
 
 function openJournaledDisk(disk: Disk): Promise<JournaledDisk> {
-  const dependencies = { codec: hostCodec, random: salts, events: new EventRecorder() }
+  const dependencies = { codec: bunCodec, random: salts, events: new EventRecorder() }
   return JournaledDisk.open(disk, dependencies, (path) => path.endsWith('.log'), SETTINGS)
 }
 

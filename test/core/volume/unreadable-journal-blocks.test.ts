@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { JournaledDisk } from '../../../src/core/volume/journal/journaled-disk.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { loseAllUnsynced, SimDisk } from '../../sim/disk.ts'
 import { SimRandom } from '../../sim/random.ts'
@@ -15,7 +15,7 @@ const PATHS = ['0.log', '1.log']
 const salts = new SimRandom(1, 'salt')
 
 function openJournaledDisk(disk: SimDisk): JournaledDisk {
-  const dependencies = { codec: hostCodec, random: salts, events: new EventRecorder() }
+  const dependencies = { codec: bunCodec, random: salts, events: new EventRecorder() }
   return disk.clock.run(JournaledDisk.open(disk, dependencies, (path) => path.endsWith('.log'), SETTINGS))
 }
 

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -16,7 +16,7 @@ const IDS = [1, 2, 3]
 test('every broker enforces API keys and rejects a key after it is revoked', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'naru-keys-'))
   const file = join(folder, 'admin.key')
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   const ask = async (id: number, key: string | null, method: string, path: string, body?: unknown) => {

@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -60,7 +60,7 @@ class Client {
 test("an API key cannot use or fence another key's producer id, transaction or receipt, before or after failover", async () => {
   const { folder, remove } = createScratchFolder('held')
   const file = join(folder, 'admin.key')
-  const adminKey = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const adminKey = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, adminKey, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   try {

@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -15,7 +15,7 @@ const IDS = [1, 2, 3]
 test('revoking an API key ends its WebSockets, streams and long polls on every broker', async () => {
   const { folder, remove } = createScratchFolder('revoked')
   const file = join(folder, 'admin.key')
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   const ask = async (id: number, key: string, method: string, path: string, body?: unknown): Promise<Response> => {
@@ -96,7 +96,7 @@ test('revoking an API key ends its WebSockets, streams and long polls on every b
 test('revoking an API key ends requests that are still waiting for a partition leader to open', async () => {
   const { folder, remove } = createScratchFolder('revoked-opening')
   const file = join(folder, 'admin.key')
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   writeFileSync(file, admin, { mode: 0o600 })
   const cluster = await ClusterProcesses.start(3, ['--access', 'open', '--admin-key-file', file])
   try {

@@ -7,15 +7,15 @@ import { fc } from '../../fast-check.ts'
 import { concatBytes, type TopicId } from '../../../src/core/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/replication/fetch-codec.ts'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
-import { dialPeer, performPeerIntroduction } from '../../../src/edge/peer/dial.ts'
+import { systemClock, cryptoRandom } from '../../../src/edge/host/index.ts'
+import { dialPeer, exchangePeerIdentities } from '../../../src/edge/peer/dial.ts'
 import type { PeerSocket } from '../../../src/edge/peer/socket.ts'
 import type { PeerMessageSubject } from '../../../src/core/ports/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const SECRET = 'a secret of this cluster only'
 const WAIT_TIMEOUT_MS = 10_000
-const peerDeps = { clock: hostClock, random: hostRandom, currentSecrets: () => [SECRET], tls: null }
+const peerDeps = { clock: systemClock, random: cryptoRandom, currentSecrets: () => [SECRET], tls: null }
 const DIRECTORY_ID = 'a'.repeat(20)
 const encoder = new TextEncoder()
 
@@ -48,7 +48,7 @@ class ScriptedPeer {
 
   static async connect(address = 'http://127.0.0.1:9'): Promise<ScriptedPeer> {
     const self = { clusterId: null, nodeId: 1, directoryId: null, address: 'http://127.0.0.1:9' }
-    const met = await performPeerIntroduction(peerDeps, self, broker.url)
+    const met = await exchangePeerIdentities(peerDeps, self, broker.url)
     if (met.kind !== 'met') throw new Error(met.refused.reason)
     const peer = new ScriptedPeer()
     const known = { ...self, clusterId: met.peer.clusterId, directoryId: DIRECTORY_ID, address }
@@ -73,7 +73,7 @@ class ScriptedPeer {
 
   send(subject: PeerMessageSubject, message: Uint8Array | object): void {
     const bytes = message instanceof Uint8Array ? message : encoder.encode(JSON.stringify(message))
-    this.#lanes[0]?.send(subject, [bytes], hostClock.monotonic())
+    this.#lanes[0]?.send(subject, [bytes], systemClock.monotonic())
   }
 
   async answer(id: number): Promise<unknown> {
@@ -117,7 +117,7 @@ const REGISTER_COMMAND = {
 
 test('a broker rejects an invalid peer address in a handshake, and still starts if its peers file contains one', async () => {
   const self = { clusterId: null, nodeId: 9, directoryId: null, address: 'not a url' }
-  expect((await performPeerIntroduction(peerDeps, self, broker.url)).kind).toBe('refused')
+  expect((await exchangePeerIdentities(peerDeps, self, broker.url)).kind).toBe('refused')
   await expectBrokerWorks('one')
   expect(await broker.stop()).toBe(0)
   writeFileSync(join(scratch.folder, 'data/peers'), '{"9":"not a url","3":"ftp://x"}\n')

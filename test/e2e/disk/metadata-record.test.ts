@@ -9,7 +9,7 @@ import { encodeRecordsBatch } from '../../../src/core/quorum/raft-records.ts'
 import { replicaIdOf } from '../../../src/core/raft/index.ts'
 import { BatchBuilder } from '../../../src/core/record/index.ts'
 import { DataFolder, GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
+import { systemClock, bunCodec, FileSystemDisk, cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 const ID = 'abcdefghijklmnopqrst'
@@ -32,22 +32,22 @@ afterEach(async () => {
 
 /** Appends a record to the stopped broker's metadata log, as the Raft leader would, and returns its offset. */
 async function appendMetadataRecord(record: object): Promise<number> {
-  const disk = new HostDisk(scratch.folder, 64)
+  const disk = new FileSystemDisk(scratch.folder, 64)
   const none = { info: () => {}, warn: () => {}, error: () => {} }
   const meter = { counter: () => ({ add: () => {} }), gauge: () => {}, histogram: () => ({ observe: () => {} }) }
   const halt = (why: string): never => {
     throw new Error(why)
   }
-  const commits = new GroupCommit(disk, hostClock, meter, halt)
+  const commits = new GroupCommit(disk, systemClock, meter, halt)
   const foreign = ['lock', 'lock-journal', 'lock-wal', 'lock-shm']
-  const { identity } = await DataFolder.open({ disk, codec: hostCodec, random: hostRandom, events: none }, {}, foreign)
-  const context = { disk, codec: hostCodec, clock: hostClock, events: none, commits }
+  const { identity } = await DataFolder.open({ disk, codec: bunCodec, random: cryptoRandom, events: none }, {}, foreign)
+  const context = { disk, codec: bunCodec, clock: systemClock, events: none, commits }
   const replica = replicaIdOf(identity.nodeId, identity.directoryId)
   const folder = await DiskRaftStore.open({ folder: 'metadata', replica, forms: [replica], isUsed: true }, context)
   const index = folder.lastIndex() + 1
   const term = folder.term(index - 1)!
   const stored = [{ key: null, value: new TextEncoder().encode(JSON.stringify(record)) }]
-  const bytes = encodeRecordsBatch(stored, new BatchBuilder(hostCodec), { index, term, nowMs: Date.now() })
+  const bytes = encodeRecordsBatch(stored, new BatchBuilder(bunCodec), { index, term, nowMs: Date.now() })
   const isStored = new Promise<void>((resolve) => {
     folder.listen({ onStored: () => resolve(), onEntriesAvailable: () => {}, onRefused: () => {} })
   })

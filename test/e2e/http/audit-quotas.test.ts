@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
@@ -22,7 +22,7 @@ interface AuditEntry {
 
 test('a broker audits changes and denied requests without logging secrets, and enforces produce and fetch quotas', async () => {
   const { folder, remove } = createScratchFolder('audit')
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
   const auditFile = join(folder, 'audit.log')
   writeFileSync(adminFile, admin, { mode: 0o600 })
@@ -83,7 +83,7 @@ test('a broker audits changes and denied requests without logging secrets, and e
 
     // After 20 invalid keys, the broker stops checking unknown keys from this address. It still accepts a key that it
     // has already verified.
-    const guesses = Array.from({ length: 30 }, () => generateApiKey((bytes) => hostRandom.fill(bytes)))
+    const guesses = Array.from({ length: 30 }, () => generateApiKey((bytes) => cryptoRandom.fill(bytes)))
     const statuses: number[] = []
     for (const guess of guesses) statuses.push((await ask(guess, 'GET', '/v1/topics')).status)
     expect([statuses.slice(0, 20), statuses.slice(20)]).toEqual([Array(20).fill(401), Array(10).fill(429)])
@@ -145,7 +145,7 @@ test('a broker audits changes and denied requests without logging secrets, and e
 
 test('a per-key quota limits that key and does not affect other keys', async () => {
   const { folder, remove } = createScratchFolder('key-quota')
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
   writeFileSync(adminFile, admin, { mode: 0o600 })
   const broker = await BrokerProcess.start({

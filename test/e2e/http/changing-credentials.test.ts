@@ -6,11 +6,11 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('changing-credentials')
-const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 const adminFile = join(folder, 'admin.key')
 const auditFile = join(folder, 'audit.log')
 const failingIssuer = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('', { status: 502 }) })

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { limits } from '../../../src/core/base/index.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { encodeHttpRequest } from '../../bench/load.ts'
 import { PendingLongPolls } from '../../bench/parked-polls.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
@@ -61,7 +61,7 @@ async function maxHealthLatencyDuring(work: Promise<unknown>): Promise<number> {
  * a larger batch would be left uncompressed.
  */
 function taggedBatch(): Uint8Array {
-  const builder = new BatchBuilder(hostCodec, limits.BATCH_INFLATED_BYTES_MAX)
+  const builder = new BatchBuilder(bunCodec, limits.BATCH_INFLATED_BYTES_MAX)
   const record = new RecordFieldSpans()
   for (let i = 0; i < RECORDS; i++) {
     record.value = new TextEncoder().encode(`${crypto.randomUUID()} ${'compresses well, '.repeat(48)}`)

@@ -5,7 +5,7 @@ import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { TestOidcIssuer } from './oidc-issuer.ts'
@@ -14,7 +14,7 @@ const WAIT_TIMEOUT_MS = 15_000
 
 test('every broker grants a JWT the permissions of its roles until the issuer is no longer trusted', async () => {
   const { folder, remove } = createScratchFolder('jwt')
-  const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+  const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
   const adminFile = join(folder, 'admin.key')
   const jwtFile = join(folder, 'issuers.json')
   writeFileSync(adminFile, admin, { mode: 0o600 })

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { generateApiKey, parseApiKey } from '../../../src/edge/auth/index.ts'
 import { deriveProducerEpoch } from '../../../src/edge/auth/proof.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 
 interface Producer {
@@ -15,7 +15,7 @@ interface Producer {
 }
 
 const { folder, remove } = createScratchFolder('producer-ownership')
-const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 const grants = [{ actions: ['write'], topics: ['orders'] }]
 const { privateKey, publicKey } = await generateKeyPair('ES256')
 let broker: BrokerProcess

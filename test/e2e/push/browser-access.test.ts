@@ -7,7 +7,7 @@ import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
@@ -17,7 +17,7 @@ const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 const WAIT_TIMEOUT_MS = 30_000
 const TEST_TIMEOUT_MS = 60_000
 const scratch = createScratchFolder('browser-access')
-const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 let broker: BrokerProcess
 let browser: Browser
 

@@ -6,7 +6,7 @@ import type { Browser, Page } from 'playwright-core'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { hostRandom } from '../../../src/edge/host/index.ts'
+import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
@@ -15,7 +15,7 @@ const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const TEST_TIMEOUT_MS = 120_000
 const scratch = createScratchFolder('browser-origins')
-const admin = generateApiKey((bytes) => hostRandom.fill(bytes))
+const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 const ALLOWED_ORIGIN = 'http://friend.example'
 let openAccessBroker: BrokerProcess
 let authenticatingBroker: BrokerProcess

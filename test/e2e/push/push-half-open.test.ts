@@ -4,7 +4,7 @@
 import { afterAll, expect, test } from 'bun:test'
 import { Broker } from '../../../src/core/broker/index.ts'
 import { type AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
-import { hostClock, hostCodec, HostDisk, hostRandom } from '../../../src/edge/host/index.ts'
+import { systemClock, bunCodec, FileSystemDisk, cryptoRandom } from '../../../src/edge/host/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { PushServer } from '../../../src/edge/push/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
@@ -14,10 +14,10 @@ const scratch = createScratchFolder('half-open')
 const silentEvents = { info: () => {}, warn: () => {}, error: () => {} }
 const meter = new MetricsRegistry()
 const broker = await Broker.start({
-  disk: new HostDisk(scratch.folder),
-  clock: hostClock,
-  random: hostRandom,
-  codec: hostCodec,
+  disk: new FileSystemDisk(scratch.folder),
+  clock: systemClock,
+  random: cryptoRandom,
+  codec: bunCodec,
   meter,
   events: silentEvents,
   settings: {
@@ -30,12 +30,12 @@ const broker = await Broker.start({
   },
 })
 // The `idleS` value below is the shortest idle timeout that Bun supports.
-const gate = new RequestAuthenticator(broker, hostClock, null)
+const gate = new RequestAuthenticator(broker, systemClock, null)
 const anonymousCaller = gate.authenticate(undefined) as AuthenticatedCaller
 const push = new PushServer({
   broker,
   gate,
-  clock: hostClock,
+  clock: systemClock,
   meter,
   events: silentEvents,
   nodeId: 1,

@@ -10,7 +10,7 @@ import {
   isLeaderHeaderIntact,
   lastOffsetOf,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 
 const TEXT_CHARS_MIN = 5_000
 /** Record texts are slices of this string, so that verifying one needs only a comparison. */
@@ -100,7 +100,7 @@ async function curlBatches({ url, topic, count, folder }: TopicReadTarget): Prom
     const bytes = await new Response(curl.stdout).bytes()
     const before = next
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-      const isGood = isLeaderHeaderIntact(bytes, at) && isBatchBodyIntact(bytes, at, hostCodec)
+      const isGood = isLeaderHeaderIntact(bytes, at) && isBatchBodyIntact(bytes, at, bunCodec)
       if (!isGood || baseOffsetOf(bytes, at) > next)
         throw new Error(`the batch at offset ${next} is corrupt or missing`)
       next = lastOffsetOf(bytes, at) + 1

@@ -2,7 +2,7 @@
 // Idempotent producers retry the same bytes until they are acknowledged.
 
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { attemptProduce, type ProduceAttemptOutcome } from './produce-attempt.ts'
 import type { AckedOffsetRange, ProducerLedger } from './ledger.ts'
 import { buildSoakJsonValue, soakRecordKeyOf, buildSoakTextValue } from './record-value.ts'
@@ -257,7 +257,7 @@ async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerator<stri
  * acknowledged.
  */
 export class SequenceNumberProducer extends SoakProducer {
-  readonly #builder = new BatchBuilder(hostCodec)
+  readonly #builder = new BatchBuilder(bunCodec)
   readonly #record = new RecordFieldSpans()
   #identity: { producerId: number; producerEpoch: number } | null = null
   readonly #sequences = new Map<number, number>()

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { dueCronOccurrences, nextCronOccurrences } from '../../../src/core/schedules/cron-rules.ts'
 import type { CronRule } from '../../../src/core/schedules/index.ts'
-import { hostCronEvaluator } from '../../../src/edge/host/index.ts'
+import { cachingCronEvaluator } from '../../../src/edge/host/index.ts'
 
 const buildRule = (rule: Partial<CronRule>): CronRule => ({
   cron: null,
@@ -15,7 +15,7 @@ const buildRule = (rule: Partial<CronRule>): CronRule => ({
 })
 const parseTime = (text: string): number => Date.parse(text)
 const formatNextTimes = (rule: Partial<CronRule>, after: string, count: number): string[] =>
-  nextCronOccurrences(hostCronEvaluator, buildRule(rule), parseTime(after), count).map((ms) =>
+  nextCronOccurrences(cachingCronEvaluator, buildRule(rule), parseTime(after), count).map((ms) =>
     new Date(ms).toISOString().slice(5, 16),
   )
 
@@ -45,7 +45,7 @@ test('after downtime, the policy "skip" runs no missed occurrence of a schedule,
   const day = parseTime('2026-05-01T00:00:00Z')
   for (const rule of [buildRule({ everyMs: 60_000 }), buildRule({ cron: '* * * * *' })]) {
     const due = (missed: 'skip' | 'once' | 'all', lateMs: number): unknown => {
-      const { due: times, nextAt } = dueCronOccurrences(hostCronEvaluator, rule, missed, day, day + lateMs)
+      const { due: times, nextAt } = dueCronOccurrences(cachingCronEvaluator, rule, missed, day, day + lateMs)
       return [times.map((ms) => (ms - day) / 60_000), (nextAt! - day) / 60_000]
     }
     for (const missed of ['skip', 'once', 'all'] as const) expect(due(missed, 5)).toEqual([[0], 1])
@@ -56,15 +56,15 @@ test('after downtime, the policy "skip" runs no missed occurrence of a schedule,
     expect((due('all', 525_600 * 60_000) as number[][])[0]).toHaveLength(100)
   }
   const daily = buildRule({ cron: '0 0 * * *' })
-  expect(dueCronOccurrences(hostCronEvaluator, daily, 'skip', day, day + 120_000).due).toEqual([])
-  expect(dueCronOccurrences(hostCronEvaluator, daily, 'once', day, day + 120_000).due).toEqual([day])
+  expect(dueCronOccurrences(cachingCronEvaluator, daily, 'skip', day, day + 120_000).due).toEqual([])
+  expect(dueCronOccurrences(cachingCronEvaluator, daily, 'once', day, day + 120_000).due).toEqual([day])
 })
 
 test('cron validation distinguishes an invalid expression from an unknown time zone', () => {
-  expect(hostCronEvaluator.validate('0 9 * * *', 'Europe/Berlin')).toBeNull()
-  expect(hostCronEvaluator.validate('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
-  expect(hostCronEvaluator.validate('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
-  expect(hostCronEvaluator.validate('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
+  expect(cachingCronEvaluator.validate('0 9 * * *', 'Europe/Berlin')).toBeNull()
+  expect(cachingCronEvaluator.validate('0 25 * * *', 'UTC')).toMatchObject({ of: 'cron' })
+  expect(cachingCronEvaluator.validate('0 9 * *', 'UTC')).toMatchObject({ of: 'cron' })
+  expect(cachingCronEvaluator.validate('0 9 * * *', 'Mars/Base')).toMatchObject({ of: 'timeZone' })
 })
 
 test.each([
@@ -72,12 +72,12 @@ test.each([
   ['0 12 * * ? *', 'use "0 12 * * ?"'],
   ['0 12 ? * MON *', 'use "0 12 ? * MON"'],
 ])('cron validation rejects %s with the reason', (expression, reason) => {
-  expect(hostCronEvaluator.validate(expression, 'UTC')?.message).toContain(reason)
+  expect(cachingCronEvaluator.validate(expression, 'UTC')?.message).toContain(reason)
 })
 
 test.each(['0 0 12 * * ?', '0 0 12 ? * MON', '0 12 * * ?', '5/15 * * * *', '@daily', '2027-01-01T09:00:00'])(
   'cron validation accepts %s',
-  (expression) => expect(hostCronEvaluator.validate(expression, 'UTC')).toBeNull(),
+  (expression) => expect(cachingCronEvaluator.validate(expression, 'UTC')).toBeNull(),
 )
 
 test('a stored six-field cron expression still fires at the same times, although validation now rejects that syntax', () => {

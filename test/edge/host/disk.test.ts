@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import { DiskError } from '../../../src/core/ports/index.ts'
-import { HostDisk } from '../../../src/edge/host/index.ts'
+import { FileSystemDisk } from '../../../src/edge/host/index.ts'
 
 const root = fs.mkdtempSync(join(tmpdir(), 'naru-disk-'))
 afterAll(() => fs.rmSync(root, { recursive: true }))
 
-const disk = new HostDisk(join(root, 'made', 'on', 'demand'))
+const disk = new FileSystemDisk(join(root, 'made', 'on', 'demand'))
 
 function catchDiskErrorCode(run: () => void): string {
   try {
@@ -77,7 +77,7 @@ describe('host disk files', () => {
 
   // Every write to `/dev/full` fails with the same error as a write to a full volume.
   test.if(process.platform === 'linux')('a write to a full volume fails with no-space', () => {
-    const file = new HostDisk('/dev').open('full', 'write')
+    const file = new FileSystemDisk('/dev').open('full', 'write')
     expect(catchDiskErrorCode(() => file.write(new Uint8Array(10), 0))).toBe('no-space')
     expect(catchDiskErrorCode(() => file.writeParts([new Uint8Array(10), new Uint8Array(10)], 0))).toBe('no-space')
     expect(file.size()).toBe(0)

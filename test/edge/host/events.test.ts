@@ -1,11 +1,11 @@
 import { expect, test } from 'bun:test'
-import { createHostEventSink } from '../../../src/edge/host/index.ts'
+import { createLogLineEventSink } from '../../../src/edge/host/index.ts'
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 4, 5, 6)
 
 function formatLogLine(format: 'text' | 'coloured' | 'json', why = 'torn\ntail'): string {
   let line = ''
-  createHostEventSink(
+  createLogLineEventSink(
     format,
     (written) => (line += written),
     () => NOW_MS,

@@ -6,7 +6,7 @@ import { mkdtempSync, readdirSync, readlinkSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { DiskFile } from '../../../src/core/ports/index.ts'
-import { HostDisk } from '../../../src/edge/host/index.ts'
+import { FileSystemDisk } from '../../../src/edge/host/index.ts'
 import { SimRandom } from '../../sim/random.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'naru-open-files-'))
@@ -33,7 +33,7 @@ function countDescriptors(folder: string): number {
 }
 
 test('random operations on many files preserve their content and stay within the descriptor limit', async () => {
-  const disk = new HostDisk(join(root, 'life'), DESCRIPTORS_MAX)
+  const disk = new FileSystemDisk(join(root, 'life'), DESCRIPTORS_MAX)
   const random = new SimRandom(4, 'files')
   const files = Array.from({ length: FILE_COUNT }, (_, i) => disk.open(`${i}`, 'create'))
   const contents = files.map(() => '')
@@ -62,7 +62,7 @@ test('random operations on many files preserve their content and stay within the
 })
 
 test('does not evict the descriptor of a file with a read or sync in progress', async () => {
-  const disk = new HostDisk(join(root, 'busy'), 2)
+  const disk = new FileSystemDisk(join(root, 'busy'), 2)
   const files = Array.from({ length: 6 }, (_, i) => disk.open(`${i}`, 'create'))
   for (const [i, file] of files.entries()) file.write(Buffer.from(`file ${i}`), 0)
   const intos = files.map(() => new Uint8Array(6))
@@ -73,7 +73,7 @@ test('does not evict the descriptor of a file with a read or sync in progress', 
 })
 
 test('a removed file stays usable until it is closed, even if a new file reuses its name', async () => {
-  const disk = new HostDisk(join(root, 'removed'), 1)
+  const disk = new FileSystemDisk(join(root, 'removed'), 1)
   disk.createFolder('f')
   const file = disk.open('f/a', 'create')
   file.write(Buffer.from('old'), 0)
@@ -91,7 +91,7 @@ test('a removed file stays usable until it is closed, even if a new file reuses 
 })
 
 test.skipIf(process.platform === 'win32')('the descriptor count includes folders that are being synced', async () => {
-  const disk = new HostDisk(join(root, 'folders'), 2)
+  const disk = new FileSystemDisk(join(root, 'folders'), 2)
   disk.createFolder('f')
   const { descriptorCount } = disk.openFiles
   const syncs = [disk.syncFolder('f'), disk.syncFolder('f')]

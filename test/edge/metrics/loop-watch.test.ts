@@ -3,7 +3,7 @@
 
 import { test } from 'bun:test'
 import { EventLoopMonitor, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
-import { hostClock } from '../../../src/edge/host/index.ts'
+import { systemClock } from '../../../src/edge/host/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 
 /** How long the test blocks the event loop. It exceeds the interval of the timer that detects stalls. */
@@ -16,7 +16,7 @@ function blockEventLoop(): void {
 test('attributes an event-loop stall to the step that blocked, not to adjacent short steps', async () => {
   const registry = new MetricsRegistry()
   const loop = new EventLoopMonitor(registry)
-  const clock = loop.instrumentClock(hostClock)
+  const clock = loop.instrumentClock(systemClock)
   const end = loop.start()
   try {
     loop.beginTask('fetch')

@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import type { PushResult } from '../../../src/core/ports/index.ts'
-import { hostClock, hostCodec } from '../../../src/edge/host/index.ts'
+import { systemClock, bunCodec } from '../../../src/edge/host/index.ts'
 import { loadPushAllowlist } from '../../../src/edge/node/push-allowlist.ts'
 import type { HttpDestination } from '../../../src/edge/outbound/connection-pool.ts'
 import { PushAllowlist } from '../../../src/edge/outbound/index.ts'
@@ -49,8 +49,8 @@ class FakeNetwork {
       },
       ownPort: OWN_PORT,
       ownAddresses: () => ['192.168.7.7', 'fd12::7'],
-      clock: { ...hostClock, monotonic: () => hostClock.monotonic() + this.elapsedMs },
-      codec: hostCodec,
+      clock: { ...systemClock, monotonic: () => systemClock.monotonic() + this.elapsedMs },
+      codec: bunCodec,
     })
   }
 

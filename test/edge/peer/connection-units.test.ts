@@ -9,7 +9,7 @@ import {
   PEER_MESSAGE_SUBJECTS,
 } from '../../../src/core/ports/index.ts'
 import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/control/index.ts'
-import { PeerRetryScheduler, RETRY_INTERVAL_MS_MAX } from '../../../src/edge/peer/retry-scheduler.ts'
+import { PeerRetryScheduler, PEER_RECONNECT_INTERVAL_MS_MAX } from '../../../src/edge/peer/retry-scheduler.ts'
 import {
   KEEPALIVE_FRAME,
   PeerMessageAssembler,
@@ -325,7 +325,7 @@ test('reconnect attempts back off exponentially with jitter, and the delay reset
   }
   for (let i = 0; i < 12; i++) gaps.push(next())
   for (const [i, gap] of gaps.entries()) {
-    const whole = Math.min(100 * 2 ** i, RETRY_INTERVAL_MS_MAX)
+    const whole = Math.min(100 * 2 ** i, PEER_RECONNECT_INTERVAL_MS_MAX)
     expect(gap).toBeGreaterThanOrEqual(whole / 2)
     expect(gap).toBeLessThanOrEqual(whole)
   }

@@ -3,11 +3,11 @@
 
 import { describe, expect, test } from 'bun:test'
 import { createHmac } from 'node:crypto'
-import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
+import { systemClock, cryptoRandom } from '../../../src/edge/host/index.ts'
 import { DialerHandshake } from '../../../src/edge/peer/trust/handshake.ts'
-import type { RequestedChannel, PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
+import type { RequestedPeerChannel, PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
 import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/frames.ts'
-import { performPeerIntroduction, PEER_PATH } from '../../../src/edge/peer/index.ts'
+import { exchangePeerIdentities, PEER_PATH } from '../../../src/edge/peer/index.ts'
 import { TEST_CLUSTER_ID, type PeerNode, TEST_CLUSTER_SECRET, waitForCondition, withPeerNodes } from './peer-rig.ts'
 
 const UNKNOWN_PEER: PeerIdentity = {
@@ -51,7 +51,7 @@ function handshake(
   node: PeerNode,
   self: PeerIdentity,
   secret = TEST_CLUSTER_SECRET,
-  lane: RequestedChannel = 'control',
+  lane: RequestedPeerChannel = 'control',
 ): Promise<SocketTranscript> {
   const dialing = new DialerHandshake(self, [secret], lane, NONCE)
   return runScriptedClient(node, dialing.hello, (text) => {
@@ -162,20 +162,20 @@ describe('accepting broker', () => {
 })
 
 describe('dialing broker', () => {
-  const world = { clock: hostClock, random: hostRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
+  const world = { clock: systemClock, random: cryptoRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
   const joiner: PeerIdentity = { clusterId: null, nodeId: 7, directoryId: null, address: 'http://127.0.0.1:1' }
 
   test('connecting to a peer fails with close code 4401 if the peer has a different cluster secret', () =>
     withPeerNodes(async (make) => {
       const node = make(1, { currentSecrets: () => ['another secret than theirs'] }).start()
-      const met = await performPeerIntroduction(world, joiner, node.address)
+      const met = await exchangePeerIdentities(world, joiner, node.address)
       expect(met).toMatchObject({ kind: 'refused', refused: { code: 4401 } })
     }))
 
   test('connecting to a peer fails with close code 4409 if the peer belongs to a different cluster', () =>
     withPeerNodes(async (make) => {
       const node = make(1).start()
-      const met = await performPeerIntroduction(
+      const met = await exchangePeerIdentities(
         world,
         { ...joiner, clusterId: 'cluster-b', directoryId: 'f' },
         node.address,
@@ -184,7 +184,7 @@ describe('dialing broker', () => {
     }))
 
   test('a connecting broker reports a connection failure if no broker listens at the address', async () => {
-    const met = await performPeerIntroduction(world, joiner, 'http://127.0.0.1:1')
+    const met = await exchangePeerIdentities(world, joiner, 'http://127.0.0.1:1')
     expect(met).toMatchObject({ kind: 'refused', refused: { reason: expect.stringContaining('connection failed') } })
   })
 
@@ -193,7 +193,7 @@ describe('dialing broker', () => {
       const node = make(1).start()
       const other = make(2, { seeds: [node.address] }).start()
       await waitForCondition(() => node.transport.upCount === 1)
-      const met = await performPeerIntroduction(world, joiner, node.address)
+      const met = await exchangePeerIdentities(world, joiner, node.address)
       expect(met).toEqual({
         kind: 'met',
         peer: {
@@ -270,8 +270,8 @@ test('escapes terminal control characters in a close reason from an untrusted se
     websocket: { open: (socket) => socket.close(4400, '\u001b[31mred\u009b2J\u202egnp'), message: () => {} },
   })
   try {
-    const world = { clock: hostClock, random: hostRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
-    const met = await performPeerIntroduction(world, UNKNOWN_PEER, `http://127.0.0.1:${server.port}`)
+    const world = { clock: systemClock, random: cryptoRandom, currentSecrets: () => [TEST_CLUSTER_SECRET], tls: null }
+    const met = await exchangePeerIdentities(world, UNKNOWN_PEER, `http://127.0.0.1:${server.port}`)
     expect(met).toEqual({
       kind: 'refused',
       refused: { code: 4400, reason: String.raw`\u001b[31mred\u009b2J\u202egnp` },

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { EventLogger, PeerChannelName, Meter, Peer, PeerMessageSubject } from '../../../src/core/ports/index.ts'
-import { hostClock, hostRandom } from '../../../src/edge/host/index.ts'
+import { systemClock, cryptoRandom } from '../../../src/edge/host/index.ts'
 import {
   PeerAddressBook,
   generateNonce,
@@ -77,17 +77,17 @@ export class PeerNode {
       currentSecrets: () => [TEST_CLUSTER_SECRET],
       tls: null,
       seeds: [],
-      clock: hostClock,
-      random: hostRandom,
+      clock: systemClock,
+      random: cryptoRandom,
       events,
       book: new PeerAddressBook(this.folder, events),
-      processId: generateNonce(hostRandom),
+      processId: generateNonce(cryptoRandom),
       meter: this.#meter,
       directoryOf: () => null,
       acceptsLegacyHandshake: () => false,
       ...options,
     })
-    sockets = createPeerSocketHandler(this.transport, hostClock)
+    sockets = createPeerSocketHandler(this.transport, systemClock)
     this.transport.listen('raft', {
       onMessage: (from, bytes) => {
         this.received.push({ from, subject: 'raft', bytes })

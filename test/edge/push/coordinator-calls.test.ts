@@ -7,9 +7,9 @@ import {
   type PeerListener,
   type PeerNetwork,
 } from '../../../src/core/ports/index.ts'
-import { hostClock } from '../../../src/edge/host/index.ts'
-import { type CallHandler, CoordinatorCallChannel } from '../../../src/edge/push/coordinator/call-channel.ts'
-import { decodeCall, decodeReply, encodeReply } from '../../../src/edge/push/coordinator/call-codec.ts'
+import { systemClock } from '../../../src/edge/host/index.ts'
+import { type CoordinatorCallHandler, CoordinatorCallChannel } from '../../../src/edge/push/coordinator/call-channel.ts'
+import { decodeCoordinatorCall, decodeCoordinatorCallReply, encodeCoordinatorCallReply } from '../../../src/edge/push/coordinator/call-codec.ts'
 
 const CALL = {
   to: 2,
@@ -20,7 +20,7 @@ const CALL = {
 const peer = (nodeId: number) => ({ nodeId, directoryId: 'd' })
 
 /** Connects a caller on broker 1 to `handle` on broker 2. */
-function connect(handle: CallHandler): { caller: CoordinatorCallChannel; coordinator: CoordinatorCallChannel } {
+function connect(handle: CoordinatorCallHandler): { caller: CoordinatorCallChannel; coordinator: CoordinatorCallChannel } {
   const listeners = new Map<number, PeerListener>()
   const network = (nodeId: number): PeerNetwork => ({
     ...NO_PEER_NETWORK,
@@ -31,11 +31,11 @@ function connect(handle: CallHandler): { caller: CoordinatorCallChannel; coordin
       return listeners.has(to)
     },
   })
-  const [caller, coordinator] = [1, 2].map((id) => new CoordinatorCallChannel(network(id), hostClock, handle))
+  const [caller, coordinator] = [1, 2].map((id) => new CoordinatorCallChannel(network(id), systemClock, handle))
   return { caller, coordinator }
 }
 
-const waitUntilCancelled: CallHandler = (_, onPark) => new Promise((resolve) => onPark(() => resolve(Uint8Array.of(7))))
+const waitUntilCancelled: CoordinatorCallHandler = (_, onPark) => new Promise((resolve) => onPark(() => resolve(Uint8Array.of(7))))
 
 test('a queue delivery that is larger than a peer message arrives intact', async () => {
   const batches = [3_000_000, 2_500_000].map((length, i) => Buffer.alloc(length, `batch ${i}`))
@@ -44,9 +44,9 @@ test('a queue delivery that is larger than a peer message arrives intact', async
     full: [1],
     parts: [{ partition: 0, lease: 'a', leasedUntil: 5, attempts: new Map([[3, 1]]), batches }],
   }
-  const body = await connect(async () => encodeReply(delivery)).caller.call(CALL)
-  expect(Bun.deepEquals(decodeReply(body as Uint8Array), delivery)).toBe(true)
-  expect(decodeReply((body as Uint8Array).subarray(0, -1))).toBeNull()
+  const body = await connect(async () => encodeCoordinatorCallReply(delivery)).caller.call(CALL)
+  expect(Bun.deepEquals(decodeCoordinatorCallReply(body as Uint8Array), delivery)).toBe(true)
+  expect(decodeCoordinatorCallReply((body as Uint8Array).subarray(0, -1))).toBeNull()
 })
 
 test('a cancelled coordinator call still receives its reply', async () => {
@@ -67,5 +67,5 @@ test('malformed messages and calls from a peer are rejected', () => {
   const { coordinator } = connect(waitUntilCancelled)
   expect(() => coordinator.onMessage(peer(1), Uint8Array.of(9, 0, 0, 0, 0))).toThrow(InvalidPeerMessageError)
   for (const text of ['', '[]', '{"kind":"delete-group"}', '{"kind":"leave","group":1}'])
-    expect(() => decodeCall(Buffer.from(text))).toThrow(InvalidPeerMessageError)
+    expect(() => decodeCoordinatorCall(Buffer.from(text))).toThrow(InvalidPeerMessageError)
 })

@@ -1,7 +1,7 @@
 // Unit tests for a shared feed: how members join and drop out, and which cursor the feed reports.
 
 import { expect, test } from 'bun:test'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SharedFeed, type SharedFeedSubscriber } from '../../../src/edge/push/feed/feed.ts'
 import { SharedFeedRegistry } from '../../../src/edge/push/feed/feed-registry.ts'
 import { type OpenedPushSession, openPushSession } from '../../../src/edge/push/open-subscription.ts'
@@ -46,7 +46,7 @@ function createReader(rig: PushRig): ChunkReader {
   const opened = rig.clock.run(openPushSession(rig.broker, asked))
   if (opened instanceof Problem) throw new Error(opened.detail)
   return new ChunkReader(
-    new SharedChunkEncodingResources(new RecordsJsonWriter(hostCodec), 1 << 20),
+    new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20),
     (opened as OpenedPushSession).session,
     null,
     {

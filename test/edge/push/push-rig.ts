@@ -5,7 +5,7 @@ import { spyOn } from 'bun:test'
 import type { ServerWebSocket } from 'bun'
 import { Broker } from '../../../src/core/broker/index.ts'
 import { Log } from '../../../src/core/log/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { PushServer } from '../../../src/edge/push/index.ts'
 import { ServerMessageSchema } from '../../../src/edge/push/schemas/push-messages.ts'
@@ -49,7 +49,7 @@ export class PushRig {
       disk: this.disk,
       clock: this.clock,
       random: new SimRandom(seed, 'broker'),
-      codec: hostCodec,
+      codec: bunCodec,
       meter: noopMeter,
       events,
       settings: {

@@ -3,7 +3,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { expect, test } from 'bun:test'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { readJsonBody } from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList, type CapturedRecord } from './record-list.ts'
 
@@ -152,7 +152,7 @@ test('the JSON body reader accepts the same mutated bodies as the reference pars
     }
     const body = encoder.encode(text)
     const list = new RecordList()
-    const fault = readJsonBody(body, list, hostCodec)
+    const fault = readJsonBody(body, list, bunCodec)
     const expected = parseReferenceBody(decoder.decode(body))
     // The reader rejects a duplicate `records` field, whereas `JSON.parse` uses the last one.
     if (fault?.message === 'the records field appears twice') continue

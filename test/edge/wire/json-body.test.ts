@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { readJsonBody } from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'
 
@@ -9,7 +9,7 @@ const encoder = new TextEncoder()
 
 function parseBody(body: string | Uint8Array) {
   const list = new RecordList()
-  const fault = readJsonBody(typeof body === 'string' ? encoder.encode(body) : body, list, hostCodec)
+  const fault = readJsonBody(typeof body === 'string' ? encoder.encode(body) : body, list, bunCodec)
   return { fault, records: list.records, sources: list.sources }
 }
 

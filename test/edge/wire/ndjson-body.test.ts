@@ -1,19 +1,19 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { limits } from '../../../src/core/base/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
   type BodyValidationError,
   type LineBodyParser,
   NdjsonRecordParser,
   NdjsonValueParser,
   parseJsonPointer,
-  RecordParameters,
+  ProduceRecordTemplate,
 } from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()
-const noParameters = RecordParameters.of({}) as RecordParameters
+const noParameters = ProduceRecordTemplate.of({}) as ProduceRecordTemplate
 
 function parsePointer(text: string | undefined) {
   return text === undefined ? null : { text, steps: parseJsonPointer(text)! }
@@ -25,10 +25,10 @@ interface Pointers {
 }
 
 function valuesReader(list: RecordList, { key, tag }: Pointers = {}): LineBodyParser {
-  return new NdjsonValueParser(list, hostCodec, noParameters, { key: parsePointer(key), tag: parsePointer(tag) })
+  return new NdjsonValueParser(list, bunCodec, noParameters, { key: parsePointer(key), tag: parsePointer(tag) })
 }
 
-const recordsReader = (list: RecordList): LineBodyParser => new NdjsonRecordParser(list, hostCodec)
+const recordsReader = (list: RecordList): LineBodyParser => new NdjsonRecordParser(list, bunCodec)
 
 function parseChunks(make: (list: RecordList) => LineBodyParser, chunks: readonly (string | Uint8Array)[]) {
   const list = new RecordList()
@@ -129,9 +129,9 @@ describe('NDJSON bodies of values', () => {
   })
 
   test("the NDJSON value parser applies the request's key, tags, timestamp and headers to every line", () => {
-    const parameters = RecordParameters.of({ key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']] })
+    const parameters = ProduceRecordTemplate.of({ key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']] })
     const list = new RecordList()
-    const body = new NdjsonValueParser(list, hostCodec, parameters as RecordParameters, { key: null, tag: null })
+    const body = new NdjsonValueParser(list, bunCodec, parameters as ProduceRecordTemplate, { key: null, tag: null })
     body.push(encoder.encode('1\n2\n'))
     const common = { key: 'k', tags: ['t'], timestamp: 0, headers: [['h', 'v']], isJson: true }
     expect(list.records as unknown[]).toEqual([

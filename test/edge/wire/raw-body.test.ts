@@ -1,24 +1,24 @@
 import { describe, expect, test } from 'bun:test'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import {
-  type RecordParameterInput,
+  type UnvalidatedProduceRecordParams,
   readFormBody,
   readRawBody,
-  RecordParameters,
+  ProduceRecordTemplate,
   RawLineParser,
 } from '../../../src/edge/wire/bodies/body-parsers.ts'
 import { RecordList } from './record-list.ts'
 
 const encoder = new TextEncoder()
 
-function buildParameters(given: RecordParameterInput = {}): RecordParameters {
-  const made = RecordParameters.of(given)
-  if (made instanceof RecordParameters) return made
+function buildParameters(given: UnvalidatedProduceRecordParams = {}): ProduceRecordTemplate {
+  const made = ProduceRecordTemplate.of(given)
+  if (made instanceof ProduceRecordTemplate) return made
   throw new Error(made.message)
 }
 
 describe('raw request bodies', () => {
-  function read(body: string | Uint8Array, given?: RecordParameterInput) {
+  function read(body: string | Uint8Array, given?: UnvalidatedProduceRecordParams) {
     const list = new RecordList()
     const fault = readRawBody(typeof body === 'string' ? encoder.encode(body) : body, buildParameters(given), list)
     return { fault, records: list.records, sources: list.sources }
@@ -51,18 +51,18 @@ describe('raw request bodies', () => {
     [{ timestamp: Number.NaN }, 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     [{ headers: [['', 'v']] }, 'invalid /headers/: a header name must not be empty'],
     [{ headers: [['h', 'v'.repeat(9000)]] }, 'too-large /headers: the encoded headers exceed the limit of 8192 bytes'],
-  ] as [RecordParameterInput, string][])('rejects the record parameters %.50j', (given, expected) => {
-    const fault = RecordParameters.of(given)
-    if (fault instanceof RecordParameters) throw new Error('was taken')
+  ] as [UnvalidatedProduceRecordParams, string][])('rejects the record parameters %.50j', (given, expected) => {
+    const fault = ProduceRecordTemplate.of(given)
+    if (fault instanceof ProduceRecordTemplate) throw new Error('was taken')
     expect(`${fault.code} ${fault.pointer}: ${fault.message}`).toBe(expected)
   })
 })
 
 describe('form-encoded bodies as sent by curl -d', () => {
-  function read(body: string | Uint8Array, given?: RecordParameterInput) {
+  function read(body: string | Uint8Array, given?: UnvalidatedProduceRecordParams) {
     const list = new RecordList()
     const bytes = typeof body === 'string' ? encoder.encode(body) : body
-    return { outcome: readFormBody(bytes, buildParameters(given), list, hostCodec), records: list.records }
+    return { outcome: readFormBody(bytes, buildParameters(given), list, bunCodec), records: list.records }
   }
 
   test.each(['hello', 'a=b&c=d', '"text"', '42', 'null', '{"a":1', '[1]]', '{a:1}', '', ' ', '{"a":"\\x"}'])(
@@ -109,7 +109,7 @@ describe('form-encoded bodies as sent by curl -d', () => {
 })
 
 describe('line-delimited text bodies', () => {
-  function read(chunks: readonly (string | Uint8Array)[], given?: RecordParameterInput) {
+  function read(chunks: readonly (string | Uint8Array)[], given?: UnvalidatedProduceRecordParams) {
     const list = new RecordList()
     const lines = new RawLineParser(list, buildParameters(given))
     for (const chunk of chunks) {

@@ -7,9 +7,9 @@ import {
   type BatchCompression,
   RecordAttribute,
   RecordFieldSpans,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from '../../../src/core/record/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { encodeHeaders } from '../../../src/edge/wire/bodies/record-headers.ts'
 import { ByteWriter } from '../../../src/edge/wire/json/byte-writer.ts'
 import { RecordsJsonWriter, type RecordsWriteOptions } from '../../../src/edge/wire/json/records-json-writer.ts'
@@ -56,10 +56,10 @@ function buildBatch(
   records: readonly TestRecord[],
   o: { compression?: BatchCompression; attributes?: number; appendedAt?: number } = {},
 ): Uint8Array {
-  const builder = new BatchBuilder(hostCodec)
+  const builder = new BatchBuilder(bunCodec)
   for (const record of records) expect(builder.add(buildRecordSpans(record), 1_700_000_000_000)).toBe(true)
   const batch = builder.finish({ compression: o.compression ?? 'none', attributes: o.attributes ?? 0 })
-  assignLeaderHeader(batch, 0, baseOffset, o.appendedAt ?? APPENDED_AT_MS, 1)
+  writeLeaderAssignedFields(batch, 0, baseOffset, o.appendedAt ?? APPENDED_AT_MS, 1)
   return batch
 }
 
@@ -79,7 +79,7 @@ const DEFAULT_WRITE_OPTIONS: RecordsWriteOptions = {
 function writeRecords(
   batches: Uint8Array,
   options: Partial<RecordsWriteOptions> = {},
-  writer = new RecordsJsonWriter(hostCodec),
+  writer = new RecordsJsonWriter(bunCodec),
 ) {
   const out = new ByteWriter(1)
   const written = writer.write(out, batches, { ...DEFAULT_WRITE_OPTIONS, ...options })
@@ -191,7 +191,7 @@ describe('serializing records as NDJSON', () => {
 
 describe('reusing a RecordsWriter', () => {
   test('the record serializer writes offsets and timestamps correctly when their number of digits changes', () => {
-    const writer = new RecordsJsonWriter(hostCodec)
+    const writer = new RecordsJsonWriter(bunCodec)
     const random = [
       1, 0, 9, 10, -1, -5000, 999, 1000, 1_699_999_999_999, 1_700_000_000_000, 9_999_999_999_999, 10_000_000_000_000,
     ]
@@ -205,7 +205,7 @@ describe('reusing a RecordsWriter', () => {
   })
 
   test('the record serializer writes the correct topic and partition when they change between calls', () => {
-    const writer = new RecordsJsonWriter(hostCodec)
+    const writer = new RecordsJsonWriter(bunCodec)
     for (const [topic, partition] of [
       ['a', 0],
       ['a', 1],
@@ -232,7 +232,7 @@ describe('reusing a RecordsWriter', () => {
   })
 
   test('the record serializer returns no stale data if a new batch reuses the memory of the previous one', () => {
-    const writer = new RecordsJsonWriter(hostCodec)
+    const writer = new RecordsJsonWriter(bunCodec)
     const place = new Uint8Array(4096)
     for (const value of ['first', 'other']) {
       const batch = buildBatch(0, [{ value }])

@@ -5,13 +5,13 @@ import { isBrokerAwaitingReplacement } from '../../../src/core/cluster/index.ts'
 import {
   discoverOrFormCluster,
   type ClusterFormationDecision,
-  type SeedStatus,
+  type SeedBrokerProbeResult,
 } from '../../../src/core/control/index.ts'
 import type { SimRandom } from '../random.ts'
 import type { SimBrokerEnvironment, SimBrokerProcess, SimBroker } from './sim-broker.ts'
 
 const PROBE_TIMEOUT_MS = 5_000
-const UNAVAILABLE: SeedStatus = { kind: 'unavailable' }
+const UNAVAILABLE: SeedBrokerProbeResult = { kind: 'unavailable' }
 
 /** Runs cluster discovery for `broker`. Until it has decided, the broker responds to probes as an empty broker. */
 export async function discoverClusterFromSeeds(
@@ -22,7 +22,7 @@ export async function discoverClusterFromSeeds(
 ): Promise<ClusterFormationDecision> {
   const { world, links } = around
   const delayMs = (): number => links.times.delayMsMin + random.exponential(links.times.connectMsMean)
-  const probe = (address: string): Promise<SeedStatus> =>
+  const probe = (address: string): Promise<SeedBrokerProbeResult> =>
     new Promise((resolve) => {
       const to = Number(address)
       const timeout = (): void => life.clock.after(PROBE_TIMEOUT_MS, () => resolve(UNAVAILABLE))
@@ -53,7 +53,7 @@ export async function discoverClusterFromSeeds(
  * Returns the response of `target` to a probe. A ready broker rejects a node id that is registered with another folder.
  * A broker that is still starting cannot check that.
  */
-function statusOf(target: SimBrokerProcess, nodeId: number): SeedStatus {
+function statusOf(target: SimBrokerProcess, nodeId: number): SeedBrokerProbeResult {
   const registered = target.broker?.image.broker(nodeId) ?? null
   return registered === null || isBrokerAwaitingReplacement(registered) ? target.seedStatus : UNAVAILABLE
 }

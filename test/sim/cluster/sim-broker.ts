@@ -4,11 +4,11 @@
 
 import { Broker } from '../../../src/core/broker/index.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from '../../../src/core/broker/start.ts'
-import type { SeedStatus } from '../../../src/core/control/index.ts'
+import type { SeedBrokerProbeResult } from '../../../src/core/control/index.ts'
 import { isSegmentPath } from '../../../src/core/log/index.ts'
 import type { ArchiveStorage, Disk, EventLogger, Meter, Peer, PushSender } from '../../../src/core/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
 import { type PowerLossPolicy, SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
@@ -69,7 +69,7 @@ export class SimBrokerProcess implements NetworkedProcess {
   parts: BrokerComponents | null = null
   journaled: JournaledDisk | null = null
   /** The response to a probe from an empty broker. */
-  seedStatus: SeedStatus = { kind: 'unavailable' }
+  seedStatus: SeedBrokerProbeResult = { kind: 'unavailable' }
   isClosing = false
   hasEnded = false
   readonly fail: (error: unknown) => void
@@ -171,7 +171,7 @@ export class SimBroker {
     const note = (event: string, fields?: unknown): void => this.#around.note(this, event, fields)
     const events: EventLogger = { info: note, warn: note, error: note }
     const disk = await this.#diskFor(life, random, events)
-    const folder = { disk, codec: hostCodec, random, events }
+    const folder = { disk, codec: bunCodec, random, events }
     const origin = await this.#origin(life, disk, random)
     const { identity, isFounder } = await DataFolder.open(folder, { ...origin, nodeId: this.nodeId }, ['journal'])
     this.#around.onIdentity(this, identity.clusterId)
@@ -182,7 +182,7 @@ export class SimBroker {
       disk,
       clock: life.clock,
       random,
-      codec: hostCodec,
+      codec: bunCodec,
       meter,
       events,
       ...(pushSender && { pushSender: pushSender(life.clock) }),
@@ -229,7 +229,7 @@ export class SimBroker {
   async #diskFor(life: SimBrokerProcess, random: SimRandom, events: EventLogger): Promise<Disk> {
     const { disk } = this
     if (!this.#around.shape.isJournaled) return disk
-    const around = { codec: hostCodec, random, events }
+    const around = { codec: bunCodec, random, events }
     return (life.journaled = await JournaledDisk.open(disk, around, isSegmentPath, JOURNAL))
   }
 

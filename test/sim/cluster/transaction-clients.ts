@@ -4,7 +4,7 @@
 import { isBugInjected } from '../../../src/core/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/fetch/index.ts'
-import { DeferredTransactionHandle, runOneShotTransaction } from '../../../src/core/transactions/index.ts'
+import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../src/core/transactions/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
 import type { TransactionHandle } from '../../../src/core/contracts/index.ts'
 import {
@@ -296,7 +296,7 @@ class OneShotClient extends TransactionClient {
       sessions.push(session)
     }
     const key = { keyHash: buildIdempotencyKey(attempt.name).keyHash.toHex(), digest: attempt.name }
-    const answer = runOneShotTransaction(site.broker.transactions, {
+    const answer = runSingleRequestTransaction(site.broker.transactions, {
       sessions,
       transaction,
       offsets: null,

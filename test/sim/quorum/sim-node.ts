@@ -5,7 +5,7 @@ import { MetadataService } from '../../../src/core/control/metadata.ts'
 import type { Meter, Peer } from '../../../src/core/ports/index.ts'
 import { type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { GroupCommit } from '../../../src/core/volume/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../clock.ts'
 import { type PowerLossPolicy, SimDisk } from '../disk.ts'
 import { SimRandom } from '../random.ts'
@@ -76,7 +76,7 @@ export class SimQuorumNode {
     const events = { info: () => {}, warn: say, error: say }
     note(this, 'start')
     MetadataService.open({
-      world: { disk, codec: hostCodec, clock, events, commits: new GroupCommit(disk, clock, meter, halt) },
+      world: { disk, codec: bunCodec, clock, events, commits: new GroupCommit(disk, clock, meter, halt) },
       random: new SimRandom(swarm.seed, `node ${this.nodeId} ${life}`),
       nodeId: this.nodeId,
       replica: this.replica,

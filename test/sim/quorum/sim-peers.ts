@@ -4,7 +4,7 @@
 import { concatBytes } from '../../../src/core/base/index.ts'
 import type { PeerChannelName, PeerListener, PeerNetwork, PeerMessageSubject } from '../../../src/core/ports/index.ts'
 import { decodeRaftMessage, type RaftMessage } from '../../../src/core/raft/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimPacketNetwork } from '../network.ts'
 import { SimRandom } from '../random.ts'
 import type { SimWorld } from '../world.ts'
@@ -71,7 +71,7 @@ export class QuorumPeerNetwork {
   send(from: number, to: number, lane: PeerChannelName, subject: PeerMessageSubject, bytes: Uint8Array): boolean {
     const link = this.#links.get(nodePairKey(from, to))
     if (link === undefined) return false
-    if (subject === 'raft') this.#onRaft(decodeRaftMessage(bytes, hostCodec)!)
+    if (subject === 'raft') this.#onRaft(decodeRaftMessage(bytes, bunCodec)!)
     this.lanes[lane].send(from, to, { link, subject, bytes })
     return true
   }

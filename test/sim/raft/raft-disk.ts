@@ -14,7 +14,7 @@ import {
   VOTE_STATE_FILE_BYTES,
   type VoteState,
 } from '../../../src/core/raft/index.ts'
-import { hostCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import type { SimRandom } from '../random.ts'
 import { SimRaftLog, type SimRaftSnapshot } from './log-image.ts'
 
@@ -89,7 +89,7 @@ export class SimRaftDisk {
   recover(): void {
     this.synced(this.#unsynced.length)
     if (this.#copyUnderWay !== null) this.copySynced()
-    const found = decodeVoteStateFile(this.#stateFile, hostCodec)
+    const found = decodeVoteStateFile(this.#stateFile, bunCodec)
     assert(found.kind === 'found', 'the state file cannot be read')
     this.#sequence = found.state.sequence
     this.vote = found.state.vote
@@ -98,7 +98,7 @@ export class SimRaftDisk {
 
   /** Flips a bit in one copy of the state file. Does nothing and returns false unless both copies are intact. */
   rotStateFile(random: SimRandom): boolean {
-    const found = decodeVoteStateFile(this.#stateFile, hostCodec)
+    const found = decodeVoteStateFile(this.#stateFile, bunCodec)
     if (this.#copyUnderWay !== null || found.kind !== 'found' || found.staleCopies.length > 0) return false
     this.#stateFile[VOTE_STATE_COPY_POSITIONS[random.int(0, 1)] + random.int(0, VOTE_STATE_COPY_BYTES - 1)] ^=
       1 << random.int(0, 7)
@@ -143,7 +143,7 @@ export class SimRaftDisk {
   }
 
   #encode(vote: VoteState): Uint8Array {
-    return encodeVoteState({ replica: this.replica, sequence: this.#sequence, vote }, hostCodec)
+    return encodeVoteState({ replica: this.replica, sequence: this.#sequence, vote }, bunCodec)
   }
 
   #writeCopy(which: 0 | 1, bytes: Uint8Array): void {

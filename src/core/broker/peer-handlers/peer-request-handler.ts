@@ -6,7 +6,7 @@ import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../../co
 import type { FetchService } from '../../fetch/index.ts'
 import type { FetchWaitManager, FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
-import type { PeerRequestItem, OpenFetchItem, TrimRequestItem, PeerRequestServer } from '../../remote/index.ts'
+import type { PeerRequestItem, PeerOpenFetchRequest, PeerTrimRequest, PeerRequestServer } from '../../remote/index.ts'
 import { RemoteAppendHandler, type RemoteAppendHandlerContext } from './remote-append-handler.ts'
 import { RemoteKeyHandler, type RemoteKeyHandlerContext } from './remote-key-handler.ts'
 import { RemoteFetchHandler } from './remote-fetch-handler.ts'
@@ -82,7 +82,7 @@ export class PeerRequestHandler implements PeerRequestServer {
     for (const read of [...(this.#reads.get(from)?.values() ?? [])]) read.end()
   }
 
-  #open(from: number, item: OpenFetchItem): void {
+  #open(from: number, item: PeerOpenFetchRequest): void {
     const { peers, waiting, routes, yieldToEventLoop, onFailure } = this.#context
     const reads = this.#reads.get(from) ?? new Map<number, RemoteFetchHandler>()
     const topic = this.#context.isReady() ? routes.image.topicById(item.topicId) : null
@@ -110,12 +110,12 @@ export class PeerRequestHandler implements PeerRequestServer {
     read.start()
   }
 
-  #replicaFor({ topicId, partition, isNearest }: OpenFetchItem): ReadableReplica | null {
+  #replicaFor({ topicId, partition, isNearest }: PeerOpenFetchRequest): ReadableReplica | null {
     const { routes } = this.#context
     return routes.route(topicId)?.replica(partition) ?? (isNearest ? routes.followerReplica(topicId, partition) : null)
   }
 
-  async #trim(from: number, { id, topicId, partition, beforeOffset }: TrimRequestItem): Promise<void> {
+  async #trim(from: number, { id, topicId, partition, beforeOffset }: PeerTrimRequest): Promise<void> {
     const { peers, fetchPath, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const trimmed: FetchRefusal | { logStartOffset: number } =

@@ -24,7 +24,7 @@ import {
 import type { PartitionAppendResult, ProduceRefusal } from '../../contracts/index.ts'
 import { appendInSequence, appendResultToRefusal, type ProduceSessionDependencies } from '../../produce/index.ts'
 import type { Replica, TopicRoutingTable, TopicRouter } from '../../replicas/index.ts'
-import type { PeerResponseItem, AppendItem, PeerDataTransport } from '../../remote/index.ts'
+import type { PeerResponseItem, PeerAppendRequest, PeerDataTransport } from '../../remote/index.ts'
 
 export interface RemoteAppendHandlerContext {
   readonly peers: PeerDataTransport
@@ -61,7 +61,7 @@ export class RemoteAppendHandler {
     return this.#budget.used
   }
 
-  handleAppend(from: number, item: AppendItem, bytes: Uint8Array): void {
+  handleAppend(from: number, item: PeerAppendRequest, bytes: Uint8Array): void {
     const { routes, host } = this.#context
     if (!isValidBatch(bytes, host)) throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
     const route = this.#context.isReady() ? routes.route(item.topicId) : null
@@ -97,7 +97,7 @@ export class RemoteAppendHandler {
     return tail
   }
 
-  #isDuplicate(from: number, { pipe: place }: AppendItem): boolean {
+  #isDuplicate(from: number, { pipe: place }: PeerAppendRequest): boolean {
     const pipe = place === null ? undefined : this.#pipes.get(from)?.get(place.id)
     return pipe !== undefined && place!.number < pipe.nextNumber
   }
@@ -106,7 +106,7 @@ export class RemoteAppendHandler {
    * Finds or creates the state of the ordered stream (pipe) to which the batch belongs. Returns null if the batch is
    * out of order, the pipe has failed, the leader epoch has changed or the sender has too many pipes.
    */
-  #pipeOf(from: number, { pipe: place }: AppendItem, { leaderEpoch }: Replica): Pipe | null {
+  #pipeOf(from: number, { pipe: place }: PeerAppendRequest, { leaderEpoch }: Replica): Pipe | null {
     if (place === null) return { nextNumber: 0, leaderEpoch, isBroken: false, tail: null }
     let pipes = this.#pipes.get(from)
     if (pipes === undefined) this.#pipes.set(from, (pipes = new Map()))
@@ -120,14 +120,14 @@ export class RemoteAppendHandler {
     return null
   }
 
-  #refuse(from: number, { id }: AppendItem, refusal: ProduceRefusal): void {
+  #refuse(from: number, { id }: PeerAppendRequest, refusal: ProduceRefusal): void {
     this.#context.peers.send(from, { kind: 'refused', id, refusal })
   }
 }
 
 interface ForwardedAppendRequest {
   readonly from: number
-  readonly item: AppendItem
+  readonly item: PeerAppendRequest
   readonly bytes: Uint8Array
   readonly route: TopicRoutingTable
   readonly replica: Replica

@@ -7,7 +7,7 @@ import type { TopicImage } from '../../cluster/index.ts'
 import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../fetch/index.ts'
 import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
-import type { PeerRequestItem, ReportedPartitionOffsets, OpenFetchItem, PeerDataTransport } from '../../remote/index.ts'
+import type { PeerRequestItem, ReportedPartitionOffsets, PeerOpenFetchRequest, PeerDataTransport } from '../../remote/index.ts'
 
 /** Maximum size of one read. A single larger batch is still read in full. */
 const READ_CHUNK_BYTES = 256 * 1024
@@ -31,7 +31,7 @@ export class RemoteFetchHandler {
   readonly #context: RemoteFetchHandlerContext
   readonly #topic: TopicImage
   readonly #replica: ReadableReplica
-  readonly #open: OpenFetchItem
+  readonly #open: PeerOpenFetchRequest
   #position: FetchPosition | null = null
   #creditBytes: number
   #seekGeneration = 0
@@ -52,7 +52,7 @@ export class RemoteFetchHandler {
     from: number,
     topic: TopicImage,
     replica: ReadableReplica,
-    open: OpenFetchItem,
+    open: PeerOpenFetchRequest,
   ) {
     this.#context = context
     this.from = from

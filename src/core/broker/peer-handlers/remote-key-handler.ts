@@ -3,12 +3,12 @@
 
 import { limits } from '../../base/index.ts'
 import { findRecordsByIdempotencyKey, type IdempotencyKeyLocks } from '../../produce/index.ts'
-import type { ProduceRefusal, IdempotencyKeyPartitionRecords } from '../../contracts/index.ts'
+import type { ProduceRefusal, PartitionIdempotencyKeyState } from '../../contracts/index.ts'
 import type { TopicRouter } from '../../replicas/index.ts'
 import type {
-  KeyLookupRequestItem,
+  PeerIdempotencyKeyLookupRequest,
   WireIdempotencyKeyRecords,
-  LockIdempotencyKeyItem,
+  PeerIdempotencyKeyLockRequest,
   PeerDataTransport,
 } from '../../remote/index.ts'
 
@@ -38,7 +38,7 @@ export class RemoteKeyHandler {
     this.#context = context
   }
 
-  lock(from: number, { id, topicId, partition, keyHash, partitionCount }: LockIdempotencyKeyItem): void {
+  lock(from: number, { id, topicId, partition, keyHash, partitionCount }: PeerIdempotencyKeyLockRequest): void {
     const { peers, routes, keysUnderWay } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const isSame = routes.image.topicById(topicId)?.nextPartition === partitionCount
@@ -69,7 +69,7 @@ export class RemoteKeyHandler {
     lock.release?.()
   }
 
-  handleLookup(from: number, item: KeyLookupRequestItem): void {
+  handleLookup(from: number, item: PeerIdempotencyKeyLookupRequest): void {
     void this.#lookUp(from, item).catch(this.#context.onFailure)
   }
 
@@ -77,7 +77,7 @@ export class RemoteKeyHandler {
     for (const id of [...(this.#locks.get(from)?.keys() ?? [])]) this.unlock(from, id)
   }
 
-  async #lookUp(from: number, { id, topicId, keyHash }: KeyLookupRequestItem): Promise<void> {
+  async #lookUp(from: number, { id, topicId, keyHash }: PeerIdempotencyKeyLookupRequest): Promise<void> {
     const { peers, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
     const stored =
@@ -97,7 +97,7 @@ function toWireKeyPart({
   partition,
   held,
   firstAppendedMs,
-}: IdempotencyKeyPartitionRecords): WireIdempotencyKeyRecords {
+}: PartitionIdempotencyKeyState): WireIdempotencyKeyRecords {
   const { partitionCount, nextOrdinal } = held
   const ranges = held.ranges.map((range) => ({ ...range, digest: String(range.digest) }))
   return { partition, partitionCount, nextOrdinal, firstAppendedMs: Math.floor(firstAppendedMs), ranges }

@@ -448,7 +448,7 @@ export type GroupRefusal =
   | { kind: 'too-many-members'; group: string; membersMax: number }
   | { kind: 'too-many-groups'; groupsMax: number }
   | { kind: 'invalid-name'; field: 'group' | 'member' | 'topics' | 'static'; name: string }
-  | { kind: 'out-of-bounds'; field: LimitedJoinFieldName; given: number; min: number; max: number }
+  | { kind: 'out-of-bounds'; field: JoinGroupFieldWithLimit; given: number; min: number; max: number }
   | { kind: 'not-leader-member'; group: string; member: string; leader: string | null }
   | { kind: 'stale-plan'; group: string; epoch: number; currentEpoch: number }
   /**
@@ -461,4 +461,4 @@ export type GroupRefusal =
   | { kind: 'topic-subscribed'; group: string; topicId: TopicId; members: number }
 
 /** The join fields that have limits. For `topics` and `tags`, the limit applies to the number of entries. */
-export type LimitedJoinFieldName = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'
+export type JoinGroupFieldWithLimit = 'topics' | 'tags' | 'sessionMs' | 'pollMs' | 'rebalanceMs'

@@ -39,7 +39,7 @@ interface ReplicatedLog {
 }
 
 /** Calls `append` for each valid batch in `bytes` that continues `log`. The log takes ownership of the buffer. */
-export function appendReplicated(
+export function appendReplicatedBatches(
   log: ReplicatedLog,
   bytes: Uint8Array,
   codec: Codec,

@@ -23,9 +23,9 @@ import {
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  BatchCodec,
+  CompressionCodecId,
   BatchRecordFilter,
-  codecOf,
+  compressionCodecIdOf,
   findMetaEntry,
   inflateRecordsAsync,
   isControlBatch,
@@ -331,10 +331,10 @@ export class Compaction {
     const sieve = this.#sieve
     const isSame = sieve.droppedCount === 0 && this.#horizonToSet === null
     const plain = isSame ? bytes.slice(at, at + batchBytesOf(bytes, at)) : sieve.finish(this.#horizonToSet)
-    const codecId = codecOf(bytes, at)
+    const codecId = compressionCodecIdOf(bytes, at)
     let batch = plain
-    if (!isSame && codecId !== BatchCodec.none && sieve.retainedCount > 0) {
-      batch = await this.#compressed(plain, codecId === BatchCodec.gzip ? 'gzip' : 'zstd')
+    if (!isSame && codecId !== CompressionCodecId.none && sieve.retainedCount > 0) {
+      batch = await this.#compressed(plain, codecId === CompressionCodecId.gzip ? 'gzip' : 'zstd')
     }
     if (batch.length > limits.BATCH_BYTES_MAX) batch = await this.#compressed(plain, 'zstd')
     if (batch.length > limits.BATCH_BYTES_MAX) throw new CompactionAborted('too-large')
@@ -366,7 +366,7 @@ export class Compaction {
   async #open(bytes: Uint8Array, at: number): Promise<void> {
     const { codec } = this.#context
     let records: Uint8Array | null = null
-    if (codecOf(bytes, at) !== BatchCodec.none && recordsBytesOf(bytes, at) > INLINE_BYTES) {
+    if (compressionCodecIdOf(bytes, at) !== CompressionCodecId.none && recordsBytesOf(bytes, at) > INLINE_BYTES) {
       const inflated = await inflateRecordsAsync(bytes, at, codec)
       if (!(inflated instanceof Uint8Array)) throw new CompactionAborted('unreadable')
       records = inflated

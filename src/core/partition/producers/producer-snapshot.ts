@@ -29,7 +29,7 @@ import {
 } from '../transactions/transaction-rows.ts'
 import type { PartitionTransactionsSnapshot } from '../transactions/transactions.ts'
 import { ProducerState } from './producer-state.ts'
-import type { ProducerEntry, ProducerBatch } from './producers.ts'
+import type { ProducerStateEntry, ProducerBatch } from './producers.ts'
 import {
   locateIdempotencyRangeInSnapshot,
   countRangesBelowOffset,
@@ -53,7 +53,7 @@ const RANGES_PER_STEP = 100
 export interface ProducerStateSnapshot {
   nextOffset: number
   epoch: number
-  producers: readonly ProducerEntry[]
+  producers: readonly ProducerStateEntry[]
   ranges: IdempotencyRangeSnapshot
   /** Null if the partition has never had a transaction. */
   transactions: PartitionTransactionsSnapshot | null
@@ -72,7 +72,7 @@ export function captureProducerState(state: ProducerState, epoch: number): Produ
  * replays the log.
  */
 export function captureProducerStateBelow(state: ProducerState, offset: number, epoch: number): ProducerStateSnapshot {
-  const producers: ProducerEntry[] = []
+  const producers: ProducerStateEntry[] = []
   for (const producer of state.producers.capture()) {
     const batches = producer.batches.filter(({ baseOffset }) => baseOffset < offset)
     if (batches.length > 0) producers.push({ ...producer, batches })
@@ -97,7 +97,7 @@ export const PRODUCER_SNAPSHOT_BYTES_MAX =
   TRANSACTION_STATE_BYTES_MAX +
   CRC_BYTES
 
-export function snapshotBytes(capture: ProducerStateSnapshot): number {
+export function producerSnapshotSizeBytes(capture: ProducerStateSnapshot): number {
   let bytes = HEADER_BYTES + capture.ranges.count * RANGE_BYTES + CRC_BYTES
   if (capture.transactions !== null) bytes += encodedTransactionStateBytes(capture.transactions)
   for (const { batches } of capture.producers) bytes += PRODUCER_BYTES + batches.length * PRODUCER_BATCH_BYTES
@@ -198,7 +198,7 @@ function writeHeader(chunk: Uint8Array, capture: ProducerStateSnapshot): number 
   return HEADER_BYTES
 }
 
-function writeProducer(chunk: Uint8Array, at: number, producer: ProducerEntry): number {
+function writeProducer(chunk: Uint8Array, at: number, producer: ProducerStateEntry): number {
   writeU64(chunk, at, producer.producerId)
   writeU32(chunk, at + 8, producer.epoch)
   writeU32(chunk, at + 12, producer.batches.length)

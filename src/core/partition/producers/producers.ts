@@ -15,7 +15,7 @@ export interface ProducerBatch {
 }
 
 /** The state of one producer. It is immutable, so a snapshot only needs to keep references. */
-export interface ProducerEntry {
+export interface ProducerStateEntry {
   readonly producerId: number
   readonly epoch: number
   /** The most recent batches, oldest first. There are at most `PRODUCER_BATCHES_KEPT`. */
@@ -35,7 +35,7 @@ const UNKNOWN: SequenceCheckResult = { kind: 'producer-unknown' }
 
 /** A node in the list of producers, which is ordered from least to most recently active. */
 interface LruNode {
-  producer: ProducerEntry
+  producer: ProducerStateEntry
   before: LruNode | null
   after: LruNode | null
 }
@@ -57,8 +57,8 @@ export class ProducerTable {
   }
 
   /** Returns the current producers, least recently active first. */
-  capture(): readonly ProducerEntry[] {
-    const producers: ProducerEntry[] = []
+  capture(): readonly ProducerStateEntry[] {
+    const producers: ProducerStateEntry[] = []
     for (let node = this.#leastRecent; node !== null; node = node.after) {
       producers.push(withoutExpiredBatches(node.producer, this.#sinceMs))
     }
@@ -109,11 +109,11 @@ export class ProducerTable {
   }
 
   /** Restores one producer. Producers must be restored in snapshot order. */
-  restore(producer: ProducerEntry): void {
+  restore(producer: ProducerStateEntry): void {
     this.#append(producer)
   }
 
-  #append(producer: ProducerEntry): void {
+  #append(producer: ProducerStateEntry): void {
     const node: LruNode = { producer, before: this.#latest, after: null }
     if (this.#latest === null) this.#leastRecent = node
     else this.#latest.after = node
@@ -138,12 +138,12 @@ export class ProducerTable {
  * Drops the batches that are older than `sinceMs`. They may have been deleted from the log, so a replica that replays
  * the log would not have them in its state either.
  */
-function withoutExpiredBatches(producer: ProducerEntry, sinceMs: number): ProducerEntry {
+function withoutExpiredBatches(producer: ProducerStateEntry, sinceMs: number): ProducerStateEntry {
   if (producer.batches[0].appendedAt >= sinceMs) return producer
   return { ...producer, batches: producer.batches.filter(({ appendedAt }) => appendedAt >= sinceMs) }
 }
 
-function lastAppendedAt(producer: ProducerEntry): number {
+function lastAppendedAt(producer: ProducerStateEntry): number {
   return producer.batches.at(-1)!.appendedAt
 }
 

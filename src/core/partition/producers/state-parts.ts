@@ -3,7 +3,7 @@
 // memory and does not block the event loop.
 
 import type { Codec } from '../../ports/index.ts'
-import { encodeSnapshot, snapshotBytes, type ProducerStateSnapshot } from './producer-snapshot.ts'
+import { encodeSnapshot, producerSnapshotSizeBytes, type ProducerStateSnapshot } from './producer-snapshot.ts'
 
 /** One part of the encoded producer state at `startOffset`. `stateBytes` is the size of the entire state. */
 export interface ProducerSnapshotChunk {
@@ -24,7 +24,7 @@ export class ProducerSnapshotStream {
 
   constructor(capture: ProducerStateSnapshot, codec: Codec) {
     this.startOffset = capture.nextOffset
-    this.#stateBytes = snapshotBytes(capture)
+    this.#stateBytes = producerSnapshotSizeBytes(capture)
     this.#chunks = encodeSnapshot(capture, codec)[Symbol.iterator]()
   }
 

@@ -141,11 +141,11 @@ export class QueueState {
    * Returns up to `limit` groups of dead records that are not yet in the dead-letter topic, lowest offsets first within
    * each partition.
    */
-  deaths(limit: number): DeadLetterGroup[] {
-    const deaths: DeadLetterGroup[] = []
+  deaths(limit: number): DeadLetterRecordSet[] {
+    const deaths: DeadLetterRecordSet[] = []
     for (const at of this.partitions.values()) {
       const { partition } = at
-      const shared = new Map<string, DeadLetterGroup>()
+      const shared = new Map<string, DeadLetterRecordSet>()
       for (const run of at.unacknowledgedCounts.dead === 0 ? NO_RUNS : at.ascending().flatMap(({ runs }) => runs)) {
         const { state, lease } = run
         if (state !== 'dead' || lease === null) continue
@@ -186,7 +186,7 @@ export class QueueState {
 }
 
 /** A group of records that one decision marked as dead. `name` identifies the group and is never reused. */
-export interface DeadLetterGroup {
+export interface DeadLetterRecordSet {
   readonly partition: number
   readonly lease: string
   readonly name: string

@@ -14,7 +14,7 @@ import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../..
 import type { QueueId } from './commands.ts'
 import { PUSH_FORMATS, type PushCredentials } from './push-settings.ts'
 import type { QueueSettings } from './settings.ts'
-import { type QueueTotals, TOTALS_SCHEMA } from './totals.ts'
+import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
 
 const { isBoolean, isCount, isNumber, isString, listOf, nullable, oneOf, optional, strictObject } = schema
 
@@ -177,7 +177,7 @@ export const queueRecordCodec = {
     }
     if (kind === 'totals' && numbers.length === 0) {
       if (value === null) return { kind: 'totals-removed', topicId, queue }
-      return { kind, topicId, queue, totals: parseStoredJson(kind, value, TOTALS_SCHEMA) }
+      return { kind, topicId, queue, totals: parseStoredJson(kind, value, QUEUE_TOTALS_SCHEMA) }
     }
     if (kind === 'place' && numbers.length === 1) {
       if (value === null) return { kind: 'place-removed', topicId, queue, partition }

@@ -4,7 +4,7 @@ import { type Infer, schema } from '../../base/index.ts'
 
 const { isCount, nullable } = schema
 
-export const TOTALS_SCHEMA = {
+export const QUEUE_TOTALS_SCHEMA = {
   /** Number of acknowledged records. */
   completed: isCount,
   /** Number of failed deliveries. */
@@ -16,6 +16,6 @@ export const TOTALS_SCHEMA = {
 }
 
 /** The running totals of a queue. */
-export type QueueTotals = Infer<typeof TOTALS_SCHEMA>
+export type QueueTotals = Infer<typeof QUEUE_TOTALS_SCHEMA>
 
 export const ZERO_QUEUE_TOTALS: QueueTotals = { completed: 0, failed: 0, lost: 0, lostAt: null }

@@ -9,7 +9,7 @@ import type { PushOutcome } from './endpoint-monitor.ts'
 import {
   QueuePusher,
   type QueuePusherContext,
-  type QueuePusherCoordinator,
+  type QueueOperationsForPusher,
   type QueuePushStatus,
 } from './queue-pusher.ts'
 
@@ -32,7 +32,7 @@ export interface LocalQueuePushStatus extends QueuePushStatus {
 export class QueuePushService {
   readonly #context: QueuePusherContext
   /** The pushers and their coordinators, by queue key. */
-  readonly #running = new Map<string, { readonly pusher: QueuePusher; readonly coordinator: QueuePusherCoordinator }>()
+  readonly #running = new Map<string, { readonly pusher: QueuePusher; readonly coordinator: QueueOperationsForPusher }>()
   #isDraining = false
 
   constructor({ pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {
@@ -81,7 +81,7 @@ export class QueuePushService {
   }
 
   /** Starts, reconfigures or stops the pusher of a queue whose settings were written or removed. */
-  sync(coordinator: QueuePusherCoordinator, name: QueueId): void {
+  sync(coordinator: QueueOperationsForPusher, name: QueueId): void {
     const key = queueKey(name)
     const running = this.#running.get(key)
     const record = coordinator.queue(name)?.record ?? null
@@ -97,7 +97,7 @@ export class QueuePushService {
   }
 
   /** Stops the pushers of a coordinator that has ended. */
-  stopAll(coordinator: QueuePusherCoordinator): void {
+  stopAll(coordinator: QueueOperationsForPusher): void {
     for (const [key, running] of this.#running) if (running.coordinator === coordinator) this.#stop(key)
   }
 

@@ -5,7 +5,7 @@ import type { Random } from '../../ports/index.ts'
 import type { Timers } from '../../timers/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
-import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
+import type { QueueOperationsForDispatcher } from '../queue-feed.ts'
 
 /**
  * How long acknowledgements are collected before they are committed together, because each commit costs a disk sync.
@@ -26,7 +26,7 @@ export interface PushSettlerContext {
 
 export class PushSettler {
   readonly #name: QueueId
-  readonly #coordinator: QueueDispatcherCoordinator
+  readonly #coordinator: QueueOperationsForDispatcher
   readonly #context: PushSettlerContext
   readonly #onIdle: () => void
   #acknowledged: DeliveryReceipt[] = []
@@ -34,7 +34,7 @@ export class PushSettler {
   #runningCount = 0
 
   /** `onIdle` is called whenever the last running submission of an acknowledgement, failure or release ends. */
-  constructor(name: QueueId, coordinator: QueueDispatcherCoordinator, context: PushSettlerContext, onIdle: () => void) {
+  constructor(name: QueueId, coordinator: QueueOperationsForDispatcher, context: PushSettlerContext, onIdle: () => void) {
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context

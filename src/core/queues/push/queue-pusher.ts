@@ -11,7 +11,7 @@ import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
 import { pushOrigin } from '../machine/push-settings.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from '../machine/settings.ts'
-import type { QueueDispatcherCoordinator } from '../queue-feed.ts'
+import type { QueueOperationsForDispatcher } from '../queue-feed.ts'
 import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal } from '../requests.ts'
 import {
   classifyPushResult,
@@ -24,12 +24,12 @@ import {
 import { PushSettler, type PushSettlerContext } from './push-settler.ts'
 
 /** The coordinator operations that a pusher depends on. */
-export interface QueuePusherCoordinator extends QueueDispatcherCoordinator {
+export interface QueueOperationsForPusher extends QueueOperationsForDispatcher {
   receive(name: QueueId, request: QueueReceiveRequest): Promise<QueueDelivery | QueueServiceRefusal>
 }
 
 /** The requests in flight and the total size of their records. */
-export interface PushUsage {
+export interface InFlightPushUsage {
   requests: number
   bytes: number
 }
@@ -40,7 +40,7 @@ export interface QueuePusherContext extends PushSettlerContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly events: EventLogger
-  readonly brokerUsage: PushUsage
+  readonly brokerUsage: InFlightPushUsage
   readonly requestCounters: Readonly<Record<PushOutcome, Counter>>
   readonly requestSeconds: Histogram
   readonly brokerUrls: () => readonly string[]
@@ -89,11 +89,11 @@ interface LeasedPushRecord {
 
 export class QueuePusher {
   readonly name: QueueId
-  readonly #coordinator: QueuePusherCoordinator
+  readonly #coordinator: QueueOperationsForPusher
   readonly #context: QueuePusherContext
   readonly #settler: PushSettler
   readonly #reader = new RecordReader()
-  readonly #usage: PushUsage = { requests: 0, bytes: 0 }
+  readonly #usage: InFlightPushUsage = { requests: 0, bytes: 0 }
   /** The queue's current settings and credentials. */
   #record: QueueSettingsRecord
   #endpoint: PushEndpointMonitor
@@ -110,7 +110,7 @@ export class QueuePusher {
   readonly finished: Promise<void>
 
   /** Starts pushing. `record` must have push settings. */
-  constructor(record: QueueSettingsRecord, coordinator: QueuePusherCoordinator, context: QueuePusherContext) {
+  constructor(record: QueueSettingsRecord, coordinator: QueueOperationsForPusher, context: QueuePusherContext) {
     this.name = { topicId: record.topicId, queue: record.queue }
     this.#record = record
     this.#coordinator = coordinator

@@ -17,7 +17,7 @@ import {
   leaderEpochOf,
   RecordReader,
   RecordFieldSpans,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
   validateStoredBatch,
 } from '../../record/index.ts'
 import { isReplicaId, type ReplicaId } from '../replica-id.ts'
@@ -41,7 +41,7 @@ export function encodeControlBatch(value: object, index: number, term: number, c
   const builder = new BatchBuilder(codec)
   assert(builder.add(spans, 0), 'a control record fits a batch')
   const batch = builder.finish({ attributes: BatchAttribute.control })
-  assignLeaderHeader(batch, 0, index, 0, term)
+  writeLeaderAssignedFields(batch, 0, index, 0, term)
   return batch
 }
 

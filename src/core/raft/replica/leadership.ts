@@ -15,7 +15,7 @@ import { FollowerProgress } from './progress.ts'
 import { majorityQuorumSize, highestValueReachedByMajority } from './quorum.ts'
 import { ReadIndexQueue } from './read-rounds.ts'
 
-export interface LeaderContext {
+export interface RaftLeaderContext {
   readonly id: ReplicaId
   readonly term: number
   readonly log: RaftLog
@@ -59,7 +59,7 @@ interface Transfer {
 }
 
 export class RaftLeaderState {
-  readonly #context: LeaderContext
+  readonly #context: RaftLeaderContext
   readonly #log: RaftLog
   readonly #progress = new Map<ReplicaId, FollowerProgress>()
   readonly #reads = new ReadIndexQueue()
@@ -74,7 +74,7 @@ export class RaftLeaderState {
   /** The commit index at the last heartbeat. A replica that has reached it counts as caught up. */
   #commitAtLastHeartbeat: number
 
-  constructor(seat: LeaderContext, now: number) {
+  constructor(seat: RaftLeaderContext, now: number) {
     this.#context = seat
     this.#log = seat.log
     this.#now = this.#lastHeartbeatAt = now

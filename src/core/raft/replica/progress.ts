@@ -9,7 +9,7 @@
 // `match` is the last index that the follower has stored durably, and only `restart` lowers it. `next` is the first
 // index of the next entry to send.
 
-export type ProgressState = 'probe' | 'replicate' | 'snapshot'
+export type FollowerProgressState = 'probe' | 'replicate' | 'snapshot'
 
 interface InflightAppend {
   readonly last: number
@@ -24,7 +24,7 @@ export interface InflightLimits {
 export class FollowerProgress {
   match = 0
   next: number
-  state: ProgressState = 'probe'
+  state: FollowerProgressState = 'probe'
   /** The tick of the follower's last message. */
   lastActiveAt: number
   /**
@@ -137,7 +137,7 @@ export class FollowerProgress {
     this.becomeProbe(next)
   }
 
-  #become(state: ProgressState): void {
+  #become(state: FollowerProgressState): void {
     this.state = state
     this.#probing = false
     this.#sent = []

@@ -10,12 +10,12 @@ import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
   BatchAttribute,
-  BatchCodec,
+  CompressionCodecId,
   metaBytesOf,
   NO_PRODUCER,
   NO_SEQUENCE,
   recordsBytesOf,
-  assignLeaderHeader,
+  writeLeaderAssignedFields,
 } from './batch.ts'
 import { isWithinInflationLimits } from './decompression.ts'
 
@@ -61,7 +61,7 @@ export function withCompressedRecords(
   smaller.set(batch.subarray(0, recordsAt))
   smaller.set(compressed, recordsAt)
   writeU32(smaller, 28, smaller.length)
-  smaller[33] = BatchCodec[compression]
+  smaller[33] = CompressionCodecId[compression]
   writeU32(smaller, 24, codec.crc32(smaller.subarray(28)))
   return smaller
 }
@@ -82,6 +82,6 @@ export function createEmptyBatch(
   writeU64(batch, 48, appendedAt)
   writeU64(batch, 56, NO_PRODUCER)
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))
-  assignLeaderHeader(batch, 0, baseOffset, appendedAt, leaderEpoch)
+  writeLeaderAssignedFields(batch, 0, baseOffset, appendedAt, leaderEpoch)
   return batch
 }

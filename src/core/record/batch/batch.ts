@@ -12,7 +12,7 @@
 //   36 u16 recordCount
 //   38 u16 lastOffsetDelta   ≥ recordCount − 1, because compaction leaves gaps and never changes offsets
 //
-// The leader's fields have their own checksum (`assignLeaderHeader`), so the body travels unchanged from the producer
+// The leader's fields have their own checksum (`writeLeaderAssignedFields`), so the body travels unchanged from the producer
 // to the disk, followers and consumers. This comment defines the layout, and golden bytes in test/core/record verify
 // it.
 
@@ -24,7 +24,7 @@ export const BATCH_HEADER_BYTES = 80
 export const BATCH_MAGIC = 1
 export const NO_PRODUCER = -1
 
-export const BatchCodec = { none: 0, gzip: 1, zstd: 2 } as const
+export const CompressionCodecId = { none: 0, gzip: 1, zstd: 2 } as const
 export const BatchAttribute = { control: 1, transactional: 2 } as const
 /**
  * The base sequence of a transactional batch without a sequence number. Duplicates of such a batch are not detected by
@@ -39,7 +39,7 @@ export const appendedAtOf = (bytes: Uint8Array, at: number): number => readI64(b
 export const leaderEpochOf = (bytes: Uint8Array, at: number): number => readU32(bytes, at + 16)
 export const batchBytesOf = (bytes: Uint8Array, at: number): number => readU32(bytes, at + 28)
 export const magicOf = (bytes: Uint8Array, at: number): number => bytes[at + 32]
-export const codecOf = (bytes: Uint8Array, at: number): number => bytes[at + 33]
+export const compressionCodecIdOf = (bytes: Uint8Array, at: number): number => bytes[at + 33]
 export const attributesOf = (bytes: Uint8Array, at: number): number => readU16(bytes, at + 34)
 export const isControlBatch = (bytes: Uint8Array, at: number): boolean =>
   (bytes[at + 34] & BatchAttribute.control) !== 0
@@ -61,7 +61,7 @@ export function producerIdOf(bytes: Uint8Array, at: number): number {
 }
 
 /** Writes the leader's fields and their checksum in place. */
-export function assignLeaderHeader(
+export function writeLeaderAssignedFields(
   bytes: Uint8Array,
   at: number,
   baseOffset: number,

@@ -4,7 +4,7 @@
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { type BatchValidationError, batchStructureError } from './batch-error.ts'
-import { BATCH_HEADER_BYTES, batchBytesOf, BatchCodec, codecOf, metaBytesOf, recordsBytesOf } from './batch.ts'
+import { BATCH_HEADER_BYTES, batchBytesOf, CompressionCodecId, compressionCodecIdOf, metaBytesOf, recordsBytesOf } from './batch.ts'
 
 /**
  * Maximum size of the data that is decompressed on the event loop. Decompressing this much takes about a millisecond,
@@ -46,7 +46,7 @@ export async function inflateRecordsAsync(
 
 /** Returns true if decompressing the batch would block the event loop, so that `inflateRecordsAsync` should be used. */
 export function needsAsyncInflate(bytes: Uint8Array, at: number): boolean {
-  return codecOf(bytes, at) !== BatchCodec.none && recordsBytesOf(bytes, at) > SYNC_INFLATE_BYTES_MAX
+  return compressionCodecIdOf(bytes, at) !== CompressionCodecId.none && recordsBytesOf(bytes, at) > SYNC_INFLATE_BYTES_MAX
 }
 
 interface StoredRecords {
@@ -64,7 +64,7 @@ function storedRecords(bytes: Uint8Array, at: number): StoredRecords | BatchVali
       `the compression ratio is too high: ${end - start} bytes would expand to ${recordsBytes}`,
     )
   }
-  const name = codecOf(bytes, at) === BatchCodec.gzip ? 'gzip' : 'zstd'
+  const name = compressionCodecIdOf(bytes, at) === CompressionCodecId.gzip ? 'gzip' : 'zstd'
   return { name, bytes: bytes.subarray(start, end), recordsBytes }
 }
 

@@ -12,15 +12,15 @@ import {
   BatchAttribute,
   baseSequenceOf,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   lastOffsetDeltaOf,
   metaBytesOf,
   NO_SEQUENCE,
   recordCountOf,
 } from './batch.ts'
 
-export interface TransactionEnd {
+export interface TransactionMarkerFields {
   readonly producerId: number
   readonly producerEpoch: number
   readonly isCommitted: boolean
@@ -34,7 +34,7 @@ const RECORD = Uint8Array.of(7, 0, 0, 0, 0, 1, 0, 0)
 const VALUE_AT = 6
 
 /** Creates a marker batch in a new buffer. The leader's header fields are not set yet. */
-export function createTransactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionEnd): Uint8Array {
+export function createTransactionMarker(codec: Pick<Codec, 'crc32'>, end: TransactionMarkerFields): Uint8Array {
   const batch = new Uint8Array(BATCH_HEADER_BYTES + RECORD.length)
   writeU32(batch, 28, batch.length)
   batch[32] = BATCH_MAGIC
@@ -71,7 +71,7 @@ export function validateTransactionMarker(bytes: Uint8Array, at: number): BatchV
   if (baseSequenceOf(bytes, at) !== NO_SEQUENCE)
     return batchStructureError('a transaction marker must not have a sequence number')
   const start = recordAt(bytes, at)
-  const isOfLength = codecOf(bytes, at) === BatchCodec.none && at + batchBytesOf(bytes, at) - start === RECORD.length
+  const isOfLength = compressionCodecIdOf(bytes, at) === CompressionCodecId.none && at + batchBytesOf(bytes, at) - start === RECORD.length
   if (
     !isOfLength ||
     !RECORD.every((byte, i) => bytes[start + i] === byte || (i === VALUE_AT && bytes[start + i] === 1))

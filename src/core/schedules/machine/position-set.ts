@@ -13,7 +13,7 @@ export interface PositionBitsetPage {
   readonly bits: Uint8Array
 }
 
-export class PositionBitset {
+export class LogPositionBitset {
   size = 0
   readonly #pages = new Map<number, Page>()
 

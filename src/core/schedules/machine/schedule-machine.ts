@@ -22,7 +22,7 @@ import type {
 import { CronScheduleState } from './crons.ts'
 import type { DueTimeWheelChunk } from './due-wheel.ts'
 import type { ScheduledIdEntry } from './scheduled-id-index.ts'
-import { type PositionBitsetPage, PositionBitset } from './position-set.ts'
+import { type PositionBitsetPage, LogPositionBitset } from './position-set.ts'
 import type {
   ScheduledOutcomeRecord,
   ScheduledRecordsAdded,
@@ -45,7 +45,7 @@ const NAMES_PER_RECORD = 1_000
 export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRecord, ScheduleReply, null> {
   readonly #nowMs: number
   readonly #topics = new Map<TopicId, TopicScheduledRecords>()
-  readonly #waiting = new PositionBitset()
+  readonly #waiting = new LogPositionBitset()
   /** Log positions of the records that are assigned to a target partition but not yet confirmed as delivered. */
   readonly #bound = new Set<number>()
   /** The outcomes of delivered and cancelled records, keyed by the record's log position, oldest first. */

@@ -91,7 +91,7 @@ export interface IdempotentRequestRecord extends Infer<typeof REQUEST_SCHEMA> {
   readonly keyHash: string
 }
 
-export type TransactionsRecord =
+export type TransactionLogRecord =
   | TransactionStateRecord
   | IdempotentRequestRecord
   | { readonly kind: 'transaction-removed'; readonly producerId: number }
@@ -102,7 +102,7 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
 const KEY = /^(?:id\/(\d{1,16})|key\/([0-9a-f]{32}))$/
 
 export const transactionRecordCodec = {
-  encode(record: TransactionsRecord): StoredRecord {
+  encode(record: TransactionLogRecord): StoredRecord {
     switch (record.kind) {
       case 'transaction': {
         const { kind: _, producerId, ...value } = record
@@ -120,7 +120,7 @@ export const transactionRecordCodec = {
   },
 
   /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
-  decode({ key, value }: StoredRecord): TransactionsRecord {
+  decode({ key, value }: StoredRecord): TransactionLogRecord {
     const text = key === null ? '' : decoder.decode(key)
     const found = KEY.exec(text)
     if (found === null) throw new UnreadableRecordError(`key ${JSON.stringify(text)} is not known to this version`)

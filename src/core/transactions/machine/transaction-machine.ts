@@ -28,10 +28,10 @@ import type {
 } from './commands.ts'
 import { addTransactionParticipants } from './joining.ts'
 import { lookUpPastTransactionOutcome, prependTransactionOutcome } from './outcomes.ts'
-import type { IdempotentRequestRecord, TransactionStateRecord, TransactionsRecord } from './records.ts'
+import type { IdempotentRequestRecord, TransactionStateRecord, TransactionLogRecord } from './records.ts'
 
 /** The latest transaction of each producer id, keyed by the id in decimal. */
-export type TransactionsView = PersistentMap<TransactionStateRecord>
+export type TransactionsByProducerId = PersistentMap<TransactionStateRecord>
 
 export interface TransactionMachineOptions {
   /**
@@ -56,17 +56,17 @@ const NAMED_ID_RETENTION_MS = 7 * 24 * 60 * 60_000
 const REQUEST_RETENTION_MS = 24 * 60 * 60_000
 const TIMEOUT_CHECK_INTERVAL_MS = 5_000
 
-type TransactionDecision = StateMachineDecision<TransactionsRecord, TransactionReply, TransactionCommand>
+type TransactionDecision = StateMachineDecision<TransactionLogRecord, TransactionReply, TransactionCommand>
 
 export class TransactionMachine implements StateMachine<
   TransactionCommand,
-  TransactionsRecord,
+  TransactionLogRecord,
   TransactionReply,
-  TransactionsView
+  TransactionsByProducerId
 > {
   readonly #tokenOf: TransactionMachineOptions['tokenOf']
   readonly #countsRows: TransactionMachineOptions['countsRows']
-  #transactions: TransactionsView = PersistentMap.empty()
+  #transactions: TransactionsByProducerId = PersistentMap.empty()
   /** Producer ids by name and owner. See `nameKey`. */
   readonly #byName = new Map<string, number>()
   /**
@@ -136,7 +136,7 @@ export class TransactionMachine implements StateMachine<
     }
   }
 
-  apply(record: TransactionsRecord): readonly TimerChange<TransactionCommand>[] {
+  apply(record: TransactionLogRecord): readonly TimerChange<TransactionCommand>[] {
     switch (record.kind) {
       case 'transaction': {
         const { producerId, name, owner } = record
@@ -168,11 +168,11 @@ export class TransactionMachine implements StateMachine<
     }
   }
 
-  view(): TransactionsView {
+  view(): TransactionsByProducerId {
     return this.#transactions
   }
 
-  snapshot(): Iterable<TransactionsRecord> {
+  snapshot(): Iterable<TransactionLogRecord> {
     return [...this.#transactions.values(), ...this.#requests.values()]
   }
 
@@ -242,8 +242,8 @@ export class TransactionMachine implements StateMachine<
   #requestRecords(
     { keyHash, digest }: IdempotentRequestDigest,
     { producerId, producerEpoch }: TransactionStateRecord,
-  ): TransactionsRecord[] {
-    const records: TransactionsRecord[] = [
+  ): TransactionLogRecord[] {
+    const records: TransactionLogRecord[] = [
       { kind: 'request', keyHash, digest, producerId, producerEpoch, result: null },
     ]
     const [oldest] = this.#requests.keys()
@@ -304,7 +304,7 @@ export class TransactionMachine implements StateMachine<
       return replyOnly({ kind: 'ended', isCommitted, isComplete: isTransactionComplete(found) })
     }
     const decided = ended(found, isCommitted, by)
-    const records: TransactionsRecord[] = [decided]
+    const records: TransactionLogRecord[] = [decided]
     const request = found.request === null ? undefined : this.#requests.get(found.request)
     if (isCommitted && result !== null && request !== undefined) records.push({ ...request, result })
     return { records, reply: { kind: 'ended', isCommitted, isComplete: isTransactionComplete(decided) } }

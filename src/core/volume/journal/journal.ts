@@ -36,7 +36,7 @@ const VERSION = 1
 const SLOT_BYTES = 44
 /** A half is preallocated with zeros in steps of this size, so that most entries overwrite allocated blocks. */
 const GROWTH_BYTES = 1024 * 1024
-export const JOURNAL_HALF_BYTES_MIN = 16 * JOURNAL_BLOCK_BYTES
+export const JOURNAL_REGION_BYTES_MIN = 16 * JOURNAL_BLOCK_BYTES
 
 export type JournalRegionIndex = 0 | 1
 
@@ -60,7 +60,7 @@ export class WriteAheadJournal {
   #sequence = 0
   /** Sequence number of the first current entry in each half. */
   readonly #firstSequence: [number, number] = [0, 0]
-  #buffer = new Uint8Array(JOURNAL_HALF_BYTES_MIN)
+  #buffer = new Uint8Array(JOURNAL_REGION_BYTES_MIN)
 
   private constructor(disk: Disk, codec: Codec, file: DiskFile, slot: Slot) {
     this.#disk = disk
@@ -94,7 +94,7 @@ export class WriteAheadJournal {
    * does not fit.
    */
   static async create(disk: Disk, codec: Codec, random: Random, halfBytes: number): Promise<WriteAheadJournal> {
-    assert(halfBytes >= JOURNAL_HALF_BYTES_MIN && halfBytes % JOURNAL_BLOCK_BYTES === 0, 'a half is whole blocks')
+    assert(halfBytes >= JOURNAL_REGION_BYTES_MIN && halfBytes % JOURNAL_BLOCK_BYTES === 0, 'a half is whole blocks')
     const file = disk.open(JOURNAL_PATH, 'create')
     const count = (readNewestSlot(file, codec)?.count ?? 0) + 1
     const salt = new Uint8Array(JOURNAL_SALT_BYTES)
@@ -106,8 +106,8 @@ export class WriteAheadJournal {
     journal.#slot.count++
     await journal.#writeSlot(journal.#slot)
     await disk.syncFolder('')
-    journal.#grow(0, JOURNAL_HALF_BYTES_MIN)
-    journal.#grow(1, JOURNAL_HALF_BYTES_MIN)
+    journal.#grow(0, JOURNAL_REGION_BYTES_MIN)
+    journal.#grow(1, JOURNAL_REGION_BYTES_MIN)
     await disk.sync([file])
     return journal
   }

@@ -5,7 +5,7 @@ import { type Codec, type Disk, DiskError, type EventLogger, type Random } from 
 import { JOURNAL_BLOCK_BYTES } from './entry.ts'
 import { replayJournal } from './replay.ts'
 import { recordJournalLosses } from '../losses.ts'
-import { JOURNAL_HALF_BYTES_MIN, WriteAheadJournal, JOURNAL_PATH } from './journal.ts'
+import { JOURNAL_REGION_BYTES_MIN, WriteAheadJournal, JOURNAL_PATH } from './journal.ts'
 
 export interface JournalDependencies {
   codec: Codec
@@ -38,7 +38,7 @@ export async function openJournal(
   const halfBytes = Math.min(halfBytesMax, roundDownToBlocks((disk.space().totalBytes * VOLUME_SHARE) / 2))
   let journal: WriteAheadJournal | null = null
   try {
-    if (halfBytes >= JOURNAL_HALF_BYTES_MIN) journal = await WriteAheadJournal.create(disk, codec, random, halfBytes)
+    if (halfBytes >= JOURNAL_REGION_BYTES_MIN) journal = await WriteAheadJournal.create(disk, codec, random, halfBytes)
   } catch (error) {
     if (!(error instanceof DiskError && error.code === 'no-space')) throw error
   }

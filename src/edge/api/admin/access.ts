@@ -54,7 +54,7 @@ import {
   integerParameter,
   textParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
@@ -162,7 +162,7 @@ export const accessOperations: readonly ControlOperation[] = [
     summary: 'List API keys',
     responses: { 200: { about: 'One page of keys, without their secrets.', shape: ApiKeyListSchema } },
     problems: ['malformed', 'unknown-parameter'],
-    ...withQuery(LIST_KEYS_QUERY, listKeys),
+    ...defineQueryParamHandler(LIST_KEYS_QUERY, listKeys),
   },
   {
     id: 'createKey',

@@ -5,7 +5,7 @@ import { Problem, ProducerIdResponseSchema, parseJsonWithSchema } from '../../wi
 import {
   jsonResponse,
   problemResponse,
-  topicReplyResponse,
+  topicCommandReplyToResponse,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
@@ -33,7 +33,7 @@ async function createProducer(path: ControlPathDeps, { body, caller }: ControlRe
   const given = body.length === 0 ? {} : parseJsonWithSchema(EmptyBodySchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const created = await path.broker.newProducer()
-  if ('kind' in created) return topicReplyResponse(path, created)
+  if ('kind' in created) return topicCommandReplyToResponse(path, created)
   const { producerId } = created
   return jsonResponse({ producerId, producerEpoch: caller.producerEpochOf(producerId) }, 201)
 }

@@ -12,7 +12,7 @@ import {
   BROKER_ID_MAX,
   integerParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const SETTINGS_QUERY = {
@@ -33,7 +33,7 @@ export const settingsOperations: readonly ControlOperation[] = [
     summary: 'Get the settings and build information of a broker',
     responses: { 200: { about: 'The settings that the broker was started with.', shape: BrokerSettingsSchema } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
-    ...withQuery(SETTINGS_QUERY, getSettings),
+    ...defineQueryParamHandler(SETTINGS_QUERY, getSettings),
   },
 ]
 

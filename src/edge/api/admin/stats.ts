@@ -25,7 +25,7 @@ import {
   integerParameter,
   textParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const STATS_WINDOW_MAX_MS = 7 * 24 * 60 * 60_000
@@ -76,7 +76,7 @@ export const statsOperations: readonly ControlOperation[] = [
     summary: 'Get recent statistics as time series',
     responses: { 200: { about: 'The time series of each broker.', shape: StatsSchema } },
     problems: ['malformed', 'unknown-parameter', 'not-allowed', 'unknown-broker'],
-    ...withQuery(STATS_QUERY, getStats),
+    ...defineQueryParamHandler(STATS_QUERY, getStats),
   },
   {
     id: 'listEvents',
@@ -88,7 +88,7 @@ export const statsOperations: readonly ControlOperation[] = [
     summary: 'List recent log events of a broker',
     responses: { 200: { about: 'The log events, oldest first.', shape: EventListSchema } },
     problems: ['malformed', 'unknown-parameter', 'unknown-broker'],
-    ...withQuery(EVENTS_QUERY, listEvents),
+    ...defineQueryParamHandler(EVENTS_QUERY, listEvents),
   },
 ]
 

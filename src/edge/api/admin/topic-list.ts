@@ -9,7 +9,7 @@ import type { TopicImage } from '../../../core/cluster/index.ts'
 import {
   mergeTopicStats,
   Problem,
-  TOPIC_SORTS,
+  TOPIC_LIST_SORT_KEYS,
   TopicListSchema,
   type TopicListView,
   type TopicStatsView,
@@ -28,7 +28,7 @@ import {
   integerParameter,
   textParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
@@ -36,7 +36,7 @@ const PAGE_MAX = 1_000
 /** Maximum number of topics that can be sorted by a statistic. */
 const SORTED_TOPICS_MAX = 20_000
 
-type TopicSort = (typeof TOPIC_SORTS)[number]
+type TopicSort = (typeof TOPIC_LIST_SORT_KEYS)[number]
 type ListedTopic = TopicListView['topics'][number]
 
 interface TopicListQuery {
@@ -56,7 +56,7 @@ const LIST_TOPICS_QUERY = {
     'Sort order. `name` sorts in ascending order. `records`, `bytes`, `in` and `out` (incoming and outgoing ' +
       'bytes per second) sort in descending order. Sorting by a statistic implies `stats=true`, and fails if ' +
       `more than ${SORTED_TOPICS_MAX} topics match.`,
-    TOPIC_SORTS,
+    TOPIC_LIST_SORT_KEYS,
     'name',
   ),
   after: textParameter('Pagination token: the `after` value of the previous page.'),
@@ -74,7 +74,7 @@ export const topicListOperations: readonly ControlOperation[] = [
     summary: 'List topics',
     responses: { 200: { about: 'One page of topics.', shape: TopicListSchema } },
     problems: ['malformed', 'unknown-parameter', 'limit-reached'],
-    ...withQuery(LIST_TOPICS_QUERY, listTopics),
+    ...defineQueryParamHandler(LIST_TOPICS_QUERY, listTopics),
   },
 ]
 

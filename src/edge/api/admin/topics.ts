@@ -2,7 +2,7 @@
 // controller decides changes.
 
 import type { TopicRoutingTable } from '../../../core/replicas/index.ts'
-import { REPLICATION_FACTOR_LEVEL_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { REPLICATION_UPGRADE_REQUIRED_MESSAGE, REPLICATION_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import {
   RetirePartitionRequestSchema,
   AddPartitionsRequestSchema,
@@ -187,7 +187,7 @@ async function alterTopic(path: ControlPathDeps, { address, body }: ControlReque
   const factor = replicationFactor === undefined ? null : { replicationFactor }
   // An older controller would ignore `replicationFactor` and still report success.
   if (factor !== null && path.broker.image.featureLevel < REPLICATION_FEATURE_LEVEL) {
-    return problemResponse(Problem.at('/replicationFactor', REPLICATION_FACTOR_LEVEL_MESSAGE))
+    return problemResponse(Problem.at('/replicationFactor', REPLICATION_UPGRADE_REQUIRED_MESSAGE))
   }
   return submitTopicCommand(path, { kind: 'alter-topic', name: address.topic, config, ...factor })
 }

@@ -17,7 +17,7 @@ import {
   problemResponse,
   type QueryValues,
   requiredTextParameter,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 import { parseJsonWithSchema, Problem, refusalToProblem } from '../../wire/index.ts'
 import {
@@ -25,7 +25,7 @@ import {
   BackupCutSchema,
   BackupIdSchema,
   BackupLeaseRequestSchema,
-  BatchesSchema,
+  BinaryRecordBatchesSchema,
   RestoreAppendResultSchema,
   type RestoreAppendResultView,
   RestoreStepResultSchema,
@@ -98,9 +98,9 @@ export const backupOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/backup/batches',
     summary: 'Fetch the record batches of one partition for a running backup',
-    responses: { 200: { about: 'About 1 MiB of batches.', shape: BatchesSchema, mediaType: BATCHES_MEDIA_TYPE } },
+    responses: { 200: { about: 'About 1 MiB of batches.', shape: BinaryRecordBatchesSchema, mediaType: BATCHES_MEDIA_TYPE } },
     problems: ['backup-conflict', 'backup-expired', 'loading', 'no-leader'],
-    ...withQuery(READ_PARAMETERS, readBatches),
+    ...defineQueryParamHandler(READ_PARAMETERS, readBatches),
   },
   {
     ...COMMON,
@@ -120,13 +120,13 @@ export const backupOperations: readonly ControlOperation[] = [
     path: '/v1/backup/batches',
     summary: "Restore one partition's batches from a backup",
     body: {
-      shape: BatchesSchema,
+      shape: BinaryRecordBatchesSchema,
       isOptional: true,
       binary: { mediaType: BATCHES_MEDIA_TYPE, bytesMax: limits.RESTORE_REQUEST_BYTES_MAX },
     },
     responses: { 200: { about: 'The batches are committed.', shape: RestoreAppendResultSchema } },
     problems: ['backup-conflict', 'loading'],
-    ...withQuery(APPEND_PARAMETERS, appendBatches),
+    ...defineQueryParamHandler(APPEND_PARAMETERS, appendBatches),
   },
 ]
 

@@ -6,7 +6,7 @@ export const BackupIdSchema = z
   .string()
   .regex(/^[A-Za-z0-9-]{1,64}$/, { error: 'expected 1 to 64 letters, digits or hyphens' })
 export const TopicIdSchema = z.string().regex(/^[a-z2-7]{20}$/, { error: 'expected a topic id of 20 characters' })
-export const BatchesSchema = z.string().openapi({ type: 'string', format: 'binary' })
+export const BinaryRecordBatchesSchema = z.string().openapi({ type: 'string', format: 'binary' })
 
 const backup = BackupIdSchema.describe('A unique id that the client chooses for this run of the backup.')
 const settings = z.record(z.string(), z.union([z.number(), z.string()]))

@@ -17,7 +17,7 @@ import {
   integerParameter,
   textParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const PAGE_DEFAULT = 100
@@ -50,7 +50,7 @@ export const groupListOperations: readonly ControlOperation[] = [
     summary: 'List consumer groups',
     responses: { 200: { about: 'One page of groups.', shape: GroupListSchema } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
-    ...withQuery(LIST_GROUPS_QUERY, listGroups),
+    ...defineQueryParamHandler(LIST_GROUPS_QUERY, listGroups),
   },
 ]
 

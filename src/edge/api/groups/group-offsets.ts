@@ -35,7 +35,7 @@ import {
   integerParameter,
   requiredTextParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 import { groupErrorResponse } from './groups.ts'
 
@@ -97,7 +97,7 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
       ...(['group-not-empty', 'offsets-pending', 'loading', 'not-coordinator', 'partition-offline'] as const),
       ...(['disk-low', 'shutting-down', 'outcome-unknown'] as const),
     ],
-    ...withQuery(DELETE_OFFSETS_QUERY, deleteOffsets),
+    ...defineQueryParamHandler(DELETE_OFFSETS_QUERY, deleteOffsets),
   },
   {
     id: 'resetGroupOffsets',

@@ -5,7 +5,7 @@
 import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../core/fetch/index.ts'
 import { type GroupServiceRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
-import { CURSOR_SPANS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { CURSOR_START_OFFSETS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import { fetchSessionCursor, parseOwnedTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
 import { isMembership, formatMemberStatusJson } from './group-views.ts'
@@ -67,7 +67,7 @@ const BASE_FETCH_REQUEST: FetchRequest = {
 const CLAMPED_FETCH_REQUEST: FetchRequest = { ...BASE_FETCH_REQUEST, clamp: true }
 const RECORDS_JSON_PREFIX = new TextEncoder().encode('{"records":[')
 
-export async function pollMember(
+export async function handleGroupMemberPoll(
   path: DataPathDeps,
   { group, member }: RouteParams,
   call: HttpRequestContext,
@@ -233,7 +233,7 @@ async function tryBuildPollResponse(
   if (!share.admits(out.length)) return await busyResponse(poll, share)
   // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
   const isComplete = poll.undecided === null
-  const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_SPANS_FEATURE_LEVEL
+  const includesStartOffsets = path.broker.image.featureLevel >= CURSOR_START_OFFSETS_FEATURE_LEVEL
   const cursor = fetchSessionCursor(session, includesStartOffsets ? poll.initialOffsets : null)
   const headers = fetchRequest.form === 'json' ? null : fetchPositionHeaders(session, isComplete, cursor)
   const positionJson = headers === null ? formatFetchPositionJson(session, true, isComplete, cursor) : ''

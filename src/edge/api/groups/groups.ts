@@ -38,7 +38,7 @@ import {
   parseQueryValues,
   type QueryParams,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const HEARTBEAT_QUERY = {
@@ -172,7 +172,7 @@ export const groupOperations: readonly ControlOperation[] = [
       'shutting-down',
       'outcome-unknown',
     ],
-    ...withQuery(LEAVE_GROUP_QUERY, leaveGroup),
+    ...defineQueryParamHandler(LEAVE_GROUP_QUERY, leaveGroup),
   },
   {
     id: 'putPlan',
@@ -234,7 +234,7 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<Quer
   const { address, body } = call
   const given = body.length === 0 ? {} : parseJsonWithSchema(GroupHeartbeatRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  // An error in the body takes precedence over one in the query, so this operation does not use `withQuery`.
+  // An error in the body takes precedence over one in the query, so this operation does not use `defineQueryParamHandler`.
   const query = parseQueryValues(HEARTBEAT_QUERY, call.query, path)
   if (query instanceof Problem) return problemResponse(query)
   const { generation = null, owned } = given

@@ -1,6 +1,6 @@
 export { groupListOperations } from './group-list.ts'
 export { parseOffsetCommits, groupOffsetOperations } from './group-offsets.ts'
-export { pollMember } from './group-poll.ts'
+export { handleGroupMemberPoll } from './group-poll.ts'
 export { groupRefusalToProblem, memberRefusalToProblem } from './group-problems.ts'
 export { groupOperations } from './groups.ts'
 export {

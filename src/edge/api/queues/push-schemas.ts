@@ -7,7 +7,7 @@ import { PUSH_FORMATS } from '../../../core/queues/index.ts'
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,64}$/
 /** Printable ASCII only, so that a value cannot end its header line. */
 const HEADER_VALUE = /^[ -~]*$/
-export const ROTATION_GRACE_MS_DEFAULT = 86_400_000
+export const SECRET_ROTATION_GRACE_MS_DEFAULT = 86_400_000
 
 const CONCURRENCY = 'Maximum number of concurrent requests.'
 const TIMEOUT = 'Time in milliseconds within which the endpoint must respond.'
@@ -109,7 +109,7 @@ export const RotatePushSecretRequestSchema = z
       .optional()
       .describe(
         'Time in milliseconds for which requests also carry a signature made with the old secret. Defaults to ' +
-          `${ROTATION_GRACE_MS_DEFAULT} (24 hours).`,
+          `${SECRET_ROTATION_GRACE_MS_DEFAULT} (24 hours).`,
       ),
   })
   .openapi('PushSecretRotation')

@@ -16,7 +16,7 @@ import {
   isValidPushHeaderName,
   type PushRequestBody,
   RotatePushSecretRequestSchema,
-  ROTATION_GRACE_MS_DEFAULT,
+  SECRET_ROTATION_GRACE_MS_DEFAULT,
 } from './push-schemas.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import { formatOptionalTime } from './queue-view.ts'
@@ -70,7 +70,7 @@ export async function rotatePushSecret(
   const given = body.length === 0 ? {} : parseJsonWithSchema(RotatePushSecretRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const secret = generateSigningSecret()
-  const reply = await broker.queues.rotatePushSecret(address, secret, given.graceMs ?? ROTATION_GRACE_MS_DEFAULT)
+  const reply = await broker.queues.rotatePushSecret(address, secret, given.graceMs ?? SECRET_ROTATION_GRACE_MS_DEFAULT)
   if (reply.kind !== 'push-secret-rotated') return problemResponse(queueRefusalToProblem(reply, address.topic))
   return jsonResponse({ secret, previousExpiresAt: formatOptionalTime(reply.previousExpiresAt) })
 }

@@ -12,7 +12,7 @@ import {
   problemResponse,
   type QueryValues,
   textParameter,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import { buildQueueView } from './queue-view.ts'
@@ -40,7 +40,7 @@ export const queueListOperation: ControlOperation = {
   summary: 'List the queues of all topics',
   responses: { 200: { about: 'One page of queues.', shape: QueuePageSchema } },
   problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'partition-offline', 'shutting-down'],
-  ...withQuery(LIST_QUEUES_QUERY, listAllQueues),
+  ...defineQueryParamHandler(LIST_QUEUES_QUERY, listAllQueues),
 }
 
 async function listAllQueues(

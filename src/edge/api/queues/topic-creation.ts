@@ -7,7 +7,7 @@ import {
   type ControlRequestContext,
   isForwardedRequest,
   problemResponse,
-  topicReplyResponse,
+  topicCommandReplyToResponse,
 } from '../../http/index.ts'
 import { refusalToProblem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
@@ -27,7 +27,7 @@ export async function createTopicOfQueue(path: ControlPathDeps, call: ControlReq
     const reply = await broker.submit({ kind: 'create-topic', name: topic, isAuto: true })
     if (reply.kind === 'recently-deleted')
       return problemResponse(refusalToProblem({ kind: 'unknown-topic', topic, recentlyDeleted: true }))
-    if (reply.kind !== 'created' && reply.kind !== 'exists') return topicReplyResponse(path, reply)
+    if (reply.kind !== 'created' && reply.kind !== 'exists') return topicCommandReplyToResponse(path, reply)
   }
   const refusal = await broker.queues.ensureTopic()
   if (refusal !== null) return problemResponse(queueRefusalToProblem(refusal, topic))

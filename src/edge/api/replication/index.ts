@@ -10,4 +10,4 @@ export type {
   ReplacedBrokerView,
 } from './schemas.ts'
 export type { TopicVerificationView } from './verify-schema.ts'
-export { verifyOperations } from './verify.ts'
+export { topicVerificationOperations } from './verify.ts'

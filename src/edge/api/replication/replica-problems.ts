@@ -11,7 +11,7 @@ type OperationRefusal = Extract<OperatorReply, { kind: 'operation-refused' }>
  * Converts an unsuccessful controller reply to an API error. If the reply type does not match the submitted command,
  * which indicates a controller bug, the outcome is reported as unknown.
  */
-export function operatorReplyToProblem(reply: OperateResult): Problem {
+export function controllerReplyToProblem(reply: OperateResult): Problem {
   switch (reply.kind) {
     case 'operation-refused':
       return operationRefusalToProblem(reply)
@@ -27,7 +27,7 @@ export function operatorReplyToProblem(reply: OperateResult): Problem {
 }
 
 function operationRefusalToProblem({ why, nodeIds, partitions }: OperationRefusal): Problem {
-  if (why === 'unknown-broker') return unknownBroker(nodeIds)
+  if (why === 'unknown-broker') return unknownBrokerProblem(nodeIds)
   if (why === 'unknown-partition') {
     const [{ topic, partition }] = partitions
     return new Problem('unknown-partition', `Partition ${partition} does not exist in topic "${topic}"`, {
@@ -70,7 +70,7 @@ const CONFLICT_DETAILS: Readonly<
 }
 
 /** Builds the error for broker IDs that are not registered in the cluster. */
-export function unknownBroker(nodeIds: readonly number[]): Problem {
+export function unknownBrokerProblem(nodeIds: readonly number[]): Problem {
   const brokers = nodeIds.join(', ')
   return new Problem('unknown-broker', `Broker ${brokers} is not registered in this cluster`, { brokers: nodeIds })
 }

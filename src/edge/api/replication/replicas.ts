@@ -37,10 +37,10 @@ import {
   type ControlOperation,
   flagParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 import { voterChangeProblem } from '../admin/index.ts'
-import { operatorReplyToProblem, unknownBroker } from './replica-problems.ts'
+import { controllerReplyToProblem, unknownBrokerProblem } from './replica-problems.ts'
 
 /**
  * Maximum number of topics whose reassignment progress is queried in one request. The number is limited because the
@@ -185,7 +185,7 @@ export const replicaOperations: readonly ControlOperation[] = [
       },
     },
     problems: ['malformed', 'unknown-parameter', ...CHANGE_PROBLEMS, 'unknown-broker'],
-    ...withQuery(FORGET_BROKER_QUERY, forgetBroker),
+    ...defineQueryParamHandler(FORGET_BROKER_QUERY, forgetBroker),
   },
   {
     id: 'replaceBroker',
@@ -231,7 +231,7 @@ async function recover({ broker }: ControlPathDeps, { address, body }: ControlRe
   const { broker: nodeId, acceptDataLoss } = given
   const { member } = broker
   const reply = await member.operate({ kind: 'recover-partition', ...commandTarget(address), nodeId, acceptDataLoss })
-  if (reply.kind !== 'partition-set') return problemResponse(operatorReplyToProblem(reply))
+  if (reply.kind !== 'partition-set') return problemResponse(controllerReplyToProblem(reply))
   const lostFrom = await awaitEpochStartOffset(broker, reply.topic, reply.partition)
   return jsonResponse({ ...replicasView(reply.topic, reply.partition), lostFrom } satisfies RecoveredPartitionView)
 }
@@ -260,7 +260,7 @@ async function submitPartitionCommand(
   status: number,
 ): Promise<Response> {
   const reply = await path.broker.member.operate(command)
-  if (reply.kind !== 'partition-set') return problemResponse(operatorReplyToProblem(reply))
+  if (reply.kind !== 'partition-set') return problemResponse(controllerReplyToProblem(reply))
   return jsonResponse(replicasView(reply.topic, reply.partition), status)
 }
 
@@ -299,7 +299,7 @@ async function balance({ broker }: ControlPathDeps, { body }: ControlRequestCont
   const { what = 'leaders', dryRun = false } = given
   const reply = await broker.member.operate({ kind: `balance-${what}`, isDryRun: dryRun })
   if (reply.kind !== 'leaders-balanced' && reply.kind !== 'replicas-balanced') {
-    return problemResponse(operatorReplyToProblem(reply))
+    return problemResponse(controllerReplyToProblem(reply))
   }
   const view: BalanceResultView = { moves: reply.moves.map((move) => ({ ...move })), left: reply.left, dryRun }
   return jsonResponse(view)
@@ -315,7 +315,7 @@ async function setDrain(path: ControlPathDeps, nodeId: number, drains: DrainMode
   const reply = await path.broker.member.operate({ kind: 'drain-broker', nodeId, drains })
   return reply.kind === 'draining'
     ? brokerResponse(path, nodeId, status)
-    : problemResponse(operatorReplyToProblem(reply))
+    : problemResponse(controllerReplyToProblem(reply))
 }
 
 async function brokerResponse({ broker }: ControlPathDeps, nodeId: number, status: number): Promise<Response> {
@@ -326,7 +326,7 @@ async function brokerResponse({ broker }: ControlPathDeps, nodeId: number, statu
 export async function brokerView(broker: Broker, nodeId: number): Promise<BrokerView | Problem> {
   const { image } = broker
   const known = image.broker(nodeId)
-  if (known === null) return unknownBroker([nodeId])
+  if (known === null) return unknownBrokerProblem([nodeId])
   const { isFenced, address, rack, drains = 'none' } = known
   const view: BrokerView = {
     id: nodeId,
@@ -354,7 +354,7 @@ async function forgetBroker(
 ): Promise<Response> {
   const { lost: isLost, acceptDataLoss } = query
   const reply = await broker.member.operate({ kind: 'forget-broker', nodeId: address.broker, isLost, acceptDataLoss })
-  if (reply.kind !== 'forgotten') return problemResponse(operatorReplyToProblem(reply))
+  if (reply.kind !== 'forgotten') return problemResponse(controllerReplyToProblem(reply))
   return jsonResponse({ broker: reply.nodeId, left: reply.left } satisfies BrokerRemovalView)
 }
 
@@ -363,7 +363,7 @@ async function replace({ broker }: ControlPathDeps, { address, body }: ControlRe
   if (given instanceof Problem) return problemResponse(given)
   const reply = await replaceBroker(broker.member, () => broker.image, address.broker, given.acceptDataLoss === true)
   if (reply.kind === 'forgotten') return jsonResponse({ broker: reply.nodeId } satisfies ReplacedBrokerView)
-  if (reply.kind !== 'voters-refused') return problemResponse(operatorReplyToProblem(reply))
+  if (reply.kind !== 'voters-refused') return problemResponse(controllerReplyToProblem(reply))
   const { why } = reply
   if (why === 'already-voter' || why === 'not-a-voter')
     return problemResponse(refusalToProblem({ kind: 'unknown-outcome' }))

@@ -11,7 +11,7 @@ import {
   type ControlOperation,
 } from '../../http/index.ts'
 
-export const verifyOperations: readonly ControlOperation[] = [
+export const topicVerificationOperations: readonly ControlOperation[] = [
   {
     id: 'verifyTopic',
     method: 'POST',

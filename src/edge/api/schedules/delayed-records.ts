@@ -3,7 +3,7 @@
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
-import { DeferredTransactionHandle, runOneShotTransaction } from '../../../core/transactions/index.ts'
+import { DeferredTransactionHandle, runSingleRequestTransaction } from '../../../core/transactions/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { ProduceRequest } from '../../../core/produce/index.ts'
 import { type ScheduleServiceRefusal, DelayedProduceSession } from '../../../core/schedules/index.ts'
@@ -108,7 +108,7 @@ async function scheduleIdempotently(
   const ofTopic = codec.sha256(encoder.encode(`${topic.id}/${keyHash.toHex()}`)).subarray(0, 16)
   const seed = codec.xxHash64(encoder.encode(JSON.stringify(meaning)), bodySeed)
   let isStored = false
-  const outcome = await runOneShotTransaction(transactions, {
+  const outcome = await runSingleRequestTransaction(transactions, {
     sessions: [],
     transaction: new DeferredTransactionHandle(),
     offsets: null,

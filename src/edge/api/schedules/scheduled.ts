@@ -27,7 +27,7 @@ import {
   textParameter,
   timeParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 const SCHEDULED_RECORD_PATH = '/v1/topics/{topic}/scheduled/{scheduled}'
@@ -69,7 +69,7 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     summary: 'List the delayed records of a topic',
     responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledRecordListSchema } },
     problems: ['malformed', ...COMMON_PROBLEMS],
-    ...withQuery(LIST_SCHEDULED_QUERY, listScheduled),
+    ...defineQueryParamHandler(LIST_SCHEDULED_QUERY, listScheduled),
   },
   {
     id: 'getScheduled',

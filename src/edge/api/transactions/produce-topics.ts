@@ -6,16 +6,16 @@ import { isInternalName, isValidResourceName, limits } from '../../../core/base/
 import type { Broker } from '../../../core/broker/index.ts'
 import {
   DeferredTransactionHandle,
-  type OneShotOutcome,
+  type SingleRequestTransactionOutcome,
   type TransactionOffsetsRefusal,
-  runOneShotTransaction,
+  runSingleRequestTransaction,
 } from '../../../core/transactions/index.ts'
 import { type ProduceOutcome, ProduceSession } from '../../../core/produce/index.ts'
 import type { ProduceRefusal } from '../../../core/contracts/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   parseJsonWithSchema,
-  produceResultFields,
+  formatProduceResultJsonFields,
   scanMultiTopicBody,
   Problem,
   refusalToProblem,
@@ -166,7 +166,7 @@ async function runAtomicProduce(
   const opened = offsets instanceof Problem ? offsets : await open(parts.all.filter((part) => !toCreate.has(part)))
   // A retry with an idempotency key must return the original response, even if its topics have changed since.
   if (opened instanceof Problem && keyHash === null) return problemResponse(opened)
-  const outcome = await runOneShotTransaction<Problem>(broker.transactions, {
+  const outcome = await runSingleRequestTransaction<Problem>(broker.transactions, {
     transaction,
     timeoutMs,
     offsets: hasGroup ? offsets : null,
@@ -237,7 +237,7 @@ function parseGroupOffsets(
   broker: Broker,
   caller: AuthenticatedCaller,
   text: Uint8Array,
-): Parameters<typeof runOneShotTransaction>[1]['offsets'] | Problem {
+): Parameters<typeof runSingleRequestTransaction>[1]['offsets'] | Problem {
   const parsed = parseJsonWithSchema(
     OffsetsFieldSchema,
     Buffer.concat([Buffer.from('{"offsets":'), text, Buffer.from('}')]),
@@ -250,7 +250,7 @@ function parseGroupOffsets(
   return { group, member, generation, offsets, ...caller.memberOwnerAt(broker.image.featureLevel) }
 }
 
-function outcomeResponse(broker: Broker, outcome: OneShotOutcome<Problem>): Response {
+function outcomeResponse(broker: Broker, outcome: SingleRequestTransactionOutcome<Problem>): Response {
   if (outcome.kind === 'committed')
     return jsonTextResponse(outcome.result, 200, outcome.isRepeat ? IDEMPOTENCY_REPLAYED_HEADERS : undefined)
   const { refusal, isUndecided } = outcome
@@ -286,7 +286,7 @@ function formatResultJson(broker: Broker, outcomes: readonly ProduceOutcome[]): 
   const topics = outcomes.map((outcome) => {
     count += outcome.count
     const created = outcome.created ? ',"created":true' : ''
-    return `{"topic":"${outcome.topic.name}","count":${outcome.count}${created},${produceResultFields(broker, outcome)}}`
+    return `{"topic":"${outcome.topic.name}","count":${outcome.count}${created},${formatProduceResultJsonFields(broker, outcome)}}`
   })
   return `{"count":${count},"topics":[${topics.join(',')}]}`
 }

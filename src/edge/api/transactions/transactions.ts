@@ -44,7 +44,7 @@ import {
   enumParameter,
   integerParameter,
   type QueryValues,
-  withQuery,
+  defineQueryParamHandler,
 } from '../../http/index.ts'
 
 /**
@@ -110,7 +110,7 @@ export const transactionOperations: readonly ControlOperation[] = [
     summary: 'List transactions',
     responses: { 200: { about: 'The matching transactions, oldest first.', shape: TransactionListSchema } },
     problems: ['malformed', 'unknown-parameter', 'loading', 'not-coordinator', 'shutting-down'],
-    ...withQuery(LIST_TRANSACTIONS_QUERY, listTransactions),
+    ...defineQueryParamHandler(LIST_TRANSACTIONS_QUERY, listTransactions),
   },
   {
     id: 'getTransaction',
@@ -161,7 +161,7 @@ export const transactionOperations: readonly ControlOperation[] = [
     summary: 'Commit a transaction',
     responses: { 200: { about: 'The transaction is committed.', shape: TransactionOutcomeSchema } },
     problems: ['unknown-parameter', 'fenced', 'transaction-ended', ...SINGLE_TRANSACTION_PROBLEMS],
-    ...withQuery(END_TRANSACTION_QUERY, (path, call) => endTransaction(path, call, true)),
+    ...defineQueryParamHandler(END_TRANSACTION_QUERY, (path, call) => endTransaction(path, call, true)),
   },
   {
     id: 'abortTransaction',
@@ -173,7 +173,7 @@ export const transactionOperations: readonly ControlOperation[] = [
     summary: 'Abort a transaction',
     responses: { 200: { about: 'The transaction is aborted.', shape: TransactionOutcomeSchema } },
     problems: ['unknown-parameter', 'transaction-ended', ...SINGLE_TRANSACTION_PROBLEMS],
-    ...withQuery(END_TRANSACTION_QUERY, (path, call) => endTransaction(path, call, false)),
+    ...defineQueryParamHandler(END_TRANSACTION_QUERY, (path, call) => endTransaction(path, call, false)),
   },
 ]
 

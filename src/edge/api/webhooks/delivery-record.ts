@@ -10,7 +10,7 @@ import {
   parseJsonPointer,
   readJsonValueBody,
   readRawBody,
-  RecordParameters,
+  ProduceRecordTemplate,
   type RecordSink,
 } from '../../wire/index.ts'
 
@@ -46,7 +46,7 @@ export function mayCarryCredential(name: string): boolean {
  * Passes the record to `sink`. A JSON body becomes a JSON value, as does the `payload` field of GitHub's form encoding.
  * Any other body is stored unchanged, with its Content-Type.
  */
-export function readDeliveryRecord(
+export function convertWebhookDeliveryToRecord(
   delivery: WebhookDelivery,
   sink: RecordSink,
   codec: Codec,
@@ -58,19 +58,19 @@ export function readDeliveryRecord(
   const json = isGitHubForm ? decodeFormPayload(body) : JSON_MEDIA_TYPE.test(mediaType ?? '') ? body : null
   if (json !== null) {
     const parameters = createParameters(delivery, [])
-    if (!(parameters instanceof RecordParameters)) return parameters
+    if (!(parameters instanceof ProduceRecordTemplate)) return parameters
     const pointers = { key: toPointerPath(settings.keyPointer), tag: toPointerPath(settings.tagPointer) }
     const error = readJsonValueBody(json, { parameters, pointers, splitPointer: null }, sink, codec)
     if (error?.code !== 'malformed') return error
   }
   const parameters = createParameters(delivery, mediaType === null ? [] : [[CONTENT_TYPE_HEADER, contentType]])
-  return parameters instanceof RecordParameters ? readRawBody(body, parameters, sink) : parameters
+  return parameters instanceof ProduceRecordTemplate ? readRawBody(body, parameters, sink) : parameters
 }
 
 function createParameters(
   { settings: { tagHeader, idHeader, keepHeaders }, urlSecret, headers }: WebhookDelivery,
   more: readonly (readonly [string, string])[],
-): RecordParameters | BodyValidationError {
+): ProduceRecordTemplate | BodyValidationError {
   // Skip any header whose value contains the URL secret, because a proxy may copy the request URL into a header of any
   // name.
   const storableValue = (name: string | null): string | null =>
@@ -81,7 +81,7 @@ function createParameters(
     if (value !== null) kept.set(name!, value)
   }
   const tag = storableValue(tagHeader)
-  return RecordParameters.of({ headers: kept.size === 0 ? undefined : kept, tags: tag ? [tag] : undefined })
+  return ProduceRecordTemplate.of({ headers: kept.size === 0 ? undefined : kept, tags: tag ? [tag] : undefined })
 }
 
 function toPointerPath(text: string | null): JsonPointerPath | null {

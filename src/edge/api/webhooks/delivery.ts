@@ -16,7 +16,7 @@ import {
   problemResponse,
 } from '../../http/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../wire/index.ts'
-import { readDeliveryRecord, type WebhookDelivery } from './delivery-record.ts'
+import { convertWebhookDeliveryToRecord, type WebhookDelivery } from './delivery-record.ts'
 import { SIGNATURE_VERIFIERS } from './signatures.ts'
 import { hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
@@ -108,9 +108,9 @@ async function storeDelivery(
     mayCreate: () => false,
   })
   if (!(session instanceof ProduceSession)) return refusalToProblem(session)
-  let error: ReturnType<typeof readDeliveryRecord> | undefined
+  let error: ReturnType<typeof convertWebhookDeliveryToRecord> | undefined
   try {
-    error = readDeliveryRecord(delivery, session, broker.codec)
+    error = convertWebhookDeliveryToRecord(delivery, session, broker.codec)
   } finally {
     // Also abandon the produce session after an exception, because retries of this delivery wait for the session to
     // end.

@@ -10,14 +10,14 @@ import type { RequestHeaderMap } from '../../http/index.ts'
 import { Problem } from '../../wire/index.ts'
 
 /** The result of a successful signature check. */
-export interface VerifiedDelivery {
+export interface VerifiedWebhookDelivery {
   /** Identifies the delivery for deduplication. It derives from signed data only, so a replay cannot change it. */
   readonly id: string
   /** The signed time of this attempt in Unix milliseconds, or null if the scheme signs none. */
   readonly signedAtMs: number | null
 }
 
-type Verifier = (secret: string, headers: RequestHeaderMap, body: Uint8Array) => VerifiedDelivery | Problem
+type Verifier = (secret: string, headers: RequestHeaderMap, body: Uint8Array) => VerifiedWebhookDelivery | Problem
 
 const SECONDS = /^[0-9]{1,12}$/
 /**
@@ -50,7 +50,7 @@ export const SIGNATURE_VERIFIERS: Readonly<Record<WebhookScheme, Verifier>> = {
     if (id === '' || AMBIGUOUS_ID.test(id)) return missingHeaderProblem('webhook-id')
     if (!SECONDS.test(seconds)) return missingHeaderProblem('webhook-timestamp')
     if (signatures === undefined) return missingHeaderProblem('webhook-signature')
-    const key = decodeStandardSecret(secret)
+    const key = decodeStandardWebhooksSecret(secret)
     if (key === null) return mismatchProblem()
     const expected = `v1,${createHmac('sha256', key).update(`${id}.${seconds}.`).update(body).digest('base64')}`
     return includesSignature(signatures.split(' '), expected)
@@ -60,7 +60,7 @@ export const SIGNATURE_VERIFIERS: Readonly<Record<WebhookScheme, Verifier>> = {
 }
 
 /** Returns the key in a Standard Webhooks secret, or null if the secret is empty or not base64. */
-export function decodeStandardSecret(secret: string): Uint8Array | null {
+export function decodeStandardWebhooksSecret(secret: string): Uint8Array | null {
   const base64 = secret.replace(/^whsec_/, '')
   return /^[A-Za-z0-9+/]{2,}={0,2}$/.test(base64) ? Buffer.from(base64, 'base64') : null
 }

@@ -36,7 +36,7 @@ import {
   WebhookSchema,
   type WebhookView,
 } from './schemas.ts'
-import { decodeStandardSecret } from './signatures.ts'
+import { decodeStandardWebhooksSecret } from './signatures.ts'
 import { generateUrlSecret, hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 
 const PATH = '/v1/topics/{topic}/webhooks/{webhook}'
@@ -166,7 +166,7 @@ async function rotateWebhook(
 /** Applies the rules that the schema cannot express, and converts header names to lower case. */
 function parseSettings(given: PutWebhookRequest): Partial<WebhookSettings> | Problem {
   const { verify, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders } = given
-  if (verify?.scheme === 'standard-webhooks' && decodeStandardSecret(verify.secret) === null)
+  if (verify?.scheme === 'standard-webhooks' && decodeStandardWebhooksSecret(verify.secret) === null)
     return Problem.at('/verify/secret', 'must be a base64 signing secret, usually with the prefix whsec_')
   if (verify && verify.secret.trim() !== verify.secret)
     return Problem.at('/verify/secret', 'must not start or end with whitespace')

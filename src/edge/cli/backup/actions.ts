@@ -5,7 +5,7 @@ import { formatBytes, formatRecordCount, print, printJson } from '../output.ts'
 import { BackupRun } from './create.ts'
 import { RestoreRun } from './restore.ts'
 import { BackupStorage, type StorageOptions } from './storage.ts'
-import { type BackupSummary, DEFAULT_TIMEOUT_MS, summarize } from './transfer.ts'
+import { type BackupSummary, DEFAULT_TIMEOUT_MS, summarizeBackup } from './transfer.ts'
 import { damagedBackupError, findDamagedFiles, openBackup } from './verify.ts'
 
 export interface BackupOptions extends StorageOptions, ApiClientOptions {
@@ -17,7 +17,7 @@ export interface BackupOptions extends StorageOptions, ApiClientOptions {
 export async function create(location: string, options: BackupOptions): Promise<void> {
   const storage = new BackupStorage(location, options)
   const run = new BackupRun(new ApiClient({ timeout: DEFAULT_TIMEOUT_MS, ...options }), storage)
-  const summary = summarize(await run.run())
+  const summary = summarizeBackup(await run.run())
   const { copiedBytes } = run
   await report(
     options,
@@ -30,7 +30,7 @@ export async function verify(location: string, options: BackupOptions): Promise<
   const storage = new BackupStorage(location, options)
   const manifest = await openBackup(storage)
   const damaged = await findDamagedFiles(storage, manifest)
-  const summary = summarize(manifest)
+  const summary = summarizeBackup(manifest)
   if (damaged.length === 0 || options.json === true) {
     await report(options, { ...summary, damaged }, `Verified ${describe(summary)} as of ${summary.createdAt}.`)
   }
@@ -42,7 +42,7 @@ export async function restore(location: string, options: BackupOptions): Promise
   const api = new ApiClient({ timeout: DEFAULT_TIMEOUT_MS, ...options })
   const manifest = await openBackup(storage)
   await new RestoreRun(api, storage, manifest, options.keepExpired === true).run()
-  const summary = summarize(manifest)
+  const summary = summarizeBackup(manifest)
   await report(options, summary, `Restored ${describe(summary)} as of ${summary.createdAt}.`)
 }
 

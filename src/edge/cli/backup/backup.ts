@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander'
 import { QUIET_OPTION } from '../output.ts'
-import { addConnectionOptions, ANY_BROKER_HELP } from '../remote-command.ts'
+import { addConnectionOptions, CLUSTER_SERVER_OPTION_HELP } from '../remote-command.ts'
 import type { BackupOptions } from './actions.ts'
 
 export function addBackupCommand(program: Command): void {
@@ -20,7 +20,7 @@ Examples:
     )
   const add = (name: 'create' | 'verify' | 'restore', description: string): void => {
     const command = backup.command(name).description(description).argument('<location>', 'folder or s3://bucket/prefix')
-    if (name !== 'verify') addConnectionOptions(command, ANY_BROKER_HELP)
+    if (name !== 'verify') addConnectionOptions(command, CLUSTER_SERVER_OPTION_HELP)
     if (name === 'restore') command.option('--keep-expired', 'disable time-based retention on the restored topics')
     command
       .option('--s3-endpoint <url>', 'endpoint of S3-compatible storage other than AWS S3')

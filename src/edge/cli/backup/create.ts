@@ -3,23 +3,23 @@
 // expire, for example after a leader change. The run then obtains a new cut and keeps the files that it has already
 // written.
 
-import type { ClusterCut } from '../../../core/backup/index.ts'
+import type { ClusterBackupPoint } from '../../../core/backup/index.ts'
 import { isInternalName, limits } from '../../../core/base/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError, warn } from '../output.ts'
 import {
-  DATA_FILE_NAME,
+  BACKUP_DATA_FILE_NAME_PATTERN,
   DATA_FILE_PREFIX,
   dataFileSizes,
   type Manifest,
-  MANIFEST_NAME,
-  type PartitionCopy,
-  partitionKey,
-  PROGRESS_NAME,
+  BACKUP_MANIFEST_FILE_NAME,
+  type PartitionBackupManifest,
+  topicPartitionMapKey,
+  BACKUP_PROGRESS_FILE_NAME,
   randomId,
   readManifest,
-  readProgress,
-  writeDocument,
+  readBackupProgress,
+  writeBackupMetadataFile,
 } from './manifest.ts'
 import { PartitionCopier, type PartitionCopierContext } from './partition-copier.ts'
 import type { BackupStorage } from './storage.ts'
@@ -37,7 +37,7 @@ export class BackupRun {
   readonly #id = randomId()
   #clusterId = ''
   /** The latest copy of each partition, from this run or an earlier one, by `partitionKey`. */
-  readonly #copies = new Map<string, PartitionCopy>()
+  readonly #copies = new Map<string, PartitionBackupManifest>()
   #storedFiles = new Map<string, number>()
   /** The files that this run has written but has not yet listed in the progress file. */
   readonly #unlistedFiles = new Set<string>()
@@ -67,7 +67,7 @@ export class BackupRun {
     return manifest
   }
 
-  #takeCut(): Promise<ClusterCut> {
+  #takeCut(): Promise<ClusterBackupPoint> {
     return this.#api.call('POST', '/v1/backup/cut', { backup: this.#id })
   }
 
@@ -88,17 +88,17 @@ export class BackupRun {
       )
     }
     if (previous === 'corrupt')
-      warn(`${MANIFEST_NAME} in ${storage.location} is corrupt, so all records are copied again`)
+      warn(`${BACKUP_MANIFEST_FILE_NAME} in ${storage.location} is corrupt, so all records are copied again`)
     this.#clusterId = clusterId
-    for (const earlier of [previous, await readProgress(storage)]) {
+    for (const earlier of [previous, await readBackupProgress(storage)]) {
       if (typeof earlier !== 'object' || earlier.clusterId !== clusterId) continue
-      for (const copy of earlier.partitions) this.#copies.set(partitionKey(copy), copy)
+      for (const copy of earlier.partitions) this.#copies.set(topicPartitionMapKey(copy), copy)
     }
     await this.#writeProgress()
     this.#storedFiles = await storage.list(DATA_FILE_PREFIX)
   }
 
-  async #copyUntilComplete(first: ClusterCut): Promise<Manifest> {
+  async #copyUntilComplete(first: ClusterBackupPoint): Promise<Manifest> {
     for (let cut = first, count = 1; ; count++) {
       try {
         return await this.#copy(cut)
@@ -111,7 +111,7 @@ export class BackupRun {
     }
   }
 
-  async #copy({ topics, ...cut }: ClusterCut): Promise<Manifest> {
+  async #copy({ topics, ...cut }: ClusterBackupPoint): Promise<Manifest> {
     // The internal topics come first, because they are small and change fastest.
     const partitions = topics
       .toSorted((a, b) => Number(isInternalName(b.name)) - Number(isInternalName(a.name)))
@@ -130,7 +130,7 @@ export class BackupRun {
       onCopied: (copy) => this.#onCopied(copy),
     }
     await forEachConcurrently(partitions, (one, signal) =>
-      new PartitionCopier(context, one).copy(this.#copies.get(partitionKey(one)), signal),
+      new PartitionCopier(context, one).copy(this.#copies.get(topicPartitionMapKey(one)), signal),
     ).finally(() => progress.end())
     return {
       id: this.#id,
@@ -139,7 +139,7 @@ export class BackupRun {
         const { partitions: _, ...definition } = topic
         return definition
       }),
-      partitions: partitions.map((one) => this.#copies.get(partitionKey(one))!),
+      partitions: partitions.map((one) => this.#copies.get(topicPartitionMapKey(one))!),
     }
   }
 
@@ -150,8 +150,8 @@ export class BackupRun {
     this.copiedBytes += bytes.length
   }
 
-  async #onCopied(copy: PartitionCopy): Promise<void> {
-    this.#copies.set(partitionKey(copy), copy)
+  async #onCopied(copy: PartitionBackupManifest): Promise<void> {
+    this.#copies.set(topicPartitionMapKey(copy), copy)
     if (performance.now() - this.#progressSavedAtMs < PROGRESS_INTERVAL_MS) return
     this.#progressSavedAtMs = performance.now()
     await this.#checkOwnership()
@@ -162,7 +162,7 @@ export class BackupRun {
     this.#progressSavedAtMs = performance.now()
     const listed = [...this.#unlistedFiles]
     const progress = { id: this.#id, clusterId: this.#clusterId, partitions: [...this.#copies.values()] }
-    await writeDocument(this.#storage, PROGRESS_NAME, progress)
+    await writeBackupMetadataFile(this.#storage, BACKUP_PROGRESS_FILE_NAME, progress)
     for (const name of listed) this.#unlistedFiles.delete(name)
   }
 
@@ -171,7 +171,7 @@ export class BackupRun {
    * wrote.
    */
   async #checkOwnership(): Promise<void> {
-    const progress = await readProgress(this.#storage)
+    const progress = await readBackupProgress(this.#storage)
     if (typeof progress === 'object' && progress.id === this.#id) return
     throw new CommandError(`another backup to ${this.#storage.location} has started, so this one has stopped`)
   }
@@ -195,12 +195,12 @@ export class BackupRun {
     for (const [name, bytes] of required) {
       if (stored.get(name) !== bytes) throw new CommandError(`${name} has disappeared from ${storage.location}. Retry`)
     }
-    await writeDocument(storage, MANIFEST_NAME, manifest)
-    const obsolete = [...stored.keys()].filter((name) => DATA_FILE_NAME.test(name) && !required.has(name))
+    await writeBackupMetadataFile(storage, BACKUP_MANIFEST_FILE_NAME, manifest)
+    const obsolete = [...stored.keys()].filter((name) => BACKUP_DATA_FILE_NAME_PATTERN.test(name) && !required.has(name))
     try {
       await this.#checkOwnership()
       await forEachConcurrently(obsolete, (name) => storage.remove(name))
-      await storage.remove(PROGRESS_NAME)
+      await storage.remove(BACKUP_PROGRESS_FILE_NAME)
     } catch (error) {
       if (!(error instanceof CommandError)) throw error
       warn(`the backup is complete, but obsolete files remain: ${error.message}`)

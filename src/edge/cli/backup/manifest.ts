@@ -13,17 +13,17 @@
 import { TOPIC_DEFINITION_SCHEMA } from '../../../core/backup/index.ts'
 import { type Infer, schema, type Validator } from '../../../core/base/index.ts'
 import { isStoredTopicConfig, type TopicPartitionId } from '../../../core/cluster/index.ts'
-import { hostCodec } from '../../host/index.ts'
+import { bunCodec } from '../../host/index.ts'
 import { CommandError } from '../output.ts'
 import type { BackupStorage } from './storage.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField, listOf, nullable, objectWith } = schema
 
-export const MANIFEST_NAME = 'naru-backup.manifest'
-export const PROGRESS_NAME = 'naru-backup.progress'
+export const BACKUP_MANIFEST_FILE_NAME = 'naru-backup.manifest'
+export const BACKUP_PROGRESS_FILE_NAME = 'naru-backup.progress'
 export const DATA_FILE_PREFIX = 'batches/'
 /** Matches the names that `dataFileName` returns. Other files are never deleted. */
-export const DATA_FILE_NAME = /^batches\/[a-z2-7]{20}\/\d+\/\d{16}-[0-9a-f]{16}$/
+export const BACKUP_DATA_FILE_NAME_PATTERN = /^batches\/[a-z2-7]{20}\/\d+\/\d{16}-[0-9a-f]{16}$/
 
 const FORMAT = 1
 const CHECKSUM_LINE_BYTES = 9
@@ -63,7 +63,7 @@ const PARTITION_COPY_SCHEMA = {
   files: listOf(objectWith(DATA_FILE_SCHEMA)),
 }
 
-export type PartitionCopy = Infer<typeof PARTITION_COPY_SCHEMA>
+export type PartitionBackupManifest = Infer<typeof PARTITION_COPY_SCHEMA>
 
 const PROGRESS_SCHEMA = {
   /** The id of the run that wrote the document. In a manifest, it is the id of the backup. */
@@ -93,32 +93,32 @@ export function randomId(): string {
   return crypto.getRandomValues(new Uint8Array(8)).toHex()
 }
 
-export function partitionKey({ topicId, partition }: TopicPartitionId): string {
+export function topicPartitionMapKey({ topicId, partition }: TopicPartitionId): string {
   return `${topicId}/${partition}`
 }
 
 export function dataFileName(partition: TopicPartitionId, { offset, id }: Pick<DataFile, 'offset' | 'id'>): string {
-  return `${DATA_FILE_PREFIX}${partitionKey(partition)}/${String(offset).padStart(16, '0')}-${id}`
+  return `${DATA_FILE_PREFIX}${topicPartitionMapKey(partition)}/${String(offset).padStart(16, '0')}-${id}`
 }
 
 /** Returns the size of each data file in `partitions`, by name. */
-export function dataFileSizes(partitions: readonly PartitionCopy[]): Map<string, number> {
+export function dataFileSizes(partitions: readonly PartitionBackupManifest[]): Map<string, number> {
   return new Map(
     partitions.flatMap((copy) => copy.files.map((file) => [dataFileName(copy, file), file.bytes] as const)),
   )
 }
 
-export function writeDocument(storage: BackupStorage, name: string, document: BackupProgress): Promise<void> {
+export function writeBackupMetadataFile(storage: BackupStorage, name: string, document: BackupProgress): Promise<void> {
   const json = `${JSON.stringify({ format: FORMAT, ...document })}\n`
   return storage.put(name, encoder.encode(checksumLine(encoder.encode(json)) + json))
 }
 
 export function readManifest(storage: BackupStorage): Promise<Manifest | 'missing' | 'corrupt'> {
-  return readDocument(storage, MANIFEST_NAME, objectWith(MANIFEST_SCHEMA))
+  return readDocument(storage, BACKUP_MANIFEST_FILE_NAME, objectWith(MANIFEST_SCHEMA))
 }
 
-export function readProgress(storage: BackupStorage): Promise<BackupProgress | 'missing' | 'corrupt'> {
-  return readDocument(storage, PROGRESS_NAME, objectWith(PROGRESS_SCHEMA))
+export function readBackupProgress(storage: BackupStorage): Promise<BackupProgress | 'missing' | 'corrupt'> {
+  return readDocument(storage, BACKUP_PROGRESS_FILE_NAME, objectWith(PROGRESS_SCHEMA))
 }
 
 /** Reads a checksummed document. Throws `CommandError` if it is intact but this version cannot interpret it. */
@@ -138,5 +138,5 @@ async function readDocument<Document>(
 }
 
 function checksumLine(bytes: Uint8Array): string {
-  return `${hostCodec.crc32(bytes).toString(16).padStart(8, '0')}\n`
+  return `${bunCodec.crc32(bytes).toString(16).padStart(8, '0')}\n`
 }

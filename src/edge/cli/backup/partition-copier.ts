@@ -1,7 +1,7 @@
 // Copies the batches of one partition into the data files of a backup. It copies the offset range that was captured for
 // the backup, and reuses the files of an earlier run if possible.
 
-import type { PartitionCut } from '../../../core/backup/index.ts'
+import type { PartitionBackupRange } from '../../../core/backup/index.ts'
 import { limits, type TopicId } from '../../../core/base/index.ts'
 import {
   appendedAtOf,
@@ -12,10 +12,10 @@ import {
   recordCountOf,
   validateStoredBatch,
 } from '../../../core/record/index.ts'
-import { hostCodec } from '../../host/index.ts'
+import { bunCodec } from '../../host/index.ts'
 import type { ApiClient } from '../api-client.ts'
 import { CommandError, EXIT_CODES, warn } from '../output.ts'
-import { type DataFile, dataFileName, type PartitionCopy, randomId } from './manifest.ts'
+import { type DataFile, dataFileName, type PartitionBackupManifest, randomId } from './manifest.ts'
 import { type TransferProgress, withRetries } from './transfer.ts'
 
 /** A data file is written once it has reached this size. */
@@ -32,10 +32,10 @@ export interface PartitionCopierContext {
   readonly buffers: Uint8Array[]
   readonly writeFile: (name: string, bytes: Uint8Array) => Promise<void>
   /** Called whenever the partition's list of files has changed. */
-  readonly onCopied: (copy: PartitionCopy) => Promise<void>
+  readonly onCopied: (copy: PartitionBackupManifest) => Promise<void>
 }
 
-export interface PartitionToCopy extends PartitionCut {
+export interface PartitionToCopy extends PartitionBackupRange {
   readonly topicId: TopicId
   readonly topic: string
 }
@@ -59,7 +59,7 @@ export class PartitionCopier {
    * Copies the records in the offset range that was captured for the backup. Skips the records that the `previous` copy
    * of this partition already contains.
    */
-  async copy(previous: PartitionCopy | undefined, signal: AbortSignal): Promise<void> {
+  async copy(previous: PartitionBackupManifest | undefined, signal: AbortSignal): Promise<void> {
     const { buffers, progress } = this.#context
     const { stableOffset, endOffset } = this.#cut
     this.#files = previous === undefined ? [] : await this.#findReusableFiles(previous)
@@ -87,7 +87,7 @@ export class PartitionCopier {
   }
 
   /** Returns the files of an earlier copy whose batches still match the beginning of the partition's log. */
-  async #findReusableFiles(previous: PartitionCopy): Promise<DataFile[]> {
+  async #findReusableFiles(previous: PartitionBackupManifest): Promise<DataFile[]> {
     const cut = this.#cut
     const files: DataFile[] = []
     for (const file of previous.files) {
@@ -141,7 +141,7 @@ export class PartitionCopier {
       offset: baseOffsetOf(bytes, 0),
       endOffset: nextOffset,
       bytes: length,
-      crc32: hostCodec.crc32(bytes),
+      crc32: bunCodec.crc32(bytes),
       records,
       isStable: nextOffset <= this.#cut.stableOffset,
       lastEpoch: leaderEpochOf(bytes, lastAt),
@@ -175,7 +175,7 @@ export class PartitionCopier {
       if (startOffset > from) return { startOffset }
       if (bytes.length === 0) throw damaged()
       for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
-        if (validateStoredBatch(bytes, at, bytes.length, hostCodec) !== null) throw damaged()
+        if (validateStoredBatch(bytes, at, bytes.length, bunCodec) !== null) throw damaged()
       }
       return bytes
     })

@@ -6,12 +6,12 @@ import { isInternalName, limits } from '../../../core/base/index.ts'
 import { GROUPS_TOPIC, isArchived, NEWEST_FEATURE_LEVEL, resolveTopicConfig } from '../../../core/cluster/index.ts'
 import { batchBytesOf } from '../../../core/record/index.ts'
 import type { RestoreAppendResultView, RestoreStepResultView } from '../../api/backup/index.ts'
-import { hostClock, hostCodec } from '../../host/index.ts'
+import { systemClock, bunCodec } from '../../host/index.ts'
 import type { ApiClient } from '../api-client.ts'
-import { CommandError, errorWithOutcome, EXIT_CODES, warn } from '../output.ts'
-import { type Manifest, type PartitionCopy, partitionKey } from './manifest.ts'
+import { CommandError, appendOutcomeToError, EXIT_CODES, warn } from '../output.ts'
+import { type Manifest, type PartitionBackupManifest, topicPartitionMapKey } from './manifest.ts'
 import type { BackupStorage } from './storage.ts'
-import { forEachConcurrently, summarize, TransferProgress, withRetries, withRetriesIfReachable } from './transfer.ts'
+import { forEachConcurrently, summarizeBackup, TransferProgress, withRetries, withRetriesIfReachable } from './transfer.ts'
 import { damagedBackupError, findDamagedFiles, readDataFile } from './verify.ts'
 
 const TOPICS_PER_STEP = 20
@@ -27,14 +27,14 @@ export class RestoreRun {
   readonly #storage: BackupStorage
   readonly #manifest: Manifest
   readonly #keepsExpired: boolean
-  readonly #copies: ReadonlyMap<string, PartitionCopy>
+  readonly #copies: ReadonlyMap<string, PartitionBackupManifest>
 
   constructor(api: ApiClient, storage: BackupStorage, manifest: Manifest, keepsExpired: boolean) {
     this.#keepsExpired = keepsExpired
     this.#api = api
     this.#storage = storage
     this.#manifest = manifest
-    this.#copies = new Map(manifest.partitions.map((copy) => [partitionKey(copy), copy]))
+    this.#copies = new Map(manifest.partitions.map((copy) => [topicPartitionMapKey(copy), copy]))
   }
 
   async run(): Promise<void> {
@@ -48,7 +48,7 @@ export class RestoreRun {
     if (damaged.length > 0) throw damagedBackupError(this.#storage, damaged)
     if (!this.#keepsExpired) this.#warnIfExpired()
     await this.#restore().catch((error: unknown) => {
-      throw errorWithOutcome(error, 'the restore is incomplete; run the same command again to continue it')
+      throw appendOutcomeToError(error, 'the restore is incomplete; run the same command again to continue it')
     })
   }
 
@@ -76,7 +76,7 @@ export class RestoreRun {
     const definitions = [...internal, ...others].map((topic) => this.#define(topic))
     for (const page of paginate(definitions, TOPICS_PER_STEP)) await this.#step({ topics: page })
     for (const page of paginate(metadata, ITEMS_PER_STEP)) await this.#step({ metadata: page })
-    const progress = new TransferProgress('Restoring', summarize(this.#manifest).bytes)
+    const progress = new TransferProgress('Restoring', summarizeBackup(this.#manifest).bytes)
     const groupsId = internal.find(({ name }) => name === GROUPS_TOPIC)?.id
     await forEachConcurrently(partitions, (copy, signal) =>
       this.#restorePartition(copy, copy.topicId === groupsId ? this.#createGroupRepair() : null, progress, signal),
@@ -88,7 +88,7 @@ export class RestoreRun {
 
   #define(topic: TopicDefinition): RestoredTopic {
     const begins = Array.from({ length: topic.partitionCount }, (_, partition) => {
-      const copy = this.#copies.get(partitionKey({ topicId: topic.id, partition }))
+      const copy = this.#copies.get(topicPartitionMapKey({ topicId: topic.id, partition }))
       return copy?.files[0]?.offset ?? copy?.endOffset ?? 0
     })
     const isUnlimited = this.#keepsExpired && !isInternalName(topic.name)
@@ -98,9 +98,9 @@ export class RestoreRun {
 
   #createGroupRepair(): GroupLogRepair {
     return new GroupLogRepair(
-      hostCodec,
-      hostClock,
-      (topicId, partition) => this.#copies.get(partitionKey({ topicId, partition }))?.endOffset ?? Infinity,
+      bunCodec,
+      systemClock,
+      (topicId, partition) => this.#copies.get(topicPartitionMapKey({ topicId, partition }))?.endOffset ?? Infinity,
     )
   }
 
@@ -111,7 +111,7 @@ export class RestoreRun {
   }
 
   async #restorePartition(
-    copy: PartitionCopy,
+    copy: PartitionBackupManifest,
     repair: GroupLogRepair | null,
     progress: TransferProgress,
     signal: AbortSignal,
@@ -134,14 +134,14 @@ export class RestoreRun {
       }
     }
     if (endOffset < copy.endOffset) {
-      throw new CommandError(`partition ${partitionKey(copy)} ends at offset ${endOffset} instead of ${copy.endOffset}`)
+      throw new CommandError(`partition ${topicPartitionMapKey(copy)} ends at offset ${endOffset} instead of ${copy.endOffset}`)
     }
     for (const batch of repair?.batches() ?? []) await this.#append(copy, batch)
     if (copy.startOffset > (copy.files[0]?.offset ?? Infinity)) await this.#append(copy, null, copy.startOffset)
   }
 
   /** Appends batches, if any. Resolves to the partition's end offset, or to null if it needs no batches. */
-  #append({ topicId, partition }: PartitionCopy, batches: Uint8Array | null, startOffset = 0): Promise<number | null> {
+  #append({ topicId, partition }: PartitionBackupManifest, batches: Uint8Array | null, startOffset = 0): Promise<number | null> {
     const query = `backup=${this.#manifest.id}&topicId=${topicId}&partition=${partition}&startOffset=${startOffset}`
     const headers = { 'content-type': 'application/vnd.naru.batch' }
     return withRetries(async () => {

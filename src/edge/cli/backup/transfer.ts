@@ -121,7 +121,7 @@ export interface BackupSummary {
   readonly bytes: number
 }
 
-export function summarize({ id, clusterId, createdAt, topics, partitions }: Manifest): BackupSummary {
+export function summarizeBackup({ id, clusterId, createdAt, topics, partitions }: Manifest): BackupSummary {
   const topicIds = new Set(topics.filter(({ name }) => !isInternalName(name)).map((topic) => topic.id))
   const totals = { records: 0, files: 0, bytes: 0 }
   for (const { topicId, files } of partitions) {

@@ -11,7 +11,7 @@ import type {
 } from '../../wire/index.ts'
 import { print, printJson, printTable } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
-import { ANY_BROKER_HELP, remoteSubcommands } from '../remote-command.ts'
+import { CLUSTER_SERVER_OPTION_HELP, createRemoteSubcommandFactory } from '../remote-command.ts'
 import { addHealthCommand } from '../operate/health.ts'
 import { addRecoverQuorumCommand } from './recover-quorum.ts'
 import { addReplicaCommands, parseBrokerId } from './replicas.ts'
@@ -23,7 +23,7 @@ interface ClusterOptions {
 
 export function addClusterCommand(program: Command): void {
   const cluster = program.command('cluster').description('inspect and manage brokers, voters and partition replicas')
-  const sub = remoteSubcommands(cluster, { serverHelp: ANY_BROKER_HELP })
+  const sub = createRemoteSubcommandFactory(cluster, { serverHelp: CLUSTER_SERVER_OPTION_HELP })
 
   sub('status', 'show the brokers, the controller and the voters')
     .addHelpText(

@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander'
 import type { QuorumRecoveryReport } from '../../node/index.ts'
-import { withBrokerCode } from '../broker-code.ts'
+import { withLazyLoadedBrokerModule } from '../broker-code.ts'
 import { print, printJson, printTable } from '../output.ts'
 
 interface RecoverQuorumOptions {
@@ -33,7 +33,7 @@ Examples:
   naru cluster recover-quorum --data ./naru-data --accept-data-loss`,
     )
     .action(async ({ data, acceptDataLoss, json }: RecoverQuorumOptions) => {
-      const report = await withBrokerCode(({ recoverQuorumOffline }) =>
+      const report = await withLazyLoadedBrokerModule(({ recoverQuorumOffline }) =>
         recoverQuorumOffline(data, acceptDataLoss !== true),
       )
       await (json === true ? printJson(report) : printReport(report))

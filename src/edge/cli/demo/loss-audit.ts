@@ -7,7 +7,7 @@ export interface AuditedRecord {
 }
 
 /** Reads a partition from `offset` to its end. Resolves to null if the partition is currently unavailable. */
-export type AuditReader = (partition: number, offset: number) => Promise<readonly AuditedRecord[] | null>
+export type LossAuditPartitionReader = (partition: number, offset: number) => Promise<readonly AuditedRecord[] | null>
 
 const REREAD_RECORDS_PER_PARTITION = 500
 
@@ -29,7 +29,7 @@ export class LossAudit {
     recent.push({ ...record, isReadBack: false })
   }
 
-  async check(read: AuditReader): Promise<void> {
+  async check(read: LossAuditPartitionReader): Promise<void> {
     for (const [partition, recent] of this.#recent) {
       // Copy the list first, because a record that is acknowledged during the read may be missing from the read's
       // result.

@@ -3,11 +3,11 @@
 
 import type { Command } from 'commander'
 import type { GroupListView, OffsetResetView, GroupDetailsView, OffsetsDeletedView } from '../../api/groups/index.ts'
-import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
+import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatAge, UsageError, print, printJson, printTable, type TableData } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
-import { remoteSubcommands } from '../remote-command.ts'
+import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface GroupOptions {
@@ -33,7 +33,7 @@ const path = (group: string): string => `/v1/groups/${encodeURIComponent(group)}
 
 export function addGroupCommand(program: Command): void {
   const group = program.command('group').description('list, describe, reset and delete consumer groups')
-  const sub = remoteSubcommands(group)
+  const sub = createRemoteSubcommandFactory(group)
 
   sub('list', 'list consumer groups')
     .option('--prefix <text>', 'list only groups whose name starts with this prefix')
@@ -70,7 +70,7 @@ export function addGroupCommand(program: Command): void {
       parseNonNegativeIntegerOption,
     )
     .option('--dry-run', 'show the new offsets without committing them')
-    .option(...YES_OPTION)
+    .option(...SKIP_CONFIRMATION_OPTION)
     .addHelpText(
       'after',
       '\nExamples:\n  naru group reset billing --to @-24h --dry-run\n  naru group reset billing --to 1200 --topic orders --partition 0',
@@ -87,7 +87,7 @@ export function addGroupCommand(program: Command): void {
       'limit the change to this partition of the topic given in --topic',
       parseNonNegativeIntegerOption,
     )
-    .option(...YES_OPTION)
+    .option(...SKIP_CONFIRMATION_OPTION)
     .addHelpText(
       'after',
       '\nExamples:\n  naru group delete billing\n  naru group delete billing --topic old-orders --yes',

@@ -8,7 +8,7 @@ import { type Command, Option } from 'commander'
 import type { BrokerListView, EventListView } from '../../wire/index.ts'
 import { formatAge, formatBytes, CommandError, UsageError, print } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
-import { addConnectionOptions, ANY_BROKER_HELP } from '../remote-command.ts'
+import { addConnectionOptions, CLUSTER_SERVER_OPTION_HELP } from '../remote-command.ts'
 import { runDiagnostics } from './doctor.ts'
 import { parseDurationOption } from '../duration.ts'
 import { NameHasher } from './name-hasher.ts'
@@ -79,7 +79,7 @@ export function addDebugCommand(program: Command): void {
         'replace names, addresses and messages with hashes, and write the mapping to a separate file',
       ).conflicts('logFile'),
     )
-  addConnectionOptions(command, ANY_BROKER_HELP).action(bundle)
+  addConnectionOptions(command, CLUSTER_SERVER_OPTION_HELP).action(bundle)
 }
 
 async function bundle({ output, since, logFile, hashNames, ...options }: BundleOptions): Promise<void> {

@@ -6,7 +6,7 @@ import type { Command } from 'commander'
 import { escapeControlChars } from '../../../core/base/index.ts'
 import { CommandError, EXIT_CODES, isTerminal, print, printJson, tableWidthMax } from '../output.ts'
 import { BrokerResponseError, ApiClient, type ApiClientOptions } from '../api-client.ts'
-import { addConnectionOptions, ANY_BROKER_HELP } from '../remote-command.ts'
+import { addConnectionOptions, CLUSTER_SERVER_OPTION_HELP } from '../remote-command.ts'
 import { INITIAL_TOP_VIEW, TOP_KEY_HELP, splitKeyPresses, type TopViewState, applyKeyPress } from './top-keys.ts'
 import { fetchTopSnapshot, renderTopSnapshot, type TopScreen, renderTopScreen } from './top-screen.ts'
 
@@ -26,7 +26,7 @@ export function addTopCommand(program: Command): void {
     .description(
       'show live throughput for brokers and the busiest topics, and the consumer groups with the highest lag',
     )
-  addConnectionOptions(command, ANY_BROKER_HELP)
+  addConnectionOptions(command, CLUSTER_SERVER_OPTION_HELP)
     .option('--once', 'print one snapshot and exit')
     .option('--json', 'print one snapshot as JSON and exit')
     .addHelpText(

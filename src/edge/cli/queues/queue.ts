@@ -4,10 +4,10 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import type { QueueView } from '../../api/queues/index.ts'
-import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
+import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
-import { remoteSubcommands } from '../remote-command.ts'
+import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
@@ -65,7 +65,7 @@ export function addQueueCommand(program: Command): void {
   const group = program
     .command('queue')
     .description('create, list, describe, pause, receive from, redrive and delete queues')
-  const sub = remoteSubcommands(group)
+  const sub = createRemoteSubcommandFactory(group)
 
   sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
     .option(
@@ -191,7 +191,7 @@ export function addQueueCommand(program: Command): void {
   addPushCommands(sub, queuePath)
 
   sub('delete <topic> <queue>', 'delete a queue and its delivery state; the records remain in the topic')
-    .option(...YES_OPTION)
+    .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
       await confirmByTypingName(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)
       const deleted = await new ApiClient(options).call('DELETE', queuePath(topic, queue))

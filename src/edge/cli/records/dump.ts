@@ -10,8 +10,8 @@ import {
   baseSequenceOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   firstTimestampOf,
   isControlBatch,
   lastOffsetOf,
@@ -26,7 +26,7 @@ import {
   RecordReader,
   validateStoredBatch,
 } from '../../../core/record/index.ts'
-import { hostCodec } from '../../host/index.ts'
+import { bunCodec } from '../../host/index.ts'
 import { formatBytes, CommandError, print, printJson, ProgressDisplay, QUIET_OPTION, isTerminal } from '../output.ts'
 
 /** The description of one batch, printed as a line of text or JSON. */
@@ -49,7 +49,7 @@ interface DumpedBatch {
   values?: unknown[]
 }
 
-const CODEC_NAMES = Object.fromEntries(Object.entries(BatchCodec).map(([name, id]) => [id, name]))
+const CODEC_NAMES = Object.fromEntries(Object.entries(CompressionCodecId).map(([name, id]) => [id, name]))
 /** Size of the read buffer. Any batch fits in it, because a batch is at most 2 MiB. */
 const WINDOW_BYTES = 4 << 20
 
@@ -104,7 +104,7 @@ function* readBatches(file: number, size: number, withRecords: boolean): Iterabl
     const filled = readSync(file, window, 0, WINDOW_BYTES, position)
     let at = 0
     while (at < filled) {
-      const error = validateStoredBatch(window, at, filled, hostCodec)
+      const error = validateStoredBatch(window, at, filled, bunCodec)
       // If a batch extends past the end of the buffer, read it again from its start. If it extends past the end of the
       // file, it is corrupt.
       if (error?.kind === 'cut' && at > 0 && position + filled < size) break
@@ -146,7 +146,7 @@ function describeBatch(
     leaderEpoch: leaderEpochOf(bytes, at),
     appendedAt: isoTime(appendedAtOf(bytes, at)),
     firstTimestamp: firstTimestampOf(bytes, at),
-    codec: CODEC_NAMES[codecOf(bytes, at)] ?? 'unknown',
+    codec: CODEC_NAMES[compressionCodecIdOf(bytes, at)] ?? 'unknown',
     control: isControlBatch(bytes, at),
     producer:
       producerId === NO_PRODUCER
@@ -161,7 +161,7 @@ function describeBatch(
 /** Decodes all keys and values as text for inspection. Binary data does not survive this conversion. */
 function decodeRecords(bytes: Uint8Array, at: number, reader: RecordReader): unknown[] {
   const values: unknown[] = []
-  if (!reader.open(bytes, at, hostCodec)) return values
+  if (!reader.open(bytes, at, bunCodec)) return values
   const decoder = new TextDecoder()
   for (let record = reader.next(); record !== null; record = reader.next()) {
     values.push({

@@ -3,7 +3,7 @@
 
 import type { ProducerRecord } from '../../../client/index.ts'
 import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
-import { hostCodec } from '../../host/index.ts'
+import { bunCodec } from '../../host/index.ts'
 import {
   type BodyValidationError,
   decodeRecordHeaders,
@@ -12,7 +12,7 @@ import {
   NdjsonValueParser,
   type JsonPointerPath,
   parseJsonPointer,
-  RecordParameters,
+  ProduceRecordTemplate,
   RawLineParser,
 } from '../../wire/index.ts'
 import { UsageError } from '../output.ts'
@@ -65,10 +65,10 @@ function createLineParser(
   { format, keyPointer, tagPointer }: LineFormatOptions,
   sink: LineRecordParser,
 ): LineBodyParser {
-  if (format === 'record') return new NdjsonRecordParser(sink, hostCodec)
-  const parameters = RecordParameters.of({}) as RecordParameters
+  if (format === 'record') return new NdjsonRecordParser(sink, bunCodec)
+  const parameters = ProduceRecordTemplate.of({}) as ProduceRecordTemplate
   if (format === 'text') return new RawLineParser(sink, parameters)
-  return new NdjsonValueParser(sink, hostCodec, parameters, {
+  return new NdjsonValueParser(sink, bunCodec, parameters, {
     key: parsePointerOption(keyPointer, '--key-pointer'),
     tag: parsePointerOption(tagPointer, '--tag-pointer'),
   })

@@ -4,7 +4,7 @@
 import type { Produced } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
 import { Utf8Transcoder } from '../../wire/index.ts'
-import { CommandError, errorWithOutcome, printJson, printSummary, formatRecordCount } from '../output.ts'
+import { CommandError, appendOutcomeToError, printJson, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import type { ProduceInput } from './produce-input.ts'
 import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
@@ -42,7 +42,7 @@ export async function produceDelayed(
       }
     }
   } catch (error) {
-    throw errorWithOutcome(error, `${formatRecordCount(count)} scheduled before the error`)
+    throw appendOutcomeToError(error, `${formatRecordCount(count)} scheduled before the error`)
   }
   if (options.json === true) return printJson({ done: true, topic, count })
   printSummary(`${formatRecordCount(count)} scheduled for delivery to ${topic}`)

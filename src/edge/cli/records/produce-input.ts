@@ -3,7 +3,7 @@
 
 import { accessSync, constants, fstatSync, statSync } from 'node:fs'
 import type { RecordFieldSpans } from '../../../core/record/index.ts'
-import { hostCodec } from '../../host/index.ts'
+import { bunCodec } from '../../host/index.ts'
 import {
   bodyErrorToProblem,
   ByteWriter,
@@ -16,7 +16,7 @@ import {
   findEncoding,
   Problem,
   readJsonValueBody,
-  RecordParameters,
+  ProduceRecordTemplate,
 } from '../../wire/index.ts'
 import { CommandError, formatBytes, formatTransferRate, UsageError } from '../output.ts'
 import { type LineFormatOptions, parsePointerOption } from './line-records.ts'
@@ -130,7 +130,7 @@ function createConverter(options: InputOptions): ChunkDecoder | null {
 /** Creates a decoder that validates one JSON document and then writes each of its record values on a line. */
 function createJsonConverter({ split, splitPointer, keyPointer, tagPointer }: InputOptions): ChunkDecoder {
   const options = {
-    parameters: RecordParameters.of({}) as RecordParameters,
+    parameters: ProduceRecordTemplate.of({}) as ProduceRecordTemplate,
     pointers: {
       key: parsePointerOption(keyPointer, '--key-pointer'),
       tag: parsePointerOption(tagPointer, '--tag-pointer'),
@@ -152,7 +152,7 @@ function createJsonConverter({ split, splitPointer, keyPointer, tagPointer }: In
         lines.byte(LINE_FEED)
       },
     }
-    const error = readJsonValueBody(document.view(), options, sink, hostCodec)
+    const error = readJsonValueBody(document.view(), options, sink, bunCodec)
     if (error === null) return yield lines.view()
     // The parser's message refers to query parameters, so replace them with the command-line flags.
     const message = error.message

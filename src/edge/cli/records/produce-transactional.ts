@@ -5,7 +5,7 @@ import type { Produced, TransactionBegun } from '../../../../openapi/client/type
 import { limits } from '../../../core/base/index.ts'
 import {
   CommandError,
-  errorWithOutcome,
+  appendOutcomeToError,
   exitCodeForSignal,
   printJson,
   ProgressDisplay,
@@ -37,10 +37,10 @@ export async function produceInTransaction(
       () => '',
       () => `; the transaction blocks consumers until it times out or you run naru transaction abort ${transaction}`,
     )
-    throw errorWithOutcome(error, `no records were committed${left}`)
+    throw appendOutcomeToError(error, `no records were committed${left}`)
   }
   await remote.call('POST', `${path}/commit`).catch((error: unknown) => {
-    throw errorWithOutcome(error, `to check whether the commit succeeded, run naru transaction describe ${transaction}`)
+    throw appendOutcomeToError(error, `to check whether the commit succeeded, run naru transaction describe ${transaction}`)
   })
   if (options.json === true) return printJson({ done: true, topic, count, transaction })
   printSummary(`${formatRecordCount(count)} committed to ${topic}`)

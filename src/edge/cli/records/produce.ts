@@ -8,7 +8,7 @@ import { bodyErrorToProblem, CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX } from '..
 import { parseDurationOption } from '../duration.ts'
 import {
   CommandError,
-  errorWithOutcome,
+  appendOutcomeToError,
   exitCodeForSignal,
   UsageError,
   printJson,
@@ -125,7 +125,7 @@ async function produce(topic: string, files: readonly string[], given: ProduceOp
     const [input] = inputs
     return uploadWithIdempotencyKey(topic, input, options.idempotencyKey, options).catch((error: unknown) => {
       if (input.failure === null) throw error
-      throw errorWithOutcome(input.failure, 'some of the earlier records may have been stored')
+      throw appendOutcomeToError(input.failure, 'some of the earlier records may have been stored')
     })
   }
   const producing = new ProduceRun(topic, options, await recordBytesMax(topic, options))

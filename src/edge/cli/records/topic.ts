@@ -3,12 +3,12 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/index.ts'
-import { TOPIC_SORTS, type TopicListView, type TopicView, type TrimResponseView } from '../../wire/index.ts'
-import { confirmByTypingName, YES_OPTION } from '../confirm.ts'
+import { TOPIC_LIST_SORT_KEYS, type TopicListView, type TopicView, type TrimResponseView } from '../../wire/index.ts'
+import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
-import { remoteSubcommands } from '../remote-command.ts'
+import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { verifyTopic } from './topic-verify.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
@@ -27,7 +27,7 @@ const path = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}
 
 export function addTopicCommand(program: Command): void {
   const topic = program.command('topic').description('create, list, describe, alter, grow, trim and delete topics')
-  const sub = remoteSubcommands(topic)
+  const sub = createRemoteSubcommandFactory(topic)
 
   sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
     .option('--partitions <count>', 'number of partitions', parseNonNegativeIntegerOption)
@@ -43,7 +43,7 @@ export function addTopicCommand(program: Command): void {
     .option('--prefix <text>', 'list only topics whose name starts with this prefix')
     .addOption(
       new Option('--sort <by>', 'field to sort by; "name" sorts ascending, the others descending')
-        .choices(TOPIC_SORTS)
+        .choices(TOPIC_LIST_SORT_KEYS)
         .default('name'),
     )
     .action(async (options: TopicOptions & { prefix?: string; sort: string }) => {
@@ -98,7 +98,7 @@ Example (retain at most 1 GB per partition, for at most one day):
     })
 
   sub('delete <topic>', 'delete a topic and all its records')
-    .option(...YES_OPTION)
+    .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (name: string, options: TopicOptions) => {
       const remote = new ApiClient(options)
       await confirmByTypingName(
@@ -137,7 +137,7 @@ Example (retain at most 1 GB per partition, for at most one day):
   sub('trim <topic>', 'delete the records of a partition that are before an offset')
     .requiredOption('--partition <number>', 'partition number', parseNonNegativeIntegerOption)
     .requiredOption('--before <offset>', 'first offset to retain', parseNonNegativeIntegerOption)
-    .option(...YES_OPTION)
+    .option(...SKIP_CONFIRMATION_OPTION)
     .action(async (name: string, options: TopicOptions & { partition: number; before: number }) => {
       const { partition, before } = options
       await confirmByTypingName(

@@ -7,7 +7,7 @@ import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/sc
 import { parseJsonLossless } from '../exact-json.ts'
 import { print, printJson, printTable, UsageError, warn } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
-import { remoteSubcommands } from '../remote-command.ts'
+import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 
 interface ScheduleOptions {
@@ -29,7 +29,7 @@ const schedulePath = (name: string): string => `/v1/schedules/${encodeURICompone
 
 export function addScheduleCommand(program: Command): void {
   const group = program.command('schedule').description('manage recurring schedules and list delayed records')
-  const sub = remoteSubcommands(group)
+  const sub = createRemoteSubcommandFactory(group)
 
   sub('put <name>', 'create or replace a recurring schedule')
     .requiredOption('--topic <topic>', 'topic to deliver the record to')

@@ -4,7 +4,7 @@ import { type Command } from 'commander'
 import type { TransactionOutcomeView, TransactionListView, TransactionView } from '../../api/transactions/index.ts'
 import { print, printJson, printTable } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
-import { remoteSubcommands } from '../remote-command.ts'
+import { createRemoteSubcommandFactory } from '../remote-command.ts'
 
 interface TransactionOptions extends ApiClientOptions {
   json?: boolean
@@ -20,7 +20,7 @@ const path = (transaction: string): string => `/v1/transactions/${encodeURICompo
 
 export function addTransactionCommand(program: Command): void {
   const group = program.command('transaction').description('list, describe and abort transactions')
-  const sub = remoteSubcommands(group)
+  const sub = createRemoteSubcommandFactory(group)
 
   sub('list', 'list incomplete transactions, oldest first')
     .option('--state <state>', 'list transactions in this state: open, committing, aborting, committed or aborted')

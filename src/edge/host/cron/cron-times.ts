@@ -9,7 +9,7 @@ import type { CronEvaluator } from '../../../core/ports/index.ts'
 const CACHE_ENTRIES_MAX = 1_000
 const parsedCache = new Map<string, Cron>()
 
-export const hostCronEvaluator: CronEvaluator = {
+export const cachingCronEvaluator: CronEvaluator = {
   next(expression, timeZone, afterMs) {
     return parseCached(expression, timeZone).nextRun(new Date(afterMs))?.getTime() ?? null
   },

@@ -9,7 +9,7 @@ import { type ChunkDecoder, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
 import type { BodyMemoryReservation } from './body-memory-budget.ts'
 import { parseContentEncoding } from './content-encoding.ts'
-import { DecodedUpload, type Upload } from './decoded-upload.ts'
+import { DecompressedRequestBody, type RequestBodyStream } from './decoded-upload.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 
 export interface UploadLimits {
@@ -133,8 +133,8 @@ export class RequestBodyReader {
   }
 
   /** Opens a body for reading chunk by chunk through `decoders`. */
-  openDecoded(body: ReadableStream<Uint8Array>, decoders: readonly ChunkDecoder[]): DecodedUpload {
-    return new DecodedUpload(this.openStream(body), decoders, this.#limits.requestBytesMax)
+  openDecoded(body: ReadableStream<Uint8Array>, decoders: readonly ChunkDecoder[]): DecompressedRequestBody {
+    return new DecompressedRequestBody(this.openStream(body), decoders, this.#limits.requestBytesMax)
   }
 
   async #readAfterWait(
@@ -157,7 +157,7 @@ export class RequestBodyReader {
   }
 
   async #readChunked(
-    upload: Upload,
+    upload: RequestBodyStream,
     bytesMax: number,
     share: BodyMemoryReservation | null,
   ): Promise<Uint8Array | Problem> {
@@ -228,7 +228,7 @@ interface ChunkReader {
   cancel(): Promise<void>
 }
 
-class StreamedUpload implements Upload {
+class StreamedUpload implements RequestBodyStream {
   readonly #reader: ChunkReader
   readonly #deadlines: DeadlineList
   readonly #open: OpenUploads

@@ -5,7 +5,7 @@ import { type ChunkDecoder, decodeChunks, DecodingError, Problem } from '../../w
 import type { BodyMemoryReservation } from './body-memory-budget.ts'
 
 /** A request body that is read chunk by chunk. */
-export interface Upload {
+export interface RequestBodyStream {
   /** Resolves to the next chunk, to null at the end, or to a problem. `withinMs` limits each wait for the client. */
   next(withinMs: number): Promise<Uint8Array | null | Problem>
   /** Shortens the deadline of the pending read. */
@@ -18,8 +18,8 @@ export interface Upload {
 const STEP_MS = 4
 const SOURCE_STEP_BYTES = 16 * 1024
 
-export class DecodedUpload implements Upload {
-  readonly #source: Upload
+export class DecompressedRequestBody implements RequestBodyStream {
+  readonly #source: RequestBodyStream
   readonly #chunks: AsyncIterator<Uint8Array>
   /** Chunks that `readIfSmall` has decoded and `next` has not returned yet. */
   readonly #decoded: Uint8Array[] = []
@@ -28,7 +28,7 @@ export class DecodedUpload implements Upload {
   #yieldedAtMs = performance.now()
 
   /** See `decodeChunks` for `freeBytes`. */
-  constructor(source: Upload, decoders: readonly ChunkDecoder[], freeBytes: number) {
+  constructor(source: RequestBodyStream, decoders: readonly ChunkDecoder[], freeBytes: number) {
     this.#source = source
     this.#chunks = decodeChunks(this.#readSource(), decoders, freeBytes)[Symbol.asyncIterator]()
   }

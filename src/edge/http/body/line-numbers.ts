@@ -4,7 +4,7 @@
 
 const ENTRIES_MAX = 4_096
 
-export class RecordLineMap {
+export class RecordLineNumberMap {
   /**
    * The record index and line number of each record that follows a blank line. Only blank lines change the difference
    * between the two.

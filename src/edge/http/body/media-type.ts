@@ -42,7 +42,7 @@ const ENVELOPES: readonly (readonly [type: string, sendInstead: string])[] = [
   ],
 ]
 
-export class BodyKindCache {
+export class ProduceBodyKindCache {
   readonly #known = new Map<string, ProduceBodyKind>()
 
   of(contentType: string | undefined): ProduceBodyKind | Problem {

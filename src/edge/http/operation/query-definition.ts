@@ -25,7 +25,7 @@ export type QueryValues<Definition extends QueryDefinition> = {
  * Returns the `query` and `run` fields of an operation that has query parameters. The handler receives the parsed
  * values, and is not called if a value is invalid.
  */
-export function withQuery<Definition extends QueryDefinition>(
+export function defineQueryParamHandler<Definition extends QueryDefinition>(
   definition: Definition,
   handler: (
     path: ControlPathDeps,

@@ -27,7 +27,7 @@ export interface ControlPathDeps {
 export interface ControlRequestContext<Query = unknown> {
   readonly address: RouteParams
   readonly caller: AuthenticatedCaller
-  /** The query parameters. A handler that is wrapped in `withQuery` receives their parsed values. */
+  /** The query parameters. A handler that is wrapped in `defineQueryParamHandler` receives their parsed values. */
   readonly query: Query
   readonly headers: RequestHeaderMap
   readonly body: Uint8Array
@@ -54,7 +54,7 @@ export interface ControlOperation {
   readonly label?: RouteLabel
   readonly tag: string
   readonly summary: string
-  /** The definitions of the query parameters. `withQuery` sets both this field and `run` from one definition. */
+  /** The definitions of the query parameters. `defineQueryParamHandler` sets both this field and `run` from one definition. */
   readonly query?: readonly QueryParameter[]
   /** The request body. It is JSON unless `binary` is set. */
   readonly body?: { shape: z.ZodType; isOptional: boolean; binary?: { mediaType: string; bytesMax: number } }

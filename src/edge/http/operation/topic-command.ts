@@ -8,7 +8,7 @@ import { jsonResponse, problemResponse } from '../responses.ts'
 import type { ControlPathDeps } from './table.ts'
 
 export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
-  return topicReplyResponse(path, await path.broker.submit(command))
+  return topicCommandReplyToResponse(path, await path.broker.submit(command))
 }
 
 /**
@@ -38,7 +38,7 @@ export async function topicResponse({ broker }: ControlPathDeps, topic: TopicIma
   return jsonResponse(topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses), status)
 }
 
-export async function topicReplyResponse(
+export async function topicCommandReplyToResponse(
   path: ControlPathDeps,
   reply: Awaited<ReturnType<Broker['submit']>>,
 ): Promise<Response> {

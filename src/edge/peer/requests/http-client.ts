@@ -1,6 +1,6 @@
 // Sends HTTP requests to other brokers, at their current IP address and never through a proxy.
 
-import { needsLookup, type PeerResolver } from '../resolver.ts'
+import { needsDnsLookup, type PeerResolver } from '../resolver.ts'
 
 /**
  * Bun resends requests with these write methods on a new connection if a reused connection breaks. It then reports only
@@ -34,7 +34,7 @@ export class PeerHttpClient {
 
   async #send(url: URL, { tls, ...init }: BunFetchRequestInit): Promise<Response> {
     const session = this.#sessionFor(url, tls)
-    if (!needsLookup(url)) return session.fetch(url, init)
+    if (!needsDnsLookup(url)) return session.fetch(url, init)
     const headers = new Headers(init.headers)
     headers.set('host', url.host)
     return session.fetch(await this.#resolver.resolve(url), { ...init, headers })
@@ -50,7 +50,7 @@ export class PeerHttpClient {
     if (session === undefined) {
       session = new Bun.FetchSession({
         proxy: false,
-        tls: needsLookup(url) ? { ...tls, serverName: url.hostname } : tls,
+        tls: needsDnsLookup(url) ? { ...tls, serverName: url.hostname } : tls,
       })
       this.#sessions.set(url.hostname, session)
     }

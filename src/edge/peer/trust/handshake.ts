@@ -23,7 +23,7 @@ import { isClusterIdRecoveredFrom } from '../../../core/base/index.ts'
 import {
   PeerChallengeSchema,
   type PeerHello,
-  type RequestedChannel,
+  type RequestedPeerChannel,
   PeerHelloSchema,
   type KnownPeerAddress,
   LEGACY_PEER_PROTOCOL_VERSION,
@@ -50,7 +50,7 @@ export type HandshakeStep =
   | { kind: 'refuse'; refused: PeerCloseReason }
   | {
       kind: 'done'
-      lane: RequestedChannel
+      lane: RequestedPeerChannel
       peer: PeerIdentity
       peers: readonly KnownPeerAddress[]
       text: string | null
@@ -74,7 +74,7 @@ export class DialerHandshake implements PeerHandshake {
    * authenticated with another accepted secret.
    */
   #secret: string
-  readonly #channel: RequestedChannel
+  readonly #channel: RequestedPeerChannel
   #peer: PeerIdentity | null = null
   #isProven = false
   /** The challenge to which this dialer has responded. It is needed to verify the acceptor's proof. */
@@ -86,7 +86,7 @@ export class DialerHandshake implements PeerHandshake {
   constructor(
     self: PeerIdentity,
     secrets: readonly string[],
-    lane: RequestedChannel,
+    lane: RequestedPeerChannel,
     nonce: string,
     exchange: EphemeralKeyExchange | null = null,
   ) {

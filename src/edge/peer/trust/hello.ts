@@ -71,7 +71,7 @@ export const PeerWelcomeSchema = z.object({
 })
 
 export type PeerHello = z.output<typeof PeerHelloSchema>
-export type RequestedChannel = PeerHello['lane']
+export type RequestedPeerChannel = PeerHello['lane']
 
 /**
  * Returns true if `address` is an HTTP or HTTPS URL. Every peer address from outside this process must pass this check.

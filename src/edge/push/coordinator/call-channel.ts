@@ -20,28 +20,28 @@ const SWEEP_INTERVAL_MS = 250
 const SEND_RETRY_INTERVAL_MS = 5
 
 /** Registers a function that cancels a waiting call, so that the call returns early. */
-export type OnPark = (cancel: () => void) => void
+export type CancelCallbackRegistrar = (cancel: () => void) => void
 
 /** Handles a call from another broker and resolves to the reply. Throws `InvalidPeerMessageError` if it is malformed. */
-export type CallHandler = (body: Uint8Array, onPark: OnPark) => Promise<Uint8Array>
+export type CoordinatorCallHandler = (body: Uint8Array, onPark: CancelCallbackRegistrar) => Promise<Uint8Array>
 
-export interface OutgoingCall {
+export interface OutgoingCoordinatorCall {
   readonly to: number
   readonly body: Uint8Array
   /** Monotonic time at which the call is abandoned. */
   readonly deadlineMs: number
   /** Returns false if the target is no longer the coordinator. The call is then abandoned. */
   readonly isTargetCurrent: () => boolean
-  readonly onPark?: OnPark | undefined
+  readonly onPark?: CancelCallbackRegistrar | undefined
 }
 
 /** The body of the reply, `unsent` if the call had no effect, or `lost` if its outcome is unknown. */
-export type CallResult = Uint8Array | 'unsent' | 'lost'
+export type CoordinatorCallResult = Uint8Array | 'unsent' | 'lost'
 
 interface PendingCall {
-  readonly call: OutgoingCall
+  readonly call: OutgoingCoordinatorCall
   readonly parts: Uint8Array[]
-  readonly resolve: (result: CallResult) => void
+  readonly resolve: (result: CoordinatorCallResult) => void
 }
 
 interface ServedCall {
@@ -54,14 +54,14 @@ interface ServedCall {
 export class CoordinatorCallChannel implements PeerListener {
   readonly #peers: PeerNetwork
   readonly #clock: Clock
-  readonly #handle: CallHandler
+  readonly #handle: CoordinatorCallHandler
   readonly #pending = new Map<number, PendingCall>()
   /** The calls in progress on this broker, by the caller's node id and the call id. */
   readonly #served = new Map<number, Map<number, ServedCall>>()
   #nextId = 0
   #isSweeping = false
 
-  constructor(peers: PeerNetwork, clock: Clock, handle: CallHandler) {
+  constructor(peers: PeerNetwork, clock: Clock, handle: CoordinatorCallHandler) {
     this.#peers = peers
     this.#clock = clock
     this.#handle = handle
@@ -69,7 +69,7 @@ export class CoordinatorCallChannel implements PeerListener {
   }
 
   /** Sends a call. A cancelled call still receives its reply, so that the caller can release leased records. */
-  call(call: OutgoingCall): Promise<CallResult> {
+  call(call: OutgoingCoordinatorCall): Promise<CoordinatorCallResult> {
     const id = (this.#nextId = (this.#nextId + 1) >>> 0)
     if (!this.#send(call.to, MessageType.call, id, call.body)) return Promise.resolve('unsent')
     return new Promise((resolve) => {
@@ -132,7 +132,7 @@ export class CoordinatorCallChannel implements PeerListener {
     if (pending !== undefined) this.#send(pending.call.to, MessageType.cancel, id, EMPTY_BODY)
   }
 
-  #finish(id: number, result: CallResult): void {
+  #finish(id: number, result: CoordinatorCallResult): void {
     this.#pending.get(id)?.resolve(result)
     this.#pending.delete(id)
   }

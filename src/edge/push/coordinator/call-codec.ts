@@ -18,7 +18,7 @@ type FirstParameter<Method extends keyof GroupService> = GroupService[Method] ex
 
 export type QueueAddress = Parameters<QueueService['receive']>[0]
 export type QueueSettleRequest = Parameters<QueueService['settle']>[0]
-export type PolledMembership = FirstParameter<'openPoll'>
+export type CoordinatorGroupPollReply = FirstParameter<'openPoll'>
 
 export type CoordinatorCall =
   | { readonly kind: 'join'; readonly request: Omit<JoinCommand, 'kind'> }
@@ -31,7 +31,7 @@ export type CoordinatorCall =
   | {
       readonly kind: 'watch'
       readonly membership: Membership
-      readonly undecided: PolledMembership['undecided']
+      readonly undecided: CoordinatorGroupPollReply['undecided']
       readonly waitMs: number
     }
   | { readonly kind: 'commit'; readonly request: FirstParameter<'commit'> }
@@ -170,18 +170,18 @@ const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Valid
 
 const LENGTH_BYTES = 4
 
-export function encodeCall(call: CoordinatorCall): Uint8Array {
+export function encodeCoordinatorCall(call: CoordinatorCall): Uint8Array {
   return Buffer.from(JSON.stringify(call))
 }
 
 /** Decodes a call. Throws `InvalidPeerMessageError` if it is malformed. */
-export function decodeCall(body: Uint8Array): CoordinatorCall {
+export function decodeCoordinatorCall(body: Uint8Array): CoordinatorCall {
   const call = parseJson(body)
   if (!isCall(call)) throw new InvalidPeerMessageError('a subscriber call is malformed')
   return call as CoordinatorCall
 }
 
-export function encodeReply(reply: object): Uint8Array {
+export function encodeCoordinatorCallReply(reply: object): Uint8Array {
   const parts = 'parts' in reply ? (reply as QueueDelivery).parts : null
   const encodedParts = parts?.map((part) => {
     return { ...part, attempts: [...part.attempts], batches: part.batches.map(({ length }) => length) }
@@ -193,7 +193,7 @@ export function encodeReply(reply: object): Uint8Array {
 }
 
 /** Decodes a reply. Returns null if it is malformed. */
-export function decodeReply(body: Uint8Array): object | null {
+export function decodeCoordinatorCallReply(body: Uint8Array): object | null {
   if (body.length < LENGTH_BYTES) return null
   let at = LENGTH_BYTES + new DataView(body.buffer, body.byteOffset).getUint32(0, true)
   const reply = parseJson(body.subarray(LENGTH_BYTES, at))

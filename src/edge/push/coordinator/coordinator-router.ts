@@ -6,8 +6,8 @@ import type { Broker } from '../../../core/broker/index.ts'
 import { SUBSCRIBER_ROUTING_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/contracts/index.ts'
 import type { Clock, PeerNetwork } from '../../../core/ports/index.ts'
-import { CoordinatorCallChannel, type OnPark } from './call-channel.ts'
-import { type CoordinatorCall, decodeCall, decodeReply, encodeCall, encodeReply } from './call-codec.ts'
+import { CoordinatorCallChannel, type CancelCallbackRegistrar } from './call-channel.ts'
+import { type CoordinatorCall, decodeCoordinatorCall, decodeCoordinatorCallReply, encodeCoordinatorCall, encodeCoordinatorCallReply } from './call-codec.ts'
 
 /** How long to wait for the reply of another broker, in addition to the call's own wait time. */
 const REPLY_TIMEOUT_MS = 15_000
@@ -34,7 +34,7 @@ export class CoordinatorRouter {
     this.#clock = clock
     this.#onFailure = onFailure
     this.#channel = new CoordinatorCallChannel(peers, clock, async (body, onPark) =>
-      encodeReply(await this.#serve(decodeCall(body), onPark)),
+      encodeCoordinatorCallReply(await this.#serve(decodeCoordinatorCall(body), onPark)),
     )
   }
 
@@ -54,7 +54,7 @@ export class CoordinatorRouter {
   }
 
   /** Runs a call once. `Reply` is the result type of the service method that the call invokes. */
-  call<Reply extends object>(call: CoordinatorCall, onPark?: OnPark): Promise<Reply | CoordinatorRefusal> {
+  call<Reply extends object>(call: CoordinatorCall, onPark?: CancelCallbackRegistrar): Promise<Reply | CoordinatorRefusal> {
     const remote = this.isEnabled ? this.#findRemote(call) : null
     const reply = remote === null ? this.#runLocally(call, onPark ?? (() => {})) : this.#send(remote, call, onPark)
     return reply as Promise<Reply | CoordinatorRefusal>
@@ -99,14 +99,14 @@ export class CoordinatorRouter {
     }
   }
 
-  async #send(remote: NotCoordinatorRefusal, call: CoordinatorCall, onPark: OnPark | undefined): Promise<object> {
+  async #send(remote: NotCoordinatorRefusal, call: CoordinatorCall, onPark: CancelCallbackRegistrar | undefined): Promise<object> {
     const broker = this.#broker
     if (remote.leader === null) return remote
     const to = remote.leader.nodeId
     let checkedImage = broker.image
     const result = await this.#channel.call({
       to,
-      body: encodeCall(call),
+      body: encodeCoordinatorCall(call),
       deadlineMs: this.#clock.monotonic() + REPLY_TIMEOUT_MS + ('waitMs' in call ? call.waitMs : 0),
       isTargetCurrent: () => {
         if (checkedImage === broker.image) return true
@@ -116,11 +116,11 @@ export class CoordinatorRouter {
       onPark,
     })
     if (result === 'unsent') return remote
-    return (result === 'lost' ? null : decodeReply(result)) ?? { kind: 'unknown-outcome' }
+    return (result === 'lost' ? null : decodeCoordinatorCallReply(result)) ?? { kind: 'unknown-outcome' }
   }
 
   /** Runs a call from another broker. The call is never forwarded again. */
-  async #serve(call: CoordinatorCall, onPark: OnPark): Promise<object> {
+  async #serve(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
     if (this.#servedCount >= SERVED_CALLS_MAX) return { kind: 'coordinator-loading' }
     this.#servedCount++
     try {
@@ -136,7 +136,7 @@ export class CoordinatorRouter {
     }
   }
 
-  #runLocally(call: CoordinatorCall, onPark: OnPark): Promise<object> {
+  #runLocally(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
     const { groups, queues } = this.#broker
     const waitMs = 'waitMs' in call ? call.waitMs : 0
     const parking = { deadlineMs: this.#broker.monotonicMs() + waitMs, onPark }

@@ -12,8 +12,8 @@ import type {
   Membership,
   MembershipResult,
 } from '../../../core/groups/index.ts'
-import type { OnPark } from './call-channel.ts'
-import type { PolledMembership } from './call-codec.ts'
+import type { CancelCallbackRegistrar } from './call-channel.ts'
+import type { CoordinatorGroupPollReply } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
 
 /** How long the coordinator may delay its reply to a request that waits for a membership change. */
@@ -22,7 +22,7 @@ const WATCH_WAIT_MS = 30_000
 type CommitResult = Awaited<ReturnType<GroupService['commit']>>
 type ClaimResult = Awaited<ReturnType<GroupService['claim']>>
 
-export class RoutedGroups implements MemberPollDependencies {
+export class GroupCoordinatorClient implements MemberPollDependencies {
   readonly #broker: Broker
   readonly #router: CoordinatorRouter
 
@@ -36,7 +36,7 @@ export class RoutedGroups implements MemberPollDependencies {
   }
 
   /** Sends a heartbeat that returns when the membership changes, or after `waitMs`. */
-  heartbeat(group: string, member: string, waitMs: number, onPark?: OnPark): Promise<MembershipResult> {
+  heartbeat(group: string, member: string, waitMs: number, onPark?: CancelCallbackRegistrar): Promise<MembershipResult> {
     const request = { group, member, generation: null, owned: null }
     return this.#router.call<MembershipResult>({ kind: 'heartbeat', request, waitMs }, onPark)
   }
@@ -74,7 +74,7 @@ export class RoutedGroups implements MemberPollDependencies {
     const { groups } = this.#broker
     if (!this.#router.isEnabled || groups.remoteCoordinator(request.group) === null)
       return groups.poll(request, isUncommitted)
-    const polled = await this.#router.call<PolledMembership | GroupServiceRefusal>({ kind: 'poll', request })
+    const polled = await this.#router.call<CoordinatorGroupPollReply | GroupServiceRefusal>({ kind: 'poll', request })
     if (polled.kind !== 'polled') return polled
     const watcher = new RemoteMembershipWatcher(this.#broker, this.#router, polled)
     const poll = await groups.openPoll(polled, watcher, this, { isUncommitted, isParked: false })
@@ -97,7 +97,7 @@ class RemoteMembershipWatcher {
   #isEnded = false
   #cancel = (): void => {}
 
-  constructor(broker: Broker, router: CoordinatorRouter, polled: PolledMembership) {
+  constructor(broker: Broker, router: CoordinatorRouter, polled: CoordinatorGroupPollReply) {
     this.#broker = broker
     void this.#watch(router, polled)
   }
@@ -113,7 +113,7 @@ class RemoteMembershipWatcher {
     this.#cancel()
   }
 
-  async #watch(router: CoordinatorRouter, polled: PolledMembership): Promise<void> {
+  async #watch(router: CoordinatorRouter, polled: CoordinatorGroupPollReply): Promise<void> {
     const { group, settings, member, leader, plan, undecided } = polled
     const membership = { group, settings, member, leader, plan }
     const call = { kind: 'watch', membership, undecided, waitMs: WATCH_WAIT_MS } as const

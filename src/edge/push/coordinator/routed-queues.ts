@@ -14,7 +14,7 @@ import type { CoordinatorRouter } from './coordinator-router.ts'
 type ReceiveResult = QueueDelivery | QueueServiceRefusal
 type SettleResult = Awaited<ReturnType<QueueService['settle']>>
 
-export class RoutedQueues {
+export class QueueCoordinatorClient {
   readonly #broker: Broker
   readonly #router: CoordinatorRouter
 

@@ -56,7 +56,7 @@ const PARTITION_CHECKS_MAX = 64 * 1024
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
-export interface ChunkOffsetReset extends OffsetResetView {
+export interface SubscriptionOffsetReset extends OffsetResetView {
   readonly kind: 'reset'
   readonly cursor: string
 }
@@ -70,7 +70,7 @@ export interface ChunkReadFailure {
   readonly problem: Problem
 }
 
-export type ChunkReadResult = RecordChunk | ChunkOffsetReset | ChunkReadFailure
+export type ChunkReadResult = RecordChunk | SubscriptionOffsetReset | ChunkReadFailure
 
 /** A partly built message of JSON records for a subscriber. */
 interface ChunkDraft {
@@ -429,7 +429,7 @@ export class ChunkReader {
    * Returns the next unreported offset reset, or a `gone` result if a partition cannot be read. Returns null if there
    * is neither.
    */
-  #nextResetOrEnd(): ChunkOffsetReset | ChunkReadFailure | null {
+  #nextResetOrEnd(): SubscriptionOffsetReset | ChunkReadFailure | null {
     if (this.#skipsUnreadable && this.#session.skipUnreadable()) this.#cursor = null
     this.#unreportedJumps.push(...this.#session.takeJumps())
     const jump = this.#unreportedJumps.shift()

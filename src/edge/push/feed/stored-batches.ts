@@ -5,8 +5,8 @@ import type { FetchPosition } from '../../../core/contracts/index.ts'
 import {
   baseOffsetOf,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   FRAME_SECTION_HEADER_BYTES,
   isControlBatch,
   lastOffsetOf,
@@ -15,7 +15,7 @@ import {
 } from '../../../core/record/index.ts'
 import type { ByteWriter } from '../../wire/index.ts'
 
-export interface StoredBatchesResult {
+export interface StoredBatchCopyResult {
   /** Number of input bytes that were copied or skipped. The caller encodes the remaining batches as JSON. */
   readonly consumedBytes: number
   readonly recordCount: number
@@ -32,7 +32,7 @@ export function appendStoredBatches(
   batches: Uint8Array,
   { offset, untilOffset, reader }: FetchPosition,
   { recordsBefore, bytesMax }: { recordsBefore: number; bytesMax: number },
-): StoredBatchesResult {
+): StoredBatchCopyResult {
   const sectionAt = out.length
   out.reserve(FRAME_SECTION_HEADER_BYTES)
   out.length += FRAME_SECTION_HEADER_BYTES
@@ -43,7 +43,7 @@ export function appendStoredBatches(
   while (at < batches.length) {
     const end = at + batchBytesOf(batches, at)
     const isComplete = baseOffsetOf(batches, at) >= nextOffset && lastOffsetOf(batches, at) < untilOffset
-    if (!isComplete || codecOf(batches, at) !== BatchCodec.none || FRAME_SECTION_HEADER_BYTES + end > bytesMax) break
+    if (!isComplete || compressionCodecIdOf(batches, at) !== CompressionCodecId.none || FRAME_SECTION_HEADER_BYTES + end > bytesMax) break
     if (isControlBatch(batches, at) || recordCountOf(batches, at) === 0) {
       out.copy(batches, copyFrom, at)
       copyFrom = end

@@ -25,7 +25,7 @@ import {
 } from '../../api/queues/index.ts'
 import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
-import type { RoutedQueues } from '../coordinator/routed-queues.ts'
+import type { QueueCoordinatorClient } from '../coordinator/routed-queues.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 
 /** The socket operations that a queue receiver uses. */
@@ -61,7 +61,7 @@ export class PushQueueReceiver implements ActiveSubscription {
   readonly name: string
   readonly #op: ReceiveOp
   readonly #broker: Broker
-  readonly #queues: RoutedQueues
+  readonly #queues: QueueCoordinatorClient
   readonly #records: RecordsJsonWriter
   readonly #outlet: QueueDeliverySink
   readonly #holder: ResourceOwner

@@ -16,7 +16,7 @@ import {
 import {
   jsonStringEquals,
   checkJsonSize,
-  nearestName,
+  findClosestKnownName,
   Problem,
   ProduceRecordSchema,
   validateWithSchema,
@@ -375,7 +375,7 @@ function validateProduceOp(
 
 function unknownOp(op: string): Problem {
   const pointer = '/op'
-  const nearest = nearestName(op, Object.keys(opSchemas))
+  const nearest = findClosestKnownName(op, Object.keys(opSchemas))
   const hint =
     nearest === null ? `the supported operations are ${Object.keys(opSchemas).join(', ')}` : `did you mean ${nearest}?`
   return Problem.at(pointer, `unknown op: ${hint}`)

@@ -9,7 +9,7 @@ import {
   type BodyValidationError,
   ByteWriter,
   parseOwnedTransactionId,
-  produceResultFields,
+  formatProduceResultJsonFields,
   partialProduceProblem,
   Problem,
   refusalToProblem,
@@ -154,5 +154,5 @@ function encodeProduceOutcome(broker: Broker, id: string, outcome: ProduceOutcom
   const head = `{"op":"produced","id":${JSON.stringify(id)},"topic":"${topic.name}"${created ? ',"created":true' : ''}`
   if (taken !== null) return `${head},"count":${taken}}`
   const repeated = replayed ? ',"replayed":true' : ''
-  return `${head},"count":${outcome.count}${repeated},${produceResultFields(broker, outcome)}}`
+  return `${head},"count":${outcome.count}${repeated},${formatProduceResultJsonFields(broker, outcome)}}`
 }

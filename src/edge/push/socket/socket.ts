@@ -20,7 +20,7 @@ import {
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../wire/index.ts'
 import { openPushSession, type PushSubscriptionRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'
-import type { ChunkOffsetReset } from '../feed/chunk-reader.ts'
+import type { SubscriptionOffsetReset } from '../feed/chunk-reader.ts'
 import type { RecordChunk } from '../feed/chunk.ts'
 import type { AssignedPartitionOffset, MemberPartition } from '../member/assigned-partitions.ts'
 import { PushGroupMember, type GroupMemberMessageSink } from '../group-member.ts'
@@ -230,7 +230,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#send(this.#caller.chargeQuota(encodeDeliveryMessage(name, records, full)))
   }
 
-  sendReset({ name }: ActiveSubscription, reset: ChunkOffsetReset): void {
+  sendReset({ name }: ActiveSubscription, reset: SubscriptionOffsetReset): void {
     this.#send(encodeResetMessage(name, reset))
   }
 

@@ -28,7 +28,7 @@ export interface CoordinatorLookup<Refusal> {
   readonly toProblem: (refusal: Refusal | NotCoordinatorRefusal) => Problem
 }
 
-export function createGroupLookup(broker: Broker, { group }: RouteParams): CoordinatorLookup<GroupRefusal> {
+export function createGroupCoordinatorLookup(broker: Broker, { group }: RouteParams): CoordinatorLookup<GroupRefusal> {
   return {
     topics: [GROUPS_TOPIC],
     ensureTopic: () => broker.groups.ensureTopic(),
@@ -37,7 +37,7 @@ export function createGroupLookup(broker: Broker, { group }: RouteParams): Coord
   }
 }
 
-export function createQueueLookup(broker: Broker, address: RouteParams): CoordinatorLookup<QueueRefusal> {
+export function createQueueCoordinatorLookup(broker: Broker, address: RouteParams): CoordinatorLookup<QueueRefusal> {
   const { topic, queue } = address
   return {
     topics: [topic, QUEUES_TOPIC],
@@ -48,7 +48,7 @@ export function createQueueLookup(broker: Broker, address: RouteParams): Coordin
   }
 }
 
-export function createDelayedRecordLookup(broker: Broker, { topic }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
+export function createDelayedRecordCoordinatorLookup(broker: Broker, { topic }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
   return {
     topics: [topic, SCHEDULES_TOPIC],
     findRemote: () => {
@@ -59,7 +59,7 @@ export function createDelayedRecordLookup(broker: Broker, { topic }: RouteParams
   }
 }
 
-export function createScheduleLookup(broker: Broker, { schedule }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
+export function createCronCoordinatorLookup(broker: Broker, { schedule }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
   return {
     topics: [SCHEDULES_TOPIC],
     ensureTopic: () => broker.schedules.ensureTopic(),

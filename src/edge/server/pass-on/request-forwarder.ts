@@ -21,10 +21,10 @@ import { removeTicketParam } from '../door/authorise.ts'
 import type { Route } from '../route.ts'
 import {
   type CoordinatorLookup,
-  createDelayedRecordLookup,
-  createGroupLookup,
-  createQueueLookup,
-  createScheduleLookup,
+  createDelayedRecordCoordinatorLookup,
+  createGroupCoordinatorLookup,
+  createQueueCoordinatorLookup,
+  createCronCoordinatorLookup,
 } from './coordinator-lookup.ts'
 import { ForwardedRequest, type ForwardedRequestDeps } from './forwarded-request.ts'
 
@@ -62,11 +62,11 @@ export class RequestForwarder {
     const { leader } = route
     if (leader === 'any') return call
     const broker = this.#broker
-    if (leader === 'group') return this.#forwardToCoordinator(route, createGroupLookup(broker, address), call)
-    if (leader === 'queue') return this.#forwardToCoordinator(route, createQueueLookup(broker, address), call)
+    if (leader === 'group') return this.#forwardToCoordinator(route, createGroupCoordinatorLookup(broker, address), call)
+    if (leader === 'queue') return this.#forwardToCoordinator(route, createQueueCoordinatorLookup(broker, address), call)
     if (leader === 'scheduled')
-      return this.#forwardToCoordinator(route, createDelayedRecordLookup(broker, address), call)
-    if (leader === 'schedule') return this.#forwardToCoordinator(route, createScheduleLookup(broker, address), call)
+      return this.#forwardToCoordinator(route, createDelayedRecordCoordinatorLookup(broker, address), call)
+    if (leader === 'schedule') return this.#forwardToCoordinator(route, createCronCoordinatorLookup(broker, address), call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
     // Fast path for almost every produce and fetch request, with no asynchronous step.

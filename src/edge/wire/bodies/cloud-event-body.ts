@@ -14,15 +14,15 @@ import {
   validateSurrogatePairs,
 } from '../../../core/record/index.ts'
 import {
-  attributesToHeaders,
+  cloudEventAttributesToHeaders,
   type CloudEventAttributes,
   isJsonMediaType,
-  validateAttributes,
+  validateCloudEventAttributes,
 } from '../json/cloud-event-attributes.ts'
 import { decodeUtf8Span, parseJsonStringSpan } from '../json/json-text.ts'
 import { type BodyValidationError, createBodyError, jsonPointerSegment } from '../problems/body-error.ts'
 import { readJsonValueBody } from './json-value-body.ts'
-import { type RecordParameterInput, RecordParameters } from './record-parameters.ts'
+import { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const QUOTE = 0x22
@@ -30,7 +30,7 @@ const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
 const SMALL_N = 0x6e
 const STRING_ATTRIBUTES = ['specversion', 'id', 'source', 'type', 'datacontenttype', 'dataschema', 'subject', 'time']
-const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
+const NO_PARAMETERS = ProduceRecordTemplate.of({}) as ProduceRecordTemplate
 const encoder = new TextEncoder()
 
 /**
@@ -39,11 +39,11 @@ const encoder = new TextEncoder()
  */
 export function mergeCloudEventAttributes(
   attributes: CloudEventAttributes,
-  given: RecordParameterInput | null,
-): RecordParameterInput | BodyValidationError {
-  const error = validateAttributes(attributes)
+  given: UnvalidatedProduceRecordParams | null,
+): UnvalidatedProduceRecordParams | BodyValidationError {
+  const error = validateCloudEventAttributes(attributes)
   if (error !== null) return error
-  const headers: HeaderNameValuePair[] = [...new Map([...attributesToHeaders(attributes), ...(given?.headers ?? [])])]
+  const headers: HeaderNameValuePair[] = [...new Map([...cloudEventAttributesToHeaders(attributes), ...(given?.headers ?? [])])]
   return { ...given, key: given?.key ?? attributes.get('partitionkey'), headers }
 }
 
@@ -51,7 +51,7 @@ export function mergeCloudEventAttributes(
 export function readCloudEventBody(
   body: Uint8Array,
   isBatch: boolean,
-  given: RecordParameterInput | null,
+  given: UnvalidatedProduceRecordParams | null,
   sink: RecordSink,
   codec: Codec,
 ): BodyValidationError | null {
@@ -76,7 +76,7 @@ export function readCloudEventBody(
 /** Parses one event, given as syntax-checked JSON without line breaks. */
 function readEvent(
   event: Uint8Array,
-  given: RecordParameterInput | null,
+  given: UnvalidatedProduceRecordParams | null,
   sink: RecordSink,
 ): BodyValidationError | null {
   if (event[0] !== OPEN_OBJECT) return createBodyError('invalid', '', 'a CloudEvent must be a JSON object')
@@ -98,8 +98,8 @@ function readEvent(
   }
   const merged = mergeCloudEventAttributes(attributes, given)
   if ('code' in merged) return merged
-  const parameters = RecordParameters.of(merged)
-  if (!(parameters instanceof RecordParameters)) return parameters
+  const parameters = ProduceRecordTemplate.of(merged)
+  if (!(parameters instanceof ProduceRecordTemplate)) return parameters
   const record = new RecordFieldSpans()
   parameters.fill(record)
   const error =

@@ -9,7 +9,7 @@ import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
 import type { RecordSink } from './record-sink.ts'
-import { decodeByteOrderMark } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './text-encoding.ts'
 
 const QUOTE = 0x22
 const COMMA = 0x2c
@@ -21,7 +21,7 @@ const CLOSE_OBJECT = 0x7d
 
 /** Passes every record in the body to `sink`. Returns the first error, or null on success. */
 export function readJsonBody(body: Uint8Array, sink: RecordSink, codec: Codec): BodyValidationError | null {
-  const bytes = decodeByteOrderMark(asPlainUint8Array(body))
+  const bytes = transcodeToUtf8ByBom(asPlainUint8Array(body))
   if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
   return new JsonBodyParser(bytes, sink).read()
 }

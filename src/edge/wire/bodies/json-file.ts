@@ -3,11 +3,11 @@
 import { isUtf8 } from 'node:buffer'
 import { skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
 import { decodeUtf8Span } from '../json/json-text.ts'
-import { decodeByteOrderMark } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './text-encoding.ts'
 
 /** Parses the content of a file, which may start with a byte order mark. Throws a `SyntaxError` if it is invalid. */
 export function parseJsonFile(content: Uint8Array): unknown {
-  const bytes = decodeByteOrderMark(content)
+  const bytes = transcodeToUtf8ByBom(content)
   const text = decodeUtf8Span(bytes, 0, bytes.length)
   if (!isUtf8(bytes))
     throw errorAfter(text.split('\ufffd', 1)[0], 'the text is not valid UTF-8. Save the file as UTF-8.')

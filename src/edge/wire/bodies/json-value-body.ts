@@ -7,14 +7,14 @@ import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { type BodyValidationError, createBodyError, jsonSyntaxError } from '../problems/body-error.ts'
 import { type JsonPointerPath, JsonValueReader, type KeyAndTagJsonPointers } from './json-value-reader.ts'
-import type { RecordParameters } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
-import { decodeByteOrderMark } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './text-encoding.ts'
 
 const OPEN_ARRAY = 0x5b
 
 export interface JsonValueBodyOptions {
-  readonly parameters: RecordParameters
+  readonly parameters: ProduceRecordTemplate
   /** The pointers that select the key and the tag, relative to each record value. */
   readonly pointers: KeyAndTagJsonPointers
   /** The array whose elements become the records, or null to store the body as one record. */
@@ -28,7 +28,7 @@ export function readJsonValueBody(
   sink: RecordSink,
   codec: Codec,
 ): BodyValidationError | null {
-  const bytes = decodeByteOrderMark(asPlainUint8Array(body))
+  const bytes = transcodeToUtf8ByBom(asPlainUint8Array(body))
   const end = bytes.length
   if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
   const start = skipJsonSpace(bytes, 0, end)

@@ -14,7 +14,7 @@ import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
-import type { RecordParameters } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
 import { TagListCache } from './tag-list-cache.ts'
 
@@ -43,7 +43,7 @@ export class JsonValueReader {
   mayContainLineBreaks = true
   readonly #record = new RecordFieldSpans()
   readonly #sink: RecordSink
-  readonly #parameters: RecordParameters
+  readonly #parameters: ProduceRecordTemplate
   readonly #search: JsonPointerResolver | null
   readonly #keyPath: JsonPointerPath | null
   readonly #tagPath: JsonPointerPath | null
@@ -52,7 +52,7 @@ export class JsonValueReader {
   #bytes: Uint8Array = NO_BYTES
   #words: Int32Array = NO_WORDS
 
-  constructor(sink: RecordSink, parameters: RecordParameters, { key, tag }: KeyAndTagJsonPointers) {
+  constructor(sink: RecordSink, parameters: ProduceRecordTemplate, { key, tag }: KeyAndTagJsonPointers) {
     this.#sink = sink
     this.#parameters = parameters
     parameters.fill(this.#record)

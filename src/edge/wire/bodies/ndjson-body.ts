@@ -7,7 +7,7 @@ import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../p
 import { LineBodyParser } from './line-body-parser.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
 import { JsonValueReader, type KeyAndTagJsonPointers } from './json-value-reader.ts'
-import type { RecordParameters } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const CARRIAGE_RETURN = 0x0d
@@ -64,7 +64,7 @@ export class NdjsonValueParser extends LineBodyParser {
   readonly #codec: Codec
   #bytes: Uint8Array = new Uint8Array(0)
 
-  constructor(sink: RecordSink, codec: Codec, parameters: RecordParameters, pointers: KeyAndTagJsonPointers) {
+  constructor(sink: RecordSink, codec: Codec, parameters: ProduceRecordTemplate, pointers: KeyAndTagJsonPointers) {
     super()
     this.#values = new JsonValueReader(sink, parameters, pointers)
     this.#codec = codec

@@ -15,9 +15,9 @@ import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { LineBodyParser } from './line-body-parser.ts'
-import type { RecordParameters } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
-import { decodeByteOrderMark } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './text-encoding.ts'
 
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
@@ -25,7 +25,7 @@ const OPEN_OBJECT = 0x7b
 /** Stores the entire body, unchanged, as the value of one record. */
 export function readRawBody(
   body: Uint8Array,
-  parameters: RecordParameters,
+  parameters: ProduceRecordTemplate,
   sink: RecordSink,
 ): BodyValidationError | null {
   if (parameters.isTombstone && body.length > 0) {
@@ -46,11 +46,11 @@ export function readRawBody(
  */
 export function readFormBody(
   body: Uint8Array,
-  parameters: RecordParameters,
+  parameters: ProduceRecordTemplate,
   sink: RecordSink,
   codec: Codec,
 ): BodyValidationError | { as: 'raw' | 'json' } {
-  const bytes = decodeByteOrderMark(asPlainUint8Array(body))
+  const bytes = transcodeToUtf8ByBom(asPlainUint8Array(body))
   const at = skipJsonSpace(bytes, 0, bytes.length)
   const first = at < bytes.length ? bytes[at] : 0
   const isJsonLike = (first === OPEN_OBJECT || first === OPEN_ARRAY) && !parameters.isTombstone
@@ -84,7 +84,7 @@ export class RawLineParser extends LineBodyParser {
   readonly #record = new RecordFieldSpans()
   readonly #sink: RecordSink
 
-  constructor(sink: RecordSink, parameters: RecordParameters) {
+  constructor(sink: RecordSink, parameters: ProduceRecordTemplate) {
     super()
     this.#sink = sink
     parameters.fill(this.#record)

@@ -1,7 +1,7 @@
 // The fields that a produced record may have, and the errors for unknown fields.
 
 import { createBodyError, type BodyValidationError, jsonPointerSegment } from '../problems/body-error.ts'
-import { nearestName } from '../problems/nearest-name.ts'
+import { findClosestKnownName } from '../problems/nearest-name.ts'
 
 /** Field numbers, which are also the bit positions in a parser's mask of seen fields. */
 export const RecordField = {
@@ -31,7 +31,7 @@ export const RECORD_FIELD_NAMES = Object.keys(RecordField) as readonly (keyof ty
  * Fields that only fetched records have. If a client produces a complete record as it was fetched, these fields are
  * ignored. In any other record they are rejected, because the sender may expect them to have an effect.
  */
-export const SET_BY_BROKER = new Set(['topic', 'partition', 'offset', 'appendedAt'])
+export const BROKER_ASSIGNED_RECORD_FIELDS = new Set(['topic', 'partition', 'offset', 'appendedAt'])
 
 const COMMON_FIELD_NAMES = RECORD_FIELD_NAMES.slice(0, RecordField.topic)
 
@@ -46,10 +46,10 @@ export function findRecordField(name: string, namesTopic: boolean): number {
 /** Returns the error for an unknown field, with the closest known name as a suggestion. */
 export function unknownFieldError(name: string): BodyValidationError {
   const pointer = jsonPointerSegment(name)
-  if (SET_BY_BROKER.has(name)) {
+  if (BROKER_ASSIGNED_RECORD_FIELDS.has(name)) {
     return createBodyError('invalid', pointer, `${name} is set by the broker and must be omitted`)
   }
-  const near = nearestName(name, COMMON_FIELD_NAMES)
+  const near = findClosestKnownName(name, COMMON_FIELD_NAMES)
   const hint = near === null ? `the fields of a record are ${COMMON_FIELD_NAMES.join(', ')}` : `did you mean ${near}?`
   return createBodyError('invalid', pointer, `unknown field: ${hint}`)
 }

@@ -12,7 +12,7 @@ import { ByteWriter } from '../json/byte-writer.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { encodeHeaders } from './record-headers.ts'
 
-export interface RecordParameterInput {
+export interface UnvalidatedProduceRecordParams {
   readonly key?: string | undefined
   readonly tags?: readonly string[] | undefined
   readonly timestamp?: number | undefined
@@ -23,14 +23,14 @@ export interface RecordParameterInput {
 const encoder = new TextEncoder()
 
 /** Validated request parameters, stored as a template record without a value. */
-export class RecordParameters {
+export class ProduceRecordTemplate {
   readonly #template: RecordFieldSpans
 
   private constructor(template: RecordFieldSpans) {
     this.#template = template
   }
 
-  static of(given: RecordParameterInput): RecordParameters | BodyValidationError {
+  static of(given: UnvalidatedProduceRecordParams): ProduceRecordTemplate | BodyValidationError {
     const template = new RecordFieldSpans()
     if (given.key !== undefined) {
       template.key = encoder.encode(given.key)
@@ -63,7 +63,7 @@ export class RecordParameters {
       if (given.key === undefined) return createBodyError('invalid', '/tombstone', 'a tombstone requires a key')
       template.attributes = RecordAttribute.tombstone
     }
-    return new RecordParameters(template)
+    return new ProduceRecordTemplate(template)
   }
 
   get isTombstone(): boolean {

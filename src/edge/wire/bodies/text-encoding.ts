@@ -27,7 +27,7 @@ export function mayStartByteOrderMark(byte: number): boolean {
  * Converts a complete text to UTF-8. Returns `bytes` itself if it has no byte order mark, or if it is not valid in the
  * encoding that the mark indicates.
  */
-export function decodeByteOrderMark(bytes: Uint8Array): Uint8Array {
+export function transcodeToUtf8ByBom(bytes: Uint8Array): Uint8Array {
   if (!mayStartByteOrderMark(bytes[0])) return bytes
   return new Utf8Transcoder(null).convert(bytes, true) ?? bytes
 }

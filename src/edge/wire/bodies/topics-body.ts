@@ -13,7 +13,7 @@ import { parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
-import { decodeByteOrderMark } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './text-encoding.ts'
 
 const COMMA = 0x2c
 const COLON = 0x3a
@@ -42,7 +42,7 @@ export interface MultiTopicBody {
 
 /** Checks the body's JSON syntax and locates its top-level fields. Does not validate the records. */
 export function scanMultiTopicBody(body: Uint8Array, codec: Codec): MultiTopicBody | BodyValidationError {
-  const bytes = decodeByteOrderMark(asPlainUint8Array(body))
+  const bytes = transcodeToUtf8ByBom(asPlainUint8Array(body))
   if (!codec.isUtf8(bytes)) return createBodyError('malformed', '', 'the body is not valid UTF-8')
   const words = createInt32ViewForJsonScan(bytes)
   const end = bytes.length

@@ -8,7 +8,7 @@ export const CLOUD_EVENT_MEDIA_TYPE = 'application/cloudevents+json'
 export const CLOUD_EVENT_BATCH_MEDIA_TYPE = 'application/cloudevents-batch+json'
 /** The record header that contains the media type of the record's value. */
 export const CONTENT_TYPE_HEADER = 'content-type'
-export const REQUIRED_ATTRIBUTES: readonly string[] = ['specversion', 'id', 'source', 'type']
+export const REQUIRED_CLOUD_EVENT_ATTRIBUTES: readonly string[] = ['specversion', 'id', 'source', 'type']
 
 const HEADER_PREFIX = 'ce_'
 const ATTRIBUTE_NAME = /^[a-z0-9]+$/
@@ -23,8 +23,8 @@ export function isJsonMediaType(contentType: string): boolean {
 }
 
 /** Returns an error if a required attribute is missing or an attribute name is invalid. Otherwise returns null. */
-export function validateAttributes(attributes: CloudEventAttributes): BodyValidationError | null {
-  for (const name of REQUIRED_ATTRIBUTES) {
+export function validateCloudEventAttributes(attributes: CloudEventAttributes): BodyValidationError | null {
+  for (const name of REQUIRED_CLOUD_EVENT_ATTRIBUTES) {
     if ((attributes.get(name) ?? '') === '')
       return createBodyError('invalid', `/${name}`, `a CloudEvent requires a non-empty "${name}" attribute`)
   }
@@ -36,7 +36,7 @@ export function validateAttributes(attributes: CloudEventAttributes): BodyValida
   return null
 }
 
-export function attributesToHeaders(attributes: CloudEventAttributes): HeaderNameValuePair[] {
+export function cloudEventAttributesToHeaders(attributes: CloudEventAttributes): HeaderNameValuePair[] {
   return Array.from(attributes, ([name, value]) => [
     name === 'datacontenttype' ? CONTENT_TYPE_HEADER : HEADER_PREFIX + name,
     value,
@@ -44,7 +44,7 @@ export function attributesToHeaders(attributes: CloudEventAttributes): HeaderNam
 }
 
 /** Returns the attributes that are stored in record headers. Headers that are not attributes are omitted. */
-export function headersToAttributes(headers: readonly HeaderNameValuePair[]): Map<string, string> {
+export function headersToCloudEventAttributes(headers: readonly HeaderNameValuePair[]): Map<string, string> {
   const attributes = new Map<string, string>()
   for (const [header, value] of headers) {
     const name = header.slice(HEADER_PREFIX.length)

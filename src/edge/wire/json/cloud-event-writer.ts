@@ -6,7 +6,7 @@ import { RecordAttribute, type RecordFieldSpans } from '../../../core/record/ind
 import { decodeRecordHeaders } from './stored-headers.ts'
 import type { ByteWriter } from './byte-writer.ts'
 import { decodeUtf8Span } from './json-text.ts'
-import { headersToAttributes, isJsonMediaType, REQUIRED_ATTRIBUTES } from './cloud-event-attributes.ts'
+import { headersToCloudEventAttributes, isJsonMediaType, REQUIRED_CLOUD_EVENT_ATTRIBUTES } from './cloud-event-attributes.ts'
 
 /** The partition that stores a record, and the time at which the record was appended to it. */
 export interface RecordOrigin {
@@ -37,8 +37,8 @@ export function writeCloudEvent(out: ByteWriter, record: RecordFieldSpans, origi
 
 function readEventAttributes(record: RecordFieldSpans, origin: RecordOrigin): Map<string, string> {
   const headers = decodeRecordHeaders(record)
-  const stored = headersToAttributes(headers)
-  if (REQUIRED_ATTRIBUTES.every((name) => (stored.get(name) ?? '') !== '')) return stored
+  const stored = headersToCloudEventAttributes(headers)
+  if (REQUIRED_CLOUD_EVENT_ATTRIBUTES.every((name) => (stored.get(name) ?? '') !== '')) return stored
   const attributes = new Map([
     ['specversion', '1.0'],
     // The append time keeps the id unique if the topic is deleted and created again.

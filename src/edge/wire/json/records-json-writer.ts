@@ -17,8 +17,8 @@ import {
   baseOffsetOf,
   BATCH_HEADER_BYTES,
   batchBytesOf,
-  BatchCodec,
-  codecOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
   findMetaEntry,
   inflateRecordsAsync,
   isControlBatch,
@@ -214,7 +214,7 @@ export class RecordsJsonWriter {
       }
       if (inflated.records === null || !reader.open(batches, at, this.#codec, inflated.records)) return false
     } else {
-      if (codecOf(batches, at) !== BatchCodec.none) this.#inflatedBytes += recordsBytesOf(batches, at)
+      if (compressionCodecIdOf(batches, at) !== CompressionCodecId.none) this.#inflatedBytes += recordsBytesOf(batches, at)
       if (!reader.open(batches, at, this.#codec)) return false
     }
     reader.skipTo(fromOffset)

@@ -8,7 +8,7 @@ const WORD_CHARS_MAX = 32
  * Returns the closest known name, or null if none is close. Long input is not compared, because it is untrusted and the
  * cost grows with its length.
  */
-export function nearestName(given: string, known: readonly string[]): string | null {
+export function findClosestKnownName(given: string, known: readonly string[]): string | null {
   const plain = given.replaceAll(/[_-]/g, '').toLowerCase()
   if (plain.length > WORD_CHARS_MAX) return null
   let nearest: string | null = null

@@ -10,7 +10,7 @@ import { type ProblemCode, problemCodes } from './problem-code.ts'
  */
 export type RequestOutcome = 'none' | 'partial' | 'unknown'
 
-export const LISTED_ERRORS_MAX = 20
+export const PROBLEM_FIELD_ERRORS_MAX = 20
 
 export interface FieldValidationError {
   /** A JSON Pointer to the invalid value in the body. */
@@ -51,16 +51,16 @@ export class Problem {
 
   /**
    * Creates a problem for a body that fails validation. `detail` has the first error, and `errors` has up to
-   * `LISTED_ERRORS_MAX`.
+   * `PROBLEM_FIELD_ERRORS_MAX`.
    */
   static ofErrors(errors: readonly FieldValidationError[], code: 'invalid' | 'unsupported' = 'invalid'): Problem {
     const first = errors[0]
     const where = first.pointer === '' ? '' : `${first.pointer}: `
     const more =
       errors.length > 1
-        ? ` (and ${errors.length >= LISTED_ERRORS_MAX ? 'at least ' : ''}${errors.length - 1} more)`
+        ? ` (and ${errors.length >= PROBLEM_FIELD_ERRORS_MAX ? 'at least ' : ''}${errors.length - 1} more)`
         : ''
-    return new Problem(code, `${where}${first.message}${more}`, { errors: errors.slice(0, LISTED_ERRORS_MAX) })
+    return new Problem(code, `${where}${first.message}${more}`, { errors: errors.slice(0, PROBLEM_FIELD_ERRORS_MAX) })
   }
 
   get status(): number {

@@ -3,8 +3,8 @@
 
 import { z } from '@hono/zod-openapi'
 import { checkJsonSize } from '../json/json-size.ts'
-import { nearestName } from '../problems/nearest-name.ts'
-import { LISTED_ERRORS_MAX, type FieldValidationError, Problem } from '../problems/problem.ts'
+import { findClosestKnownName } from '../problems/nearest-name.ts'
+import { PROBLEM_FIELD_ERRORS_MAX, type FieldValidationError, Problem } from '../problems/problem.ts'
 
 /** For a body with more entries than this, validation stops at the first errors. */
 const FULLY_VALIDATED_ENTRIES_MAX = 1_000
@@ -41,7 +41,7 @@ export function validateWithSchema<Schema extends z.ZodType>(
   const context: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: entries > FULLY_VALIDATED_ENTRIES_MAX }
   const result = schema.safeParse(value, context)
   if (result.success) return result.data
-  const issues = result.error.issues.slice(0, LISTED_ERRORS_MAX)
+  const issues = result.error.issues.slice(0, PROBLEM_FIELD_ERRORS_MAX)
   return Problem.ofErrors(issues.flatMap((issue) => toFieldErrors(issue, schema, value)))
 }
 
@@ -85,10 +85,10 @@ function toFieldErrors(issue: z.core.$ZodIssue, schema: z.ZodType, body: unknown
     return [{ pointer: at, message: isRequired ? 'this field is required' : issue.message }]
   }
   const known = fieldNamesAt(schema, issue.path)
-  return issue.keys.slice(0, LISTED_ERRORS_MAX).map((key) => {
+  return issue.keys.slice(0, PROBLEM_FIELD_ERRORS_MAX).map((key) => {
     const pointer = `${at}/${escapePointerSegment(key)}`
     if (known.length === 0) return { pointer, message: 'unknown field' }
-    const nearest = nearestName(key, known)
+    const nearest = findClosestKnownName(key, known)
     const hint = nearest === null ? `the accepted fields are ${known.join(', ')}` : `did you mean ${nearest}?`
     return { pointer, message: `unknown field: ${hint}` }
   })

@@ -15,7 +15,7 @@ import {
   ScheduledRecordWriter,
   decodeScheduledRecordMetadata,
 } from '../../../../src/core/schedules/index.ts'
-import { hostCodec } from '../../../../src/edge/host/index.ts'
+import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { fc } from '../../../fast-check.ts'
 
 const TOPIC = 'o'.repeat(20) as TopicId
@@ -45,7 +45,7 @@ class ScheduleMachineRig {
   }
 
   schedule(ids: readonly (string | null)[], deliverAt = NOW + HOUR_MS): ScheduleReply {
-    const writer = new ScheduledRecordWriter(hostCodec, { scheduledAt: this.nowMs, topicId: TOPIC, partition: null })
+    const writer = new ScheduledRecordWriter(bunCodec, { scheduledAt: this.nowMs, topicId: TOPIC, partition: null })
     for (const id of ids) {
       const record = new RecordFieldSpans()
       record.value = text.encode(id ?? 'none')
@@ -102,7 +102,7 @@ class ScheduleMachineRig {
 
 test('stores a scheduled record unchanged and adds a naru-scheduled-at header', () => {
   const fields = { topicId: TOPIC, scheduledAt: NOW, partition: 3 }
-  const writer = new ScheduledRecordWriter(hostCodec, fields)
+  const writer = new ScheduledRecordWriter(bunCodec, fields)
   const record = new RecordFieldSpans()
   Object.assign(record, { key: text.encode('key'), keyStart: 0, keyEnd: 3, tags: ['a', 'ß'], timestamp: NOW - 5 })
   Object.assign(record, { value: text.encode('xvalue'), valueStart: 1, valueEnd: 6 })

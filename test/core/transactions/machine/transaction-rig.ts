@@ -7,7 +7,7 @@ import {
   TransactionMachine,
   transactionRecordCodec,
   type TransactionReply,
-  type TransactionsRecord,
+  type TransactionLogRecord,
 } from '../../../../src/core/transactions/index.ts'
 import type { TimerChange } from '../../../../src/core/machine/index.ts'
 
@@ -20,7 +20,7 @@ interface PendingTimer {
 export class TransactionMachineRig {
   now = 1_000_000
   /** The latest stored record of each key. */
-  readonly log = new Map<string, TransactionsRecord>()
+  readonly log = new Map<string, TransactionLogRecord>()
   #machine = newMachine()
   readonly #timers = new Map<string, PendingTimer>()
   #nextId = 100

@@ -3,7 +3,7 @@
 
 import { isValidResourceName, limits } from '../../../base/index.ts'
 import { isSameList } from '../partition-set.ts'
-import type { LimitedJoinFieldName, GroupRefusal, JoinCommand, GroupSettingMismatch } from '../commands.ts'
+import type { JoinGroupFieldWithLimit, GroupRefusal, JoinCommand, GroupSettingMismatch } from '../commands.ts'
 import type { GroupSettings } from '../view.ts'
 
 /** The parameters of a join that apply only to the joining member. */
@@ -24,7 +24,7 @@ export const DEFAULT_GROUP_SETTINGS: GroupSettings = {
 }
 
 /** The minimum and maximum value of each join parameter that has limits. */
-const BOUNDS: readonly (readonly [field: LimitedJoinFieldName, min: number, max: number])[] = [
+const BOUNDS: readonly (readonly [field: JoinGroupFieldWithLimit, min: number, max: number])[] = [
   ['topics', 1, limits.GROUP_TOPICS_MAX],
   ['tags', 0, limits.BATCH_TAGS_MAX],
   ['sessionMs', limits.GROUP_SESSION_MS_MIN, limits.GROUP_SESSION_MS_MAX],

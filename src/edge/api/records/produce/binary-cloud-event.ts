@@ -1,6 +1,6 @@
 // The binary content mode of the CloudEvents HTTP binding: the attributes are `ce-` headers and the body is the data.
 
-import { mergeCloudEventAttributes, Problem, type RecordParameterInput } from '../../../wire/index.ts'
+import { mergeCloudEventAttributes, Problem, type UnvalidatedProduceRecordParams } from '../../../wire/index.ts'
 import type { ProduceBodyKind, QueryParams, RequestHeaderMap } from '../../../http/index.ts'
 import type { BodyFormat } from './body-format.ts'
 import { decodeHeaderValue } from './header-value.ts'
@@ -18,10 +18,10 @@ export function isBinaryCloudEvent(headers: RequestHeaderMap, kind: ProduceBodyK
 
 /** Adds the event's attributes to the record parameters. If the body is split, each of its records gets them. */
 export function addBinaryCloudEventAttributes(
-  given: RecordParameterInput | null,
+  given: UnvalidatedProduceRecordParams | null,
   headers: RequestHeaderMap,
   { lines }: BodyFormat,
-): RecordParameterInput | Problem {
+): UnvalidatedProduceRecordParams | Problem {
   const attributes = new Map<string, string>()
   for (const name in headers) {
     if (name.startsWith(HEADER_PREFIX))

@@ -8,7 +8,7 @@ import type { Codec } from '../../../../core/ports/index.ts'
 import { encodeSharedHeaders, validateRecordTimestamp } from '../../../../core/record/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
-  type RecordParameterInput,
+  type UnvalidatedProduceRecordParams,
   parseOwnedTransactionId,
   type RecordDelayFields,
   type JsonPointerPath,
@@ -17,7 +17,7 @@ import {
   Problem,
   bodyErrorToProblem,
   parseTimeParam,
-  RecordParameters,
+  ProduceRecordTemplate,
   hashIdempotencyKey,
 } from '../../../wire/index.ts'
 import {
@@ -49,9 +49,9 @@ export interface ParsedProduceRequest {
   /** The decoders that the body passes through before it is parsed, or null if there are none. */
   readonly decoders: readonly ChunkDecoder[] | null
   /** The record fields that are set by the query or the HTTP headers. Null if there are none. */
-  readonly given: RecordParameterInput | null
+  readonly given: UnvalidatedProduceRecordParams | null
   /** The validated form of `given`. */
-  readonly parameters: RecordParameters
+  readonly parameters: ProduceRecordTemplate
   readonly keyPointer: JsonPointerPath | null
   readonly tagPointer: JsonPointerPath | null
   /** Delayed delivery settings for all records in the request, or null for immediate delivery. */
@@ -61,7 +61,7 @@ export interface ParsedProduceRequest {
 const RECORD_HEADER_PREFIX = 'naru-header-'
 const UINT32_MAX = 0xffff_ffff
 
-const NO_PARAMETERS = RecordParameters.of({}) as RecordParameters
+const NO_PARAMETERS = ProduceRecordTemplate.of({}) as ProduceRecordTemplate
 
 /**
  * `declaredKind` is the body kind that the Content-Type implies. It is an error instead if that Content-Type can be
@@ -98,8 +98,8 @@ export function parseProduceRequest(
   }
   const given = isEvent ? addBinaryCloudEventAttributes(own, headers, format) : own
   if (given instanceof Problem) return given
-  const parameters = given === null ? NO_PARAMETERS : RecordParameters.of(given)
-  if (!(parameters instanceof RecordParameters)) return bodyErrorToProblem(parameters)
+  const parameters = given === null ? NO_PARAMETERS : ProduceRecordTemplate.of(given)
+  if (!(parameters instanceof ProduceRecordTemplate)) return bodyErrorToProblem(parameters)
   const keyPointer = parsePointerParam(query, 'keyPointer')
   if (keyPointer instanceof Problem) return keyPointer
   const tagPointer = parsePointerParam(query, 'tagPointer')
@@ -141,7 +141,7 @@ export function parseProduceRequest(
  * Encodes the request's Content-Type and trace context as shared record headers, which do not count towards the record
  * size limit. Returns undefined if the record has its own `content-type` header.
  */
-function encodeMediaTypeHeaders(headers: RequestHeaderMap, given: RecordParameterInput | null): Uint8Array | undefined {
+function encodeMediaTypeHeaders(headers: RequestHeaderMap, given: UnvalidatedProduceRecordParams | null): Uint8Array | undefined {
   const contentType = headers['content-type'] ?? ''
   const own = new Map(given?.headers)
   if (own.has(CONTENT_TYPE_HEADER) || !isStorableMediaType(contentType)) return undefined
@@ -227,8 +227,8 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
  * Parses the key, tags, timestamp, tombstone flag and headers that apply to every record in the request. Returns null
  * if none are set, which is the common case.
  */
-function parseRecordParameters(query: QueryParams, headers: RequestHeaderMap): RecordParameterInput | Problem | null {
-  const given: { -readonly [Name in keyof RecordParameterInput]: RecordParameterInput[Name] } = {}
+function parseRecordParameters(query: QueryParams, headers: RequestHeaderMap): UnvalidatedProduceRecordParams | Problem | null {
+  const given: { -readonly [Name in keyof UnvalidatedProduceRecordParams]: UnvalidatedProduceRecordParams[Name] } = {}
   let isGiven = false
   for (const name in headers) {
     if (!name.startsWith(RECORD_HEADER_PREFIX)) continue

@@ -3,7 +3,7 @@
 
 import type { Broker } from '../../../../core/broker/index.ts'
 import type { ProduceOutcome } from '../../../../core/produce/index.ts'
-import { produceResultFields, partialProduceProblem, refusalToProblem } from '../../../wire/index.ts'
+import { formatProduceResultJsonFields, partialProduceProblem, refusalToProblem } from '../../../wire/index.ts'
 import { jsonTextResponse, problemResponse } from '../../../http/index.ts'
 
 export type ProduceBodyFormat = 'raw' | 'json' | 'records'
@@ -35,7 +35,7 @@ export function produceSuccessResponse(
  */
 export function formatProduceResultJson(broker: Broker, outcome: ProduceOutcome, as: ProduceBodyFormat): string {
   const createdField = outcome.created ? ',"created":true' : ''
-  return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField},${produceResultFields(broker, outcome)}}`
+  return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField},${formatProduceResultJsonFields(broker, outcome)}}`
 }
 
 /**

@@ -17,8 +17,8 @@ import {
   bodyResponse,
   problemResponse,
   type BodyMemoryReservation,
-  type Upload,
-  RecordLineMap,
+  type RequestBodyStream,
+  RecordLineNumberMap,
   type HttpRequestContext,
   type DataPathDeps,
   disableIdleTimeout,
@@ -43,7 +43,7 @@ export async function streamProduce(
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
   declared: number,
-  body: Upload | null,
+  body: RequestBodyStream | null,
 ): Promise<Response> {
   disableIdleTimeout(call)
   const upload = await openUpload(path, produceCall, call, declared, body)
@@ -55,7 +55,7 @@ export async function streamProduce(
 }
 
 interface OpenUpload {
-  readonly body: Upload | null
+  readonly body: RequestBodyStream | null
   readonly idleMs: number
   readonly session: ProduceSession
   readonly stream: ProduceStream
@@ -66,7 +66,7 @@ async function openUpload(
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
   declared: number,
-  body: Upload | null,
+  body: RequestBodyStream | null,
 ): Promise<OpenUpload | Response> {
   // A body with a declared length should arrive promptly. A body without one may be a log stream that is idle for long
   // periods.
@@ -111,7 +111,7 @@ function respondPerBatch(
 async function readFirstChunk(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
-  body: Upload,
+  body: RequestBodyStream,
   idleMs: number,
 ): Promise<Uint8Array | null | Problem> {
   if (!('kind' in path.broker.routeOf(produceCall.request.topic))) return null
@@ -122,7 +122,7 @@ async function readFirstChunk(
   return error !== null && error.record === 0 ? bodyErrorToProblem(error) : piece
 }
 
-async function drainAndReject(body: Upload | null, problem: Problem): Promise<Response> {
+async function drainAndReject(body: RequestBodyStream | null, problem: Problem): Promise<Response> {
   await body?.drain()
   return problemResponse(problem)
 }
@@ -146,7 +146,7 @@ class ProduceStream {
   readonly #path: DataPathDeps
   readonly #session: ProduceSession
   readonly #body: LineBodyParser
-  readonly #lineNumbers = new RecordLineMap()
+  readonly #lineNumbers = new RecordLineNumberMap()
   /** Returns an error if the caller no longer has permission to write to the topic, otherwise null. */
   readonly #authorize: () => Problem | null
   /** Registers a callback for changes to the caller's permissions and returns a function that unregisters it. */
@@ -179,7 +179,7 @@ class ProduceStream {
     this.#session.add(record, source, start, end)
   }
 
-  async run(body: Upload | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
+  async run(body: RequestBodyStream | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
     this.#session.onBatch = (batch) => this.#onBatchStored(batch, lines)
     const share = this.#path.bodyMemory.reserve()
     const unwatch = this.#watchPermissions(() => {
@@ -200,7 +200,7 @@ class ProduceStream {
   }
 
   async #read(
-    body: Upload,
+    body: RequestBodyStream,
     idleMs: number,
     lines: LineResponseStream | null,
     share: BodyMemoryReservation,

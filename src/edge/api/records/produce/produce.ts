@@ -26,7 +26,7 @@ import {
   type BodyMemoryReservation,
   type RequestHeaderMap,
   type RouteParams,
-  type Upload,
+  type RequestBodyStream,
 } from '../../../http/index.ts'
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
@@ -96,7 +96,7 @@ function openUpload(
   { bodies }: DataPathDeps,
   { request: { body } }: HttpRequestContext,
   decoders: readonly ChunkDecoder[] | null,
-): Upload | null {
+): RequestBodyStream | null {
   if (body === null) return null
   return decoders === null ? bodies.openStream(body) : bodies.openDecoded(body, decoders)
 }

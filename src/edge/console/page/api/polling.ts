@@ -74,7 +74,7 @@ const observers = new Set<{ readonly to: string; readonly observe: (text: string
  * Calls `observe` with every successful response to a poll of `to`, including unchanged ones. Returns a function that
  * stops the calls.
  */
-export function observeResponses(to: string, observe: (text: string) => void): () => void {
+export function observePollResponses(to: string, observe: (text: string) => void): () => void {
   const observer = { to, observe }
   observers.add(observer)
   return () => void observers.delete(observer)

@@ -42,7 +42,7 @@ interface RotateDialogProps<Result> {
   readonly onClose: () => void
 }
 
-export function RotateDialog<Result>({
+export function RotateSecretDialog<Result>({
   title,
   path,
   overlapField,

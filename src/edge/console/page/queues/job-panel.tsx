@@ -14,7 +14,7 @@ import { FormDialog } from '../parts/form-dialog.tsx'
 import { escapeBidiControls, formatDateTime, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
 import { ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
-import { Fact, RecordFacts } from '../records/record-panel.tsx'
+import { RecordMetadataRow, RecordMetadataList } from '../records/record-panel.tsx'
 import { RecordValueViewer } from '../records/record-value.tsx'
 import { buildRouteLink, linkWithQuery } from '../router.ts'
 import { queuePath } from './queue-paths.ts'
@@ -23,7 +23,7 @@ import { queuePath } from './queue-paths.ts'
 export type Job = ConsoleRecord & Pick<HeldRecords['records'][number], 'state' | 'attempts' | 'reason' | 'until'>
 
 /** Labels of the job states. A `waiting` job is retried after its backoff, and a `ready` job can be retried now. */
-export const JOB_STATES: Readonly<Record<Job['state'], string>> = {
+export const JOB_STATE_LABELS: Readonly<Record<Job['state'], string>> = {
   dead: 'Dead',
   waiting: 'Retry delayed',
   leased: 'In flight',
@@ -84,7 +84,7 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
       </p>
       {answer === null && problem === null && <LoadingIndicator />}
       {answer !== null && job === undefined && outcome === '' && (
-        <p>This job is not in the state “{JOB_STATES[state]}”. It may have been retried, completed or discarded.</p>
+        <p>This job is not in the state “{JOB_STATE_LABELS[state]}”. It may have been retried, completed or discarded.</p>
       )}
       {job?.reason !== undefined && (
         <section>
@@ -130,15 +130,15 @@ function JobDetails({ queue: { topic, attemptsMax }, job }: { queue: Queue; job:
   const { partition, offset, state, attempts, until } = job
   return (
     <>
-      <RecordFacts record={job}>
-        <Fact name="State">{JOB_STATES[state]}</Fact>
-        <Fact name="Attempts">{attemptsMax === 0 ? attempts : `${attempts} of ${attemptsMax}`}</Fact>
+      <RecordMetadataList record={job}>
+        <RecordMetadataRow name="State">{JOB_STATE_LABELS[state]}</RecordMetadataRow>
+        <RecordMetadataRow name="Attempts">{attemptsMax === 0 ? attempts : `${attempts} of ${attemptsMax}`}</RecordMetadataRow>
         {until !== undefined && (state === 'waiting' || state === 'leased') && (
-          <Fact name={state === 'waiting' ? 'Next retry' : 'Lease ends'}>
+          <RecordMetadataRow name={state === 'waiting' ? 'Next retry' : 'Lease ends'}>
             {formatDateTime(until)} {timeZoneLabel()}
-          </Fact>
+          </RecordMetadataRow>
         )}
-      </RecordFacts>
+      </RecordMetadataList>
       <RecordValueViewer record={job} stored={apiPath`v1/topics/${topic}/partitions/${partition}/records/${offset}`} />
     </>
   )

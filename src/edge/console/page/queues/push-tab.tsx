@@ -10,7 +10,7 @@ import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
 import { escapeBidiControls, formatExactDuration, formatTimeOfDay } from '../parts/format.ts'
 import { EmptyState } from '../parts/notice.tsx'
-import { RotateDialog, SecretDialog } from '../parts/secret-dialog.tsx'
+import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
 import { RelativeTime } from '../parts/time.tsx'
 import { mayConfigureQueue, queuePath } from './queue-paths.ts'
@@ -74,7 +74,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
       )}
       {dialog === 'edit' && <PushDialog queue={queue} onSaved={finish} onClose={() => setDialog(null)} />}
       {dialog === 'rotate' && (
-        <RotateDialog
+        <RotateSecretDialog
           title="signing secret"
           path={`${path}/rotate-secret`}
           overlapField="graceMs"

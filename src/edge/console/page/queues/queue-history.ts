@@ -3,7 +3,7 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Queue } from '../../../../../openapi/client/types.gen.ts'
-import { observeResponses } from '../api/polling.ts'
+import { observePollResponses } from '../api/polling.ts'
 import type { ChartSeries } from '../charts/series.ts'
 
 export interface QueueSample {
@@ -25,7 +25,7 @@ export function useQueueHistory(path: string): readonly QueueSample[] {
   const [samples, setSamples] = useState<readonly QueueSample[]>([])
   useEffect(
     () =>
-      observeResponses(path, (text) => {
+      observePollResponses(path, (text) => {
         const { completed, failed } = JSON.parse(text) as Queue
         const atS = Date.now() / 1_000
         setSamples((before) =>

@@ -16,11 +16,11 @@ import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { TimeOfDay } from '../parts/time.tsx'
 import { linkWithQuery, currentRoute } from '../router.ts'
 import { ValuePreview } from '../records/record-table.tsx'
-import { type Job, JOB_POLL_INTERVAL_MS, JOB_STATES, JobPanel, parseJobs } from './job-panel.tsx'
+import { type Job, JOB_POLL_INTERVAL_MS, JOB_STATE_LABELS, JobPanel, parseJobs } from './job-panel.tsx'
 import { queuePath } from './queue-paths.ts'
 
 const ROWS_MAX = 200
-const STATES = Object.keys(JOB_STATES) as Job['state'][]
+const STATES = Object.keys(JOB_STATE_LABELS) as Job['state'][]
 
 export function QueueRecords({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const path = queuePath(queue)
@@ -44,7 +44,7 @@ export function QueueRecords({ queue, onChange }: { queue: Queue; onChange: () =
           <div class="segments" role="group" aria-label="Record state">
             {STATES.map((one) => (
               <a key={one} href={linkWithQuery({ state: one, from: null, at: null })} aria-current={one === state}>
-                {JOB_STATES[one]} <strong>{formatCount(queue[one])}</strong>
+                {JOB_STATE_LABELS[one]} <strong>{formatCount(queue[one])}</strong>
               </a>
             ))}
           </div>
@@ -173,7 +173,7 @@ function JobTable({ state, jobs, nextPage, isFirstPage, opened }: JobTableProps)
   }
   return (
     <DataTable
-      label={JOB_STATES[state]}
+      label={JOB_STATE_LABELS[state]}
       columns={COLUMNS}
       rows={jobs}
       keyOf={formatRecordPosition}

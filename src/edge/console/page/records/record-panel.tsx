@@ -90,7 +90,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
   const stored = apiPath`v1/topics/${topic}/partitions/${partition}/records/${offset}`
   return (
     <>
-      <RecordFacts record={record} />
+      <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
       <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
@@ -105,46 +105,46 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
 }
 
 /** Lists a record's timestamps, key, tags and headers, after any entries passed in `children`. */
-export function RecordFacts({ record, children }: { record: ConsoleRecord; children?: preact.ComponentChildren }) {
+export function RecordMetadataList({ record, children }: { record: ConsoleRecord; children?: preact.ComponentChildren }) {
   const { appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
   return (
     <dl class="facts">
       {children}
-      <Fact name="Appended">
+      <RecordMetadataRow name="Appended">
         {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
-      </Fact>
+      </RecordMetadataRow>
       {timestamp !== appendedAt && (
-        <Fact name="Timestamp">
+        <RecordMetadataRow name="Timestamp">
           {formatDateTime(timestamp)} {timeZoneLabel()}
-        </Fact>
+        </RecordMetadataRow>
       )}
       {key !== undefined && (
-        <Fact name="Key">
+        <RecordMetadataRow name="Key">
           <code>{escapeBidiControls(key)}</code>
-        </Fact>
+        </RecordMetadataRow>
       )}
       {keyBase64 !== undefined && (
-        <Fact name="Key (Base64)">
+        <RecordMetadataRow name="Key (Base64)">
           <code>{keyBase64}</code>
-        </Fact>
+        </RecordMetadataRow>
       )}
       {tags.length > 0 && (
-        <Fact name="Tags">
+        <RecordMetadataRow name="Tags">
           {tags.map((tag) => (
             <TagBadge key={tag} name={tag} />
           ))}
-        </Fact>
+        </RecordMetadataRow>
       )}
       {Object.entries(headers).map(([name, value]) => (
-        <Fact key={name} name={name}>
+        <RecordMetadataRow key={name} name={name}>
           <code>{escapeBidiControls(value)}</code>
-        </Fact>
+        </RecordMetadataRow>
       ))}
     </dl>
   )
 }
 
-export function Fact({ name, children }: { name: string; children: preact.ComponentChildren }) {
+export function RecordMetadataRow({ name, children }: { name: string; children: preact.ComponentChildren }) {
   return (
     <div>
       <dt>{escapeBidiControls(name)}</dt>

@@ -10,7 +10,7 @@ import { apiPath, toAbsoluteUrl } from '../api/urls.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { escapeBidiControls, formatDateTime, timeZoneLabel } from '../parts/format.ts'
 import { EmptyState, ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
-import { RotateDialog, SecretDialog } from '../parts/secret-dialog.tsx'
+import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { CreateWebhookDialog, SIGNATURE_SCHEMES } from './webhook-dialog.tsx'
 
@@ -76,7 +76,7 @@ export function WebhooksTab({ topic }: { topic: string }) {
       )}
       {dialog?.kind === 'create' && <CreateWebhookDialog topic={topic} onCreated={showUrl} onClose={close} />}
       {dialog?.kind === 'rotate' && (
-        <RotateDialog
+        <RotateSecretDialog
           title="webhook URL"
           path={`${pathOf(dialog.name)}/rotate`}
           overlapField="overlapMs"

@@ -4,7 +4,7 @@
 import { operationDescriptions } from './descriptions.ts'
 import { clusterExamples } from './examples/cluster.ts'
 import type { OperationExample } from './examples/operation-example.ts'
-import { standaloneExamples } from './examples/index.ts'
+import { standaloneBrokerExamples } from './examples/index.ts'
 import { pathParameterDescriptions, responseHeaderDescriptions } from './parameters.ts'
 
 interface Body {
@@ -34,7 +34,7 @@ export type DocumentedPaths = Record<string, Record<string, DocumentedOperation>
  */
 export function annotateOpenApiPaths(paths: DocumentedPaths): void {
   const descriptions = operationDescriptions()
-  const examples: Record<string, OperationExample | undefined> = { ...standaloneExamples(), ...clusterExamples() }
+  const examples: Record<string, OperationExample | undefined> = { ...standaloneBrokerExamples(), ...clusterExamples() }
   const pathParameters = pathParameterDescriptions()
   const headers = responseHeaderDescriptions()
   for (const operation of Object.values(paths).flatMap((methods) => Object.values(methods))) {

@@ -1,6 +1,6 @@
 // Examples of the operations on brokers, replicas and the archive.
 
-import { BINARY_EXAMPLE, type Examples } from './operation-example.ts'
+import { BINARY_BODY_PLACEHOLDER, type Examples } from './operation-example.ts'
 
 /** Returns the examples that need several brokers, an archive or a backup, keyed by operation id. */
 export function clusterExamples(): Examples {
@@ -58,7 +58,7 @@ export function clusterExamples(): Examples {
     readBackupBatches: {
       parameters: { backup: '5f0c2a9e7b31d846', topicId: 'c7hs4nqa2vye6kdm3wxb', partition: 0, from: 0 },
       status: 200,
-      response: BINARY_EXAMPLE,
+      response: BINARY_BODY_PLACEHOLDER,
     },
     restoreBackupMetadata: {
       body: { backup: '5f0c2a9e7b31d846', finish: ['c7hs4nqa2vye6kdm3wxb'] },
@@ -67,7 +67,7 @@ export function clusterExamples(): Examples {
     },
     restoreBackupBatches: {
       parameters: { backup: '5f0c2a9e7b31d846', topicId: 'c7hs4nqa2vye6kdm3wxb', partition: 0 },
-      body: BINARY_EXAMPLE,
+      body: BINARY_BODY_PLACEHOLDER,
       status: 200,
       response: { endOffset: 2 },
     },

@@ -14,10 +14,10 @@ import { atomicProduceExamples, transactionExamples } from './transactions.ts'
 import { webhookExamples } from './webhooks.ts'
 
 export { clusterExamples } from './cluster.ts'
-export { BINARY_EXAMPLE, type OperationExample } from './operation-example.ts'
+export { BINARY_BODY_PLACEHOLDER, type OperationExample } from './operation-example.ts'
 
 /** Examples by operation id. They form one session with a standalone broker, so their order matters. */
-export function standaloneExamples(): Examples {
+export function standaloneBrokerExamples(): Examples {
   return {
     ...topicCreationExamples(),
     ...recordExamples(),

@@ -13,4 +13,4 @@ export interface OperationExample {
 export type Examples = Readonly<Record<string, OperationExample>>
 
 /** Placeholder for a body that is not text. */
-export const BINARY_EXAMPLE = '<binary record batches>'
+export const BINARY_BODY_PLACEHOLDER = '<binary record batches>'

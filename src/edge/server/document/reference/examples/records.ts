@@ -1,6 +1,6 @@
 // Examples of the operations that produce and fetch records.
 
-import { BINARY_EXAMPLE, type Examples } from './operation-example.ts'
+import { BINARY_BODY_PLACEHOLDER, type Examples } from './operation-example.ts'
 
 export function recordExamples(): Examples {
   return {
@@ -152,10 +152,10 @@ export function recordExamples(): Examples {
       status: 200,
       response: { orderId: 1001, total: 25.5 },
     },
-    fetchBatches: { parameters: { topic: 'orders', partition: 0, from: '1' }, status: 200, response: BINARY_EXAMPLE },
+    fetchBatches: { parameters: { topic: 'orders', partition: 0, from: '1' }, status: 200, response: BINARY_BODY_PLACEHOLDER },
     produceBatches: {
       parameters: { topic: 'orders', partition: 0 },
-      body: BINARY_EXAMPLE,
+      body: BINARY_BODY_PLACEHOLDER,
       status: 200,
       response: {
         topic: 'orders',
