@@ -22,6 +22,12 @@ const panels: readonly DashboardPanel[] = Object.values(DASHBOARDS).flatMap((row
 const CERTIFICATE = join(import.meta.dir, '../http/localhost-cert.pem')
 const TLS = ['--tls-cert', CERTIFICATE, '--tls-key', join(import.meta.dir, '../http/localhost-key.pem')]
 
+/** Receives the records of a push queue. It also serves as the trace collector, and rejects traces. */
+const endpoint = Bun.serve({
+  hostname: '127.0.0.1',
+  port: 0,
+  fetch: ({ url }) => new Response(null, { status: url.endsWith('/jobs') ? 200 : 404 }),
+})
 let cluster: ClusterProcesses
 let prometheus: PrometheusProcess
 /** A broker with the wrong cluster secret, which repeatedly tries to join. */
@@ -35,7 +41,7 @@ beforeAll(async () => {
     '--audit-file',
     join(cluster.folder, `audit-${id}`),
     '--otlp-endpoint',
-    'http://127.0.0.1:1',
+    endpoint.url.origin,
   ]
   await cluster.startBroker(1, flags(1))
   await Promise.all([2, 3].map((id) => cluster.startBroker(id, flags(id))))
@@ -54,6 +60,7 @@ afterAll(async () => {
   await wrongSecretBroker?.kill()
   await prometheus?.end()
   await cluster.end()
+  await endpoint.stop(true)
 })
 
 /** Runs a small workload that exercises every feature with metrics. */
@@ -72,6 +79,7 @@ async function runWorkload(round: number): Promise<void> {
   await call('POST', `/v1/groups/billing/members/m/poll?commit=${encodeURIComponent(cursor)}`)
   await call('PUT', '/v1/topics/orders/queues/mail', {})
   await call('POST', '/v1/topics/orders/queues/mail/receive')
+  await call('PUT', '/v1/topics/orders/queues/pushed', { push: { url: `${endpoint.url.origin}/jobs` } })
   await call('POST', '/v1/topics/orders/records?delay=100ms', { value: round })
 }
 

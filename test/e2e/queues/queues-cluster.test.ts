@@ -35,12 +35,9 @@ async function expectRetryThroughEveryBroker(cluster: ClusterProcesses): Promise
   expect(copies.records).toHaveLength(records.length)
 }
 
-/**
- * Asserts that a worker receives jobs through any broker. Only the queue coordinator accepts a WebSocket receive; other
- * brokers return the coordinator's address.
- */
+/** Asserts that every broker serves a worker and accepts a WebSocket receiver. */
 async function expectReceiveThroughEveryBroker(cluster: ClusterProcesses): Promise<void> {
-  const told: unknown[] = []
+  const replies: unknown[] = []
   for (const id of cluster.up) {
     const jobs: unknown[] = []
     const worker = new Worker({ brokers: cluster.urlOf(id), topic: 'jobs', queue: 'b' })
@@ -48,11 +45,9 @@ async function expectReceiveThroughEveryBroker(cluster: ClusterProcesses): Promi
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => jobs.length > 0)
     await worker.close()
     await running
-    told.push(await probeQueueCoordinator(cluster.urlOf(id)))
+    replies.push(await probeWebSocketReceive(cluster.urlOf(id)))
   }
-  const { headers } = await fetch(`${cluster.urlOf(1)}/v1/topics/jobs/queues/b`)
-  const coordinator = headers.get('naru-leader') ?? cluster.urlOf(1)
-  expect(told).toEqual(cluster.up.map((id) => (cluster.urlOf(id) === coordinator ? 'ok' : coordinator)))
+  expect(replies).toEqual(cluster.up.map(() => 'ok'))
 }
 
 /** Asserts that any broker creates a queue together with its topic, and lists the queues of all coordinators. */
@@ -76,9 +71,9 @@ interface SocketResponse {
   readonly problem?: { readonly leader?: { readonly address: string } }
 }
 
-async function probeQueueCoordinator(url: string): Promise<unknown> {
+async function probeWebSocketReceive(url: string): Promise<unknown> {
   const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`)
-  const told = new Promise((resolve, reject) => {
+  const replies = new Promise((resolve, reject) => {
     socket.addEventListener('close', reject)
     socket.addEventListener('message', ({ data }) => {
       const { op, id, problem } = JSON.parse(String(data)) as SocketResponse
@@ -89,7 +84,7 @@ async function probeQueueCoordinator(url: string): Promise<unknown> {
     socket.send(JSON.stringify({ op: 'receive', id: 'r', topic: 'jobs', queue: 'b', credit: 1 }))
   })
   try {
-    return await told
+    return await replies
   } finally {
     socket.close()
   }
