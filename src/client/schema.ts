@@ -37,7 +37,10 @@ export function checkSchemaOption(schema: StandardSchema | undefined): void {
  * Validates a value. Returns a promise only if the schema is asynchronous. If the validator throws, the value counts as
  * invalid.
  */
-export function validateValue(schema: StandardSchema, value: unknown): SchemaValidationResult | Promise<SchemaValidationResult> {
+export function validateValue(
+  schema: StandardSchema,
+  value: unknown,
+): SchemaValidationResult | Promise<SchemaValidationResult> {
   try {
     const result = schema['~standard'].validate(value)
     return result instanceof Promise ? result.then(toValidation, validatorThrewError) : toValidation(result)

@@ -168,7 +168,10 @@ export class BackupSource {
     const name = this.#describe(topicId, partition)
     const captured = this.#backups.get(backup)?.replicas.get(partitionKey(topicId, partition))
     if (captured === undefined || captured.replica.hasEnded) {
-      return backupConflictRefusal('cut-expired', `${name} has a new leader or was deleted, or the backup's lease has expired`)
+      return backupConflictRefusal(
+        'cut-expired',
+        `${name} has a new leader or was deleted, or the backup's lease has expired`,
+      )
     }
     const { replica, openTransactions } = captured
     const to = Math.min(request.to, captured.endOffset)
@@ -193,7 +196,10 @@ export class BackupSource {
       case 'below-start':
         return { kind: 'deleted', startOffset: result.startOffset }
       case 'damaged':
-        return backupConflictRefusal('corrupt', `${name} is corrupt at offset ${result.offset}. Run naru cluster health for advice`)
+        return backupConflictRefusal(
+          'corrupt',
+          `${name} is corrupt at offset ${result.offset}. Run naru cluster health for advice`,
+        )
       case 'archive-unavailable':
         return backupUnavailableRefusal(`the archive does not return offset ${from} of ${name}`)
       default:

@@ -68,7 +68,8 @@ export class BackupService {
     const refusal = await this.#checkCluster()
     if (refusal !== null) return refusal
     for (const { restoreId } of routes.image.topics()) {
-      if (restoreId !== undefined) return backupConflictRefusal('restoring', 'a restore into this cluster has not finished')
+      if (restoreId !== undefined)
+        return backupConflictRefusal('restoring', 'a restore into this cluster has not finished')
     }
     const attempt = new Uint32Array(1)
     random.fill(new Uint8Array(attempt.buffer))

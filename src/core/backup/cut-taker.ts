@@ -21,7 +21,12 @@ import {
   TRANSACTIONS_TOPIC,
 } from '../cluster/index.ts'
 import type { Clock } from '../ports/index.ts'
-import { type ClusterBackupPoint, type PartitionBackupRange, BACKED_UP_INTERNAL_TOPICS, type TopicDefinition } from './cut.ts'
+import {
+  type ClusterBackupPoint,
+  type PartitionBackupRange,
+  BACKED_UP_INTERNAL_TOPICS,
+  type TopicDefinition,
+} from './cut.ts'
 import { type BackupCommand, type BackupReply, BACKUP_CAPTURE_PARTITIONS_MAX } from './peer-commands.ts'
 import { type BackupRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
 

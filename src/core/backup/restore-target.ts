@@ -106,7 +106,8 @@ export class RestoreTarget {
     const occupied = checkEmpty(image, backup)
     if (occupied !== null) return occupied
     const records = metadata.map(parsePortableRecord)
-    if (records.includes(null)) return backupConflictRefusal('invalid', 'a metadata record is invalid or from a newer version')
+    if (records.includes(null))
+      return backupConflictRefusal('invalid', 'a metadata record is invalid or from a newer version')
     const warnings: string[] = []
     for (const topic of topics) {
       const refusal = await this.#createTopic(backup, topic, warnings)
@@ -133,7 +134,10 @@ export class RestoreTarget {
     const { id, name, partitionCount, replicationFactor, createdAt, removed, begins } = given
     // Brokers delete the folders of a deleted topic id whenever they find them.
     if (routes.image.isDeleted(id)) {
-      return backupConflictRefusal('not-empty', `topic "${name}" was deleted in this cluster. Restore into a new cluster`)
+      return backupConflictRefusal(
+        'not-empty',
+        `topic "${name}" was deleted in this cluster. Restore into a new cluster`,
+      )
     }
     const retiring = given.retiring.map(({ partition, retiredAt, removeAt }) => ({ partition, retiredAt, removeAt }))
     const topic = { id, name, partitionCount, replicationFactor, createdAt, removed, retiring, begins }
@@ -176,7 +180,9 @@ export class RestoreTarget {
   async #submit(command: TopicCommand): Promise<BackupRefusal | null> {
     const { kind } = await this.#context.submit(command)
     if (kind === 'created' || kind === 'exists' || kind === 'done') return null
-    return kind === 'no-space' ? { kind } : backupUnavailableRefusal(`the controller did not accept the metadata (${kind})`)
+    return kind === 'no-space'
+      ? { kind }
+      : backupUnavailableRefusal(`the controller did not accept the metadata (${kind})`)
   }
 
   /**
@@ -191,7 +197,8 @@ export class RestoreTarget {
     const name = describePartition(topic?.name ?? topicId, partition)
     if (topic !== null && topic.restoreId === undefined && bytes.length === 0)
       return { kind: 'appended', endOffset: null }
-    if (topic?.restoreId !== backup) return backupConflictRefusal('not-restoring', `${name} is not being restored from this backup`)
+    if (topic?.restoreId !== backup)
+      return backupConflictRefusal('not-restoring', `${name} is not being restored from this backup`)
     if (!topic.partitions.some((one) => one.partition === partition)) return { kind: 'appended', endOffset: null }
     const replica = routes.route(topicId)?.replica(partition) ?? null
     if (replica === null || replica.hasEnded) return backupUnavailableRefusal(`${name} is not ready on its leader`)
@@ -205,13 +212,15 @@ export class RestoreTarget {
       if (lastOffsetOf(bytes, at) < replica.endOffset) continue
       const result = replica.backupAccess.appendRestored(bytes.subarray(at, at + batchBytesOf(bytes, at)))
       if (result === 'unavailable') return backupUnavailableRefusal(`${name} is not ready on its leader`)
-      if (result === 'misplaced') return backupConflictRefusal('invalid', `a batch does not continue the log of ${name}`)
+      if (result === 'misplaced')
+        return backupConflictRefusal('invalid', `a batch does not continue the log of ${name}`)
     }
     const { endOffset } = replica
     if (endOffset > replica.highWatermark) {
       const outcome = await timers.within(COMMIT_TIMEOUT_MS, Promise.resolve(replica.whenCommitted(endOffset - 1)))
       if (outcome === 'disk-full') return { kind: 'no-space' }
-      if (outcome !== 'committed') return backupUnavailableRefusal(`${name} cannot commit, because too few replicas are in sync`)
+      if (outcome !== 'committed')
+        return backupUnavailableRefusal(`${name} cannot commit, because too few replicas are in sync`)
     }
     if (startOffset > replica.startOffset && !('logStartOffset' in (await trim(topic.name, partition, startOffset)))) {
       return backupUnavailableRefusal(`the start offset of ${name} cannot be set`)
@@ -228,14 +237,20 @@ function checkEmpty(image: ClusterImage, backup: string): BackupRefusal | null {
   for (const { restoreId } of image.topics()) {
     if (restoreId === backup) return null
     if (restoreId === undefined) continue
-    return backupConflictRefusal('not-empty', 'this cluster has an unfinished restore of another backup. Restore into a new cluster')
+    return backupConflictRefusal(
+      'not-empty',
+      'this cluster has an unfinished restore of another backup. Restore into a new cluster',
+    )
   }
   const used = image.names.at(0) ?? BACKED_UP_INTERNAL_TOPICS.find((name) => image.topicNamed(name) !== null)
   return used === undefined ? null : notEmpty(used)
 }
 
 function notEmpty(topic: string): BackupRefusal {
-  return backupConflictRefusal('not-empty', `this cluster is not empty: it has the topic "${topic}". Restore into a new cluster`)
+  return backupConflictRefusal(
+    'not-empty',
+    `this cluster is not empty: it has the topic "${topic}". Restore into a new cluster`,
+  )
 }
 
 /** Returns the larger of two retention limits. A limit of -1 means unlimited. */

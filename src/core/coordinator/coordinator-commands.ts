@@ -103,7 +103,10 @@ export class PeerCommandRegistry {
    * Sends one command. Returns `unknown-outcome` if no reply arrives, in which case the caller may retry at the current
    * coordinator.
    */
-  async #send(remoteCoordinator: NotCoordinatorRefusal, { kind, ...fields }: PeerCommand): Promise<CoordinatorCommandReply> {
+  async #send(
+    remoteCoordinator: NotCoordinatorRefusal,
+    { kind, ...fields }: PeerCommand,
+  ): Promise<CoordinatorCommandReply> {
     const to = remoteCoordinator.leader?.nodeId
     if (to === undefined || !this.#peers.isUp(to)) return remoteCoordinator
     const bytes = encoder.encode(JSON.stringify(fields))

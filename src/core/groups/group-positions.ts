@@ -154,7 +154,11 @@ export async function resolveResetOffsets(
   for (const { topic, topicId, partition, nextOffset: before } of selectResetPartitions(host, positions, only)) {
     const route = host.route(topicId)
     if (route?.has(partition) !== true) return { kind: 'topic-opening', group, topic }
-    const position = await host.positionIn(route, partition, { ...FETCH_FROM_LATEST_REQUEST, topics: [topic], start: to })
+    const position = await host.positionIn(route, partition, {
+      ...FETCH_FROM_LATEST_REQUEST,
+      topics: [topic],
+      start: to,
+    })
     if ('reader' in position) {
       const { offset: nextOffset, reader, problem } = position
       const leaderEpoch = leaderEpochBeforeOffset(reader, nextOffset)

@@ -146,7 +146,9 @@ export class ProduceService implements ProduceSessionDependencies {
       this.appendRefusal(writer)
     if (refusal !== null) return refusal
     if (route.config.writerHeader === 'off') return appendBatches(this, route, writer, request, bytes)
-    const rebuilt = await addWriterHeaderToBatches(bytes, writerNameOf(request), this.codec, () => this.#yieldToEventLoop())
+    const rebuilt = await addWriterHeaderToBatches(bytes, writerNameOf(request), this.codec, () =>
+      this.#yieldToEventLoop(),
+    )
     return rebuilt instanceof Uint8Array ? appendBatches(this, route, writer, request, rebuilt) : rebuilt
   }
 

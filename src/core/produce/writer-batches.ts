@@ -97,7 +97,8 @@ export async function addWriterHeaderToBatches(
  */
 function copyHeaderFields(bytes: Uint8Array, at: number, firstOrdinal: number): BatchHeaderOptions {
   const codecId = compressionCodecIdOf(bytes, at)
-  const compression = codecId === CompressionCodecId.none ? 'none' : codecId === CompressionCodecId.gzip ? 'gzip' : 'zstd'
+  const compression =
+    codecId === CompressionCodecId.none ? 'none' : codecId === CompressionCodecId.gzip ? 'gzip' : 'zstd'
   const producerId = producerIdOf(bytes, at)
   if (producerId === NO_PRODUCER) return { compression }
   return {

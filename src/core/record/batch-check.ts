@@ -66,7 +66,8 @@ export function validateStoredBatch(
 /** Validates the header and meta section of a batch whose frame and body checksum are valid. */
 export function validateBatchHeader(bytes: Uint8Array, at: number): BatchValidationError | null {
   if (magicOf(bytes, at) !== BATCH_MAGIC) return batchVersionError(`unknown magic number ${magicOf(bytes, at)}`)
-  if (compressionCodecIdOf(bytes, at) > CompressionCodecId.zstd) return batchVersionError(`unknown compression codec ${compressionCodecIdOf(bytes, at)}`)
+  if (compressionCodecIdOf(bytes, at) > CompressionCodecId.zstd)
+    return batchVersionError(`unknown compression codec ${compressionCodecIdOf(bytes, at)}`)
   const unknown = attributesOf(bytes, at) & ~KNOWN_ATTRIBUTES
   if (unknown !== 0) return batchVersionError(`unknown batch attributes 0x${unknown.toString(16)}`)
   const batchBytes = batchBytesOf(bytes, at)

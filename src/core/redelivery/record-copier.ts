@@ -21,7 +21,11 @@ import {
 import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { type ProduceService, ProduceSession } from '../produce/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import { DeferredTransactionHandle, runSingleRequestTransaction, type TransactionService } from '../transactions/index.ts'
+import {
+  DeferredTransactionHandle,
+  runSingleRequestTransaction,
+  type TransactionService,
+} from '../transactions/index.ts'
 import { readRecordsAtOffsets } from './record-reading.ts'
 
 export interface RecordCopierContext {

@@ -7,7 +7,13 @@
 
 import { type Infer, type InferByKind, limits, schema, type Validator } from '../base/index.ts'
 import type { PartitionStatus } from '../partition/index.ts'
-import { isFetchRefusal, isFetchStart, isFetchEndBound, isBoundedPeerString, isProduceRefusal } from './message-fields.ts'
+import {
+  isFetchRefusal,
+  isFetchStart,
+  isFetchEndBound,
+  isBoundedPeerString,
+  isProduceRefusal,
+} from './message-fields.ts'
 
 const {
   PARTITION_NUMBER_MAX,

@@ -384,7 +384,10 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#wake()
   }
 
-  #handleBatches({ turn, fromOffset, nextOffset, untilOffset, ...ends }: PeerFetchBatchesResponse, bytes: Uint8Array): void {
+  #handleBatches(
+    { turn, fromOffset, nextOffset, untilOffset, ...ends }: PeerFetchBatchesResponse,
+    bytes: Uint8Array,
+  ): void {
     this.#updateOffsets(ends)
     if (turn !== this.#seekGeneration || fromOffset !== this.#streamOffset) return
     if (!this.#buffer.add(bytes, fromOffset, nextOffset)) return

@@ -4,6 +4,10 @@ export { LostMarkerRepair } from './lost-marker-repair.ts'
 export type { TransactionCommand, TransactionReply } from './machine/commands.ts'
 export { type TransactionStateRecord, transactionRecordCodec, type TransactionLogRecord } from './machine/records.ts'
 export { TransactionMachine } from './machine/transaction-machine.ts'
-export { DeferredTransactionHandle, type SingleRequestTransactionOutcome, runSingleRequestTransaction } from './one-shot.ts'
+export {
+  DeferredTransactionHandle,
+  type SingleRequestTransactionOutcome,
+  runSingleRequestTransaction,
+} from './one-shot.ts'
 export { TransactionService } from './transactions.ts'
 export { TRANSACTION_PROTOCOL } from './peer-commands.ts'

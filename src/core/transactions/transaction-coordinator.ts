@@ -14,7 +14,11 @@ import type {
   TransactionReply,
 } from './machine/commands.ts'
 import { includesPartition } from './machine/joining.ts'
-import { isTransactionComplete, TransactionMachine, type TransactionsByProducerId } from './machine/transaction-machine.ts'
+import {
+  isTransactionComplete,
+  TransactionMachine,
+  type TransactionsByProducerId,
+} from './machine/transaction-machine.ts'
 import {
   type TransactionOwnerBroker,
   type TransactionStateRecord,
@@ -78,7 +82,12 @@ export class TransactionCoordinator {
   readonly partition: number
   readonly #context: TransactionCoordinatorContext
   readonly #replica: Replica
-  readonly #coordinator: Coordinator<TransactionCommand, TransactionLogRecord, TransactionReply, TransactionsByProducerId>
+  readonly #coordinator: Coordinator<
+    TransactionCommand,
+    TransactionLogRecord,
+    TransactionReply,
+    TransactionsByProducerId
+  >
   /** The latest committed view, or null until the state is loaded. */
   #view: TransactionsByProducerId | null = null
   /** Notification progress by producer id, tracked until the transaction is complete. */

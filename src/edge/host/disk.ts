@@ -8,7 +8,12 @@ import * as fs from 'node:fs'
 import { join, sep } from 'node:path'
 import { assert, WeightedSemaphore } from '../../core/base/index.ts'
 import { type Disk, DiskError, type DiskFile } from '../../core/ports/index.ts'
-import { descriptorLimit, maxOpenFilesForDescriptorLimit, type EvictableFile, FileDescriptorCache } from './open-files.ts'
+import {
+  descriptorLimit,
+  maxOpenFilesForDescriptorLimit,
+  type EvictableFile,
+  FileDescriptorCache,
+} from './open-files.ts'
 import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume.ts'
 
 /**

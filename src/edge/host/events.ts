@@ -24,7 +24,11 @@ const COLOURS: Palette = {
 }
 const NO_COLOURS: Palette = { info: '', warn: '', error: '', dim: '', plain: '' }
 
-export function createLogLineEventSink(format: EventFormat, write: (line: string) => void, now: () => number): EventSink {
+export function createLogLineEventSink(
+  format: EventFormat,
+  write: (line: string) => void,
+  now: () => number,
+): EventSink {
   const palette = format === 'coloured' ? COLOURS : NO_COLOURS
   return (level, event, fields) => {
     const time = new Date(now()).toISOString()

@@ -15,7 +15,12 @@ export { FileSystemDisk } from './disk.ts'
 export { createLogLineEventSink } from './events.ts'
 export { LOCK_FILES, lockFolder } from './lock.ts'
 export { checkFolderAccess, restrictFolderPermissions } from './file-permissions.ts'
-export { descriptorLimit, maxOpenFilesForDescriptorLimit, type FileDescriptorCache, maxPartitionsForOpenFiles } from './open-files.ts'
+export {
+  descriptorLimit,
+  maxOpenFilesForDescriptorLimit,
+  type FileDescriptorCache,
+  maxPartitionsForOpenFiles,
+} from './open-files.ts'
 export { cryptoRandom } from './random.ts'
 export { isWorldAccessible, readSecretFile, type SecretFileResult } from './secret-file.ts'
 export { type OutputPipeStatus, inspectOutputPipe } from './output-pipe.ts'

@@ -187,7 +187,17 @@ export async function serve(config: Config): Promise<void> {
   )
   link?.transport.start()
   const pushSender = createNetworkPushSender({ allowlist, ownPort: server.port, clock: systemClock, codec: bunCodec })
-  broker = await startBroker(disk, loop, config, maxPartitionsForOpenFiles(filesMax), link, pushSender, events, metrics, halt)
+  broker = await startBroker(
+    disk,
+    loop,
+    config,
+    maxPartitionsForOpenFiles(filesMax),
+    link,
+    pushSender,
+    events,
+    metrics,
+    halt,
+  )
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)

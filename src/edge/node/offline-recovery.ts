@@ -6,7 +6,14 @@ import { type QuorumRecoveryReport, recoverQuorum } from '../../core/control/ind
 import { isSegmentPath } from '../../core/log/index.ts'
 import { createEventLogger } from '../../core/ports/index.ts'
 import { GroupCommit, JournaledDisk } from '../../core/volume/index.ts'
-import { systemClock, bunCodec, FileSystemDisk, createLogLineEventSink, cryptoRandom, lockFolder } from '../host/index.ts'
+import {
+  systemClock,
+  bunCodec,
+  FileSystemDisk,
+  createLogLineEventSink,
+  cryptoRandom,
+  lockFolder,
+} from '../host/index.ts'
 import { MetricsRegistry } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES } from '../peer/index.ts'
 import { StartupError, wrapStartupErrors } from './startup-error.ts'

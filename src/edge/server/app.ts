@@ -284,7 +284,10 @@ class HttpApp implements HttpApplication {
   ): Promise<Response> {
     const { request, headers } = call
     if (isCorsPreflight(request.method, headers))
-      return allowCorsCredentialsForProduce(corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null), call)
+      return allowCorsCredentialsForProduce(
+        corsPreflightResponse(origin, headers['access-control-request-headers'] ?? null),
+        call,
+      )
     let response: Response
     try {
       response = await this.#routeIfAuthorized(found, call, unauthorized)

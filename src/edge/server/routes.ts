@@ -26,7 +26,12 @@ import {
 } from '../api/admin/index.ts'
 import { brokerOperations, replicaOperations, topicVerificationOperations } from '../api/replication/index.ts'
 import { createControlHandler } from './control.ts'
-import { groupOffsetOperations, groupOperations, groupListOperations, handleGroupMemberPoll } from '../api/groups/index.ts'
+import {
+  groupOffsetOperations,
+  groupOperations,
+  groupListOperations,
+  handleGroupMemberPoll,
+} from '../api/groups/index.ts'
 import { archiveOperations } from '../api/archive/index.ts'
 import { backupOperations } from '../api/backup/index.ts'
 import { monitoringOperations } from './operations.ts'

@@ -26,7 +26,9 @@ export function encodePackedCursorPositions(positions: readonly PartitionPositio
       encodeNumber(offset - offsets.base + 1, offsets.digits) +
       encodeNumber(epoch === null ? 0 : epoch - epochs.base + 1, epochs.digits)
   }
-  return PACKED_CURSOR_PREFIX + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
+  return (
+    PACKED_CURSOR_PREFIX + [offsets.base, offsets.digits, epochs.base, epochs.digits, count, cells.join('')].join('.')
+  )
 }
 
 /** Decodes the positions of one topic. Returns null if the text is invalid or contains no position. */

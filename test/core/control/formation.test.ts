@@ -8,7 +8,11 @@ import {
 } from '../../../src/core/control/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 
-const emptySeed = (processId: string, hasSameSeeds = true): SeedBrokerProbeResult => ({ kind: 'empty', processId, hasSameSeeds })
+const emptySeed = (processId: string, hasSameSeeds = true): SeedBrokerProbeResult => ({
+  kind: 'empty',
+  processId,
+  hasSameSeeds,
+})
 const memberSeed = (clusterId: string): SeedBrokerProbeResult => ({ kind: 'member', clusterId })
 const UNAVAILABLE_SEED: SeedBrokerProbeResult = { kind: 'unavailable' }
 const OWN_SEED = emptySeed('self')

@@ -59,7 +59,8 @@ test.each(['gzip', 'zstd'] as const)(
         for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
           expect(baseOffsetOf(bytes, at)).toBe(from)
           from = lastOffsetOf(bytes, at) + 1
-          if (recordsBytesOf(bytes, at) > 0) expect(compressionCodecIdOf(bytes, at)).toBe(CompressionCodecId[compression])
+          if (recordsBytesOf(bytes, at) > 0)
+            expect(compressionCodecIdOf(bytes, at)).toBe(CompressionCodecId[compression])
         }
         for (const { key, value } of decodeKeyedRecords(bytes)) view.set(key!, value!)
         count += decodeKeyedRecords(bytes).length

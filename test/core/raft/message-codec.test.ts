@@ -172,8 +172,7 @@ describe('Raft entry codec', () => {
   test('round-trips every entry through a record batch', () => {
     fc.assert(
       fc.property(entries, (list) => {
-        for (const entry of list)
-          expect(decodeRaftEntry(encodeRaftEntry(entry, bunCodec), 0, bunCodec)).toEqual(entry)
+        for (const entry of list) expect(decodeRaftEntry(encodeRaftEntry(entry, bunCodec), 0, bunCodec)).toEqual(entry)
       }),
     )
   })

@@ -9,10 +9,7 @@ import { PartitionRig } from '../partition/partition-bench.ts'
 function folderAfterCleanStop(): { bench: PartitionRig; start: (incarnationId: string) => BrokerStartHistory } {
   const bench = new PartitionRig().open()
   const start = (incarnationId: string): BrokerStartHistory => {
-    const history = new BrokerStartHistory(
-      { disk: bench.disk, commits: bench.commits, codec: bunCodec },
-      incarnationId,
-    )
+    const history = new BrokerStartHistory({ disk: bench.disk, commits: bench.commits, codec: bunCodec }, incarnationId)
     bench.run(history.recordStart())
     return history
   }

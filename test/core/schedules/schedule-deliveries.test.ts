@@ -2,7 +2,10 @@ import { expect, test } from 'bun:test'
 import { topicIdFromRandomBytes } from '../../../src/core/base/ids.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'
 import { ScheduledDeliveries } from '../../../src/core/schedules/deliveries.ts'
-import type { ScheduledDeliveryContext, ScheduledDeliveryDependencies } from '../../../src/core/schedules/delivery-host.ts'
+import type {
+  ScheduledDeliveryContext,
+  ScheduledDeliveryDependencies,
+} from '../../../src/core/schedules/delivery-host.ts'
 import type { ScheduledRecordReader } from '../../../src/core/schedules/stored-records.ts'
 import { ScheduledPartitionDelivery } from '../../../src/core/schedules/target-delivery.ts'
 import { ScheduledTopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
@@ -57,7 +60,10 @@ test('delivery of scheduled records backs off if a full disk prevents it from st
     },
     producePath: { builders: { take: () => ({ finish: () => new Uint8Array(0), clear() {} }), release() {} } },
   }
-  new ScheduledPartitionDelivery(host as unknown as ScheduledDeliveryDependencies, name, { drained() {}, retired() {} }).run()
+  new ScheduledPartitionDelivery(host as unknown as ScheduledDeliveryDependencies, name, {
+    drained() {},
+    retired() {},
+  }).run()
   clock.pass(1_000)
   expect(refused).toBeWithin(2, 10)
 })

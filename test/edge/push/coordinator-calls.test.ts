@@ -9,7 +9,11 @@ import {
 } from '../../../src/core/ports/index.ts'
 import { systemClock } from '../../../src/edge/host/index.ts'
 import { type CoordinatorCallHandler, CoordinatorCallChannel } from '../../../src/edge/push/coordinator/call-channel.ts'
-import { decodeCoordinatorCall, decodeCoordinatorCallReply, encodeCoordinatorCallReply } from '../../../src/edge/push/coordinator/call-codec.ts'
+import {
+  decodeCoordinatorCall,
+  decodeCoordinatorCallReply,
+  encodeCoordinatorCallReply,
+} from '../../../src/edge/push/coordinator/call-codec.ts'
 
 const CALL = {
   to: 2,
@@ -20,7 +24,10 @@ const CALL = {
 const peer = (nodeId: number) => ({ nodeId, directoryId: 'd' })
 
 /** Connects a caller on broker 1 to `handle` on broker 2. */
-function connect(handle: CoordinatorCallHandler): { caller: CoordinatorCallChannel; coordinator: CoordinatorCallChannel } {
+function connect(handle: CoordinatorCallHandler): {
+  caller: CoordinatorCallChannel
+  coordinator: CoordinatorCallChannel
+} {
   const listeners = new Map<number, PeerListener>()
   const network = (nodeId: number): PeerNetwork => ({
     ...NO_PEER_NETWORK,
@@ -35,7 +42,8 @@ function connect(handle: CoordinatorCallHandler): { caller: CoordinatorCallChann
   return { caller, coordinator }
 }
 
-const waitUntilCancelled: CoordinatorCallHandler = (_, onPark) => new Promise((resolve) => onPark(() => resolve(Uint8Array.of(7))))
+const waitUntilCancelled: CoordinatorCallHandler = (_, onPark) =>
+  new Promise((resolve) => onPark(() => resolve(Uint8Array.of(7))))
 
 test('a queue delivery that is larger than a peer message arrives intact', async () => {
   const batches = [3_000_000, 2_500_000].map((length, i) => Buffer.alloc(length, `batch ${i}`))

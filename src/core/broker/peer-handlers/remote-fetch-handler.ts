@@ -7,7 +7,12 @@ import type { TopicImage } from '../../cluster/index.ts'
 import { resolveReplicaPosition, applyFetchEndTimestamp, toFetchRefusal } from '../../fetch/index.ts'
 import { lastReadEpoch, type FetchPosition, type FetchWaitManager, type FetchRefusal } from '../../contracts/index.ts'
 import type { ReadableReplica } from '../../replicas/index.ts'
-import type { PeerRequestItem, ReportedPartitionOffsets, PeerOpenFetchRequest, PeerDataTransport } from '../../remote/index.ts'
+import type {
+  PeerRequestItem,
+  ReportedPartitionOffsets,
+  PeerOpenFetchRequest,
+  PeerDataTransport,
+} from '../../remote/index.ts'
 
 /** Maximum size of one read. A single larger batch is still read in full. */
 const READ_CHUNK_BYTES = 256 * 1024

@@ -93,11 +93,7 @@ export class RemoteKeyHandler {
   }
 }
 
-function toWireKeyPart({
-  partition,
-  held,
-  firstAppendedMs,
-}: PartitionIdempotencyKeyState): WireIdempotencyKeyRecords {
+function toWireKeyPart({ partition, held, firstAppendedMs }: PartitionIdempotencyKeyState): WireIdempotencyKeyRecords {
   const { partitionCount, nextOrdinal } = held
   const ranges = held.ranges.map((range) => ({ ...range, digest: String(range.digest) }))
   return { partition, partitionCount, nextOrdinal, firstAppendedMs: Math.floor(firstAppendedMs), ranges }

@@ -32,7 +32,10 @@ export interface LocalQueuePushStatus extends QueuePushStatus {
 export class QueuePushService {
   readonly #context: QueuePusherContext
   /** The pushers and their coordinators, by queue key. */
-  readonly #running = new Map<string, { readonly pusher: QueuePusher; readonly coordinator: QueueOperationsForPusher }>()
+  readonly #running = new Map<
+    string,
+    { readonly pusher: QueuePusher; readonly coordinator: QueueOperationsForPusher }
+  >()
   #isDraining = false
 
   constructor({ pushSender, meter, routes, clock, codec, events, random, timers }: QueuePushServiceOptions) {

@@ -34,7 +34,12 @@ export class PushSettler {
   #runningCount = 0
 
   /** `onIdle` is called whenever the last running submission of an acknowledgement, failure or release ends. */
-  constructor(name: QueueId, coordinator: QueueOperationsForDispatcher, context: PushSettlerContext, onIdle: () => void) {
+  constructor(
+    name: QueueId,
+    coordinator: QueueOperationsForDispatcher,
+    context: PushSettlerContext,
+    onIdle: () => void,
+  ) {
     this.#name = name
     this.#coordinator = coordinator
     this.#context = context

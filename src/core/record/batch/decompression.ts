@@ -4,7 +4,14 @@
 import { limits } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { type BatchValidationError, batchStructureError } from './batch-error.ts'
-import { BATCH_HEADER_BYTES, batchBytesOf, CompressionCodecId, compressionCodecIdOf, metaBytesOf, recordsBytesOf } from './batch.ts'
+import {
+  BATCH_HEADER_BYTES,
+  batchBytesOf,
+  CompressionCodecId,
+  compressionCodecIdOf,
+  metaBytesOf,
+  recordsBytesOf,
+} from './batch.ts'
 
 /**
  * Maximum size of the data that is decompressed on the event loop. Decompressing this much takes about a millisecond,
@@ -46,7 +53,9 @@ export async function inflateRecordsAsync(
 
 /** Returns true if decompressing the batch would block the event loop, so that `inflateRecordsAsync` should be used. */
 export function needsAsyncInflate(bytes: Uint8Array, at: number): boolean {
-  return compressionCodecIdOf(bytes, at) !== CompressionCodecId.none && recordsBytesOf(bytes, at) > SYNC_INFLATE_BYTES_MAX
+  return (
+    compressionCodecIdOf(bytes, at) !== CompressionCodecId.none && recordsBytesOf(bytes, at) > SYNC_INFLATE_BYTES_MAX
+  )
 }
 
 interface StoredRecords {

@@ -71,7 +71,9 @@ export function validateTransactionMarker(bytes: Uint8Array, at: number): BatchV
   if (baseSequenceOf(bytes, at) !== NO_SEQUENCE)
     return batchStructureError('a transaction marker must not have a sequence number')
   const start = recordAt(bytes, at)
-  const isOfLength = compressionCodecIdOf(bytes, at) === CompressionCodecId.none && at + batchBytesOf(bytes, at) - start === RECORD.length
+  const isOfLength =
+    compressionCodecIdOf(bytes, at) === CompressionCodecId.none &&
+    at + batchBytesOf(bytes, at) - start === RECORD.length
   if (
     !isOfLength ||
     !RECORD.every((byte, i) => bytes[start + i] === byte || (i === VALUE_AT && bytes[start + i] === 1))

@@ -98,7 +98,9 @@ export const backupOperations: readonly ControlOperation[] = [
     method: 'GET',
     path: '/v1/backup/batches',
     summary: 'Fetch the record batches of one partition for a running backup',
-    responses: { 200: { about: 'About 1 MiB of batches.', shape: BinaryRecordBatchesSchema, mediaType: BATCHES_MEDIA_TYPE } },
+    responses: {
+      200: { about: 'About 1 MiB of batches.', shape: BinaryRecordBatchesSchema, mediaType: BATCHES_MEDIA_TYPE },
+    },
     problems: ['backup-conflict', 'backup-expired', 'loading', 'no-leader'],
     ...defineQueryParamHandler(READ_PARAMETERS, readBatches),
   },

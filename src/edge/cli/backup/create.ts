@@ -196,7 +196,9 @@ export class BackupRun {
       if (stored.get(name) !== bytes) throw new CommandError(`${name} has disappeared from ${storage.location}. Retry`)
     }
     await writeBackupMetadataFile(storage, BACKUP_MANIFEST_FILE_NAME, manifest)
-    const obsolete = [...stored.keys()].filter((name) => BACKUP_DATA_FILE_NAME_PATTERN.test(name) && !required.has(name))
+    const obsolete = [...stored.keys()].filter(
+      (name) => BACKUP_DATA_FILE_NAME_PATTERN.test(name) && !required.has(name),
+    )
     try {
       await this.#checkOwnership()
       await forEachConcurrently(obsolete, (name) => storage.remove(name))

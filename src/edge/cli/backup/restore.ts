@@ -11,7 +11,13 @@ import type { ApiClient } from '../api-client.ts'
 import { CommandError, appendOutcomeToError, EXIT_CODES, warn } from '../output.ts'
 import { type Manifest, type PartitionBackupManifest, topicPartitionMapKey } from './manifest.ts'
 import type { BackupStorage } from './storage.ts'
-import { forEachConcurrently, summarizeBackup, TransferProgress, withRetries, withRetriesIfReachable } from './transfer.ts'
+import {
+  forEachConcurrently,
+  summarizeBackup,
+  TransferProgress,
+  withRetries,
+  withRetriesIfReachable,
+} from './transfer.ts'
 import { damagedBackupError, findDamagedFiles, readDataFile } from './verify.ts'
 
 const TOPICS_PER_STEP = 20
@@ -134,14 +140,20 @@ export class RestoreRun {
       }
     }
     if (endOffset < copy.endOffset) {
-      throw new CommandError(`partition ${topicPartitionMapKey(copy)} ends at offset ${endOffset} instead of ${copy.endOffset}`)
+      throw new CommandError(
+        `partition ${topicPartitionMapKey(copy)} ends at offset ${endOffset} instead of ${copy.endOffset}`,
+      )
     }
     for (const batch of repair?.batches() ?? []) await this.#append(copy, batch)
     if (copy.startOffset > (copy.files[0]?.offset ?? Infinity)) await this.#append(copy, null, copy.startOffset)
   }
 
   /** Appends batches, if any. Resolves to the partition's end offset, or to null if it needs no batches. */
-  #append({ topicId, partition }: PartitionBackupManifest, batches: Uint8Array | null, startOffset = 0): Promise<number | null> {
+  #append(
+    { topicId, partition }: PartitionBackupManifest,
+    batches: Uint8Array | null,
+    startOffset = 0,
+  ): Promise<number | null> {
     const query = `backup=${this.#manifest.id}&topicId=${topicId}&partition=${partition}&startOffset=${startOffset}`
     const headers = { 'content-type': 'application/vnd.naru.batch' }
     return withRetries(async () => {

@@ -18,10 +18,12 @@ import { forEachConcurrently, summarizeBackup, TransferProgress } from './transf
 export async function openBackup(storage: BackupStorage): Promise<Manifest> {
   const { location } = storage
   const manifest = await readManifest(storage)
-  if (manifest === 'corrupt') throw new CommandError(`${BACKUP_MANIFEST_FILE_NAME} in ${location} is corrupt`, EXIT_CODES.unhealthy)
+  if (manifest === 'corrupt')
+    throw new CommandError(`${BACKUP_MANIFEST_FILE_NAME} in ${location} is corrupt`, EXIT_CODES.unhealthy)
   const hasUnfinishedRun = (await readBackupProgress(storage)) !== 'missing'
   if (manifest === 'missing') {
-    if (!hasUnfinishedRun) throw new CommandError(`${location} has no backup: ${BACKUP_MANIFEST_FILE_NAME} does not exist`)
+    if (!hasUnfinishedRun)
+      throw new CommandError(`${location} has no backup: ${BACKUP_MANIFEST_FILE_NAME} does not exist`)
     throw new CommandError(
       `the backup in ${location} is incomplete, because it was interrupted or is still running`,
       EXIT_CODES.unhealthy,

@@ -40,7 +40,10 @@ export async function produceInTransaction(
     throw appendOutcomeToError(error, `no records were committed${left}`)
   }
   await remote.call('POST', `${path}/commit`).catch((error: unknown) => {
-    throw appendOutcomeToError(error, `to check whether the commit succeeded, run naru transaction describe ${transaction}`)
+    throw appendOutcomeToError(
+      error,
+      `to check whether the commit succeeded, run naru transaction describe ${transaction}`,
+    )
   })
   if (options.json === true) return printJson({ done: true, topic, count, transaction })
   printSummary(`${formatRecordCount(count)} committed to ${topic}`)

@@ -7,7 +7,13 @@ import { SUBSCRIBER_ROUTING_FEATURE_LEVEL } from '../../../core/cluster/index.ts
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/contracts/index.ts'
 import type { Clock, PeerNetwork } from '../../../core/ports/index.ts'
 import { CoordinatorCallChannel, type CancelCallbackRegistrar } from './call-channel.ts'
-import { type CoordinatorCall, decodeCoordinatorCall, decodeCoordinatorCallReply, encodeCoordinatorCall, encodeCoordinatorCallReply } from './call-codec.ts'
+import {
+  type CoordinatorCall,
+  decodeCoordinatorCall,
+  decodeCoordinatorCallReply,
+  encodeCoordinatorCall,
+  encodeCoordinatorCallReply,
+} from './call-codec.ts'
 
 /** How long to wait for the reply of another broker, in addition to the call's own wait time. */
 const REPLY_TIMEOUT_MS = 15_000
@@ -54,7 +60,10 @@ export class CoordinatorRouter {
   }
 
   /** Runs a call once. `Reply` is the result type of the service method that the call invokes. */
-  call<Reply extends object>(call: CoordinatorCall, onPark?: CancelCallbackRegistrar): Promise<Reply | CoordinatorRefusal> {
+  call<Reply extends object>(
+    call: CoordinatorCall,
+    onPark?: CancelCallbackRegistrar,
+  ): Promise<Reply | CoordinatorRefusal> {
     const remote = this.isEnabled ? this.#findRemote(call) : null
     const reply = remote === null ? this.#runLocally(call, onPark ?? (() => {})) : this.#send(remote, call, onPark)
     return reply as Promise<Reply | CoordinatorRefusal>
@@ -99,7 +108,11 @@ export class CoordinatorRouter {
     }
   }
 
-  async #send(remote: NotCoordinatorRefusal, call: CoordinatorCall, onPark: CancelCallbackRegistrar | undefined): Promise<object> {
+  async #send(
+    remote: NotCoordinatorRefusal,
+    call: CoordinatorCall,
+    onPark: CancelCallbackRegistrar | undefined,
+  ): Promise<object> {
     const broker = this.#broker
     if (remote.leader === null) return remote
     const to = remote.leader.nodeId

@@ -36,7 +36,12 @@ export class GroupCoordinatorClient implements MemberPollDependencies {
   }
 
   /** Sends a heartbeat that returns when the membership changes, or after `waitMs`. */
-  heartbeat(group: string, member: string, waitMs: number, onPark?: CancelCallbackRegistrar): Promise<MembershipResult> {
+  heartbeat(
+    group: string,
+    member: string,
+    waitMs: number,
+    onPark?: CancelCallbackRegistrar,
+  ): Promise<MembershipResult> {
     const request = { group, member, generation: null, owned: null }
     return this.#router.call<MembershipResult>({ kind: 'heartbeat', request, waitMs }, onPark)
   }

@@ -43,7 +43,12 @@ export function appendStoredBatches(
   while (at < batches.length) {
     const end = at + batchBytesOf(batches, at)
     const isComplete = baseOffsetOf(batches, at) >= nextOffset && lastOffsetOf(batches, at) < untilOffset
-    if (!isComplete || compressionCodecIdOf(batches, at) !== CompressionCodecId.none || FRAME_SECTION_HEADER_BYTES + end > bytesMax) break
+    if (
+      !isComplete ||
+      compressionCodecIdOf(batches, at) !== CompressionCodecId.none ||
+      FRAME_SECTION_HEADER_BYTES + end > bytesMax
+    )
+      break
     if (isControlBatch(batches, at) || recordCountOf(batches, at) === 0) {
       out.copy(batches, copyFrom, at)
       copyFrom = end

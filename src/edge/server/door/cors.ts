@@ -72,7 +72,10 @@ export function corsPreflightResponse(origin: string, requestedHeaders: string |
  * allow credentials. A page could otherwise use the browser's client certificate or a proxy's cookie to read data or
  * administer the cluster.
  */
-export function allowCorsCredentialsForProduce(response: Response, { request, headers, path }: HttpRequestContext): Response {
+export function allowCorsCredentialsForProduce(
+  response: Response,
+  { request, headers, path }: HttpRequestContext,
+): Response {
   const method = request.method === 'OPTIONS' ? headers['access-control-request-method'] : request.method
   if (method === 'POST' && PRODUCE_PATH.test(path)) response.headers.set('access-control-allow-credentials', 'true')
   return response

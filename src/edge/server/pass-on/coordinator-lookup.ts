@@ -48,7 +48,10 @@ export function createQueueCoordinatorLookup(broker: Broker, address: RouteParam
   }
 }
 
-export function createDelayedRecordCoordinatorLookup(broker: Broker, { topic }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
+export function createDelayedRecordCoordinatorLookup(
+  broker: Broker,
+  { topic }: RouteParams,
+): CoordinatorLookup<ScheduleRefusal> {
   return {
     topics: [topic, SCHEDULES_TOPIC],
     findRemote: () => {
@@ -59,7 +62,10 @@ export function createDelayedRecordCoordinatorLookup(broker: Broker, { topic }: 
   }
 }
 
-export function createCronCoordinatorLookup(broker: Broker, { schedule }: RouteParams): CoordinatorLookup<ScheduleRefusal> {
+export function createCronCoordinatorLookup(
+  broker: Broker,
+  { schedule }: RouteParams,
+): CoordinatorLookup<ScheduleRefusal> {
   return {
     topics: [SCHEDULES_TOPIC],
     ensureTopic: () => broker.schedules.ensureTopic(),

@@ -62,11 +62,14 @@ export class RequestForwarder {
     const { leader } = route
     if (leader === 'any') return call
     const broker = this.#broker
-    if (leader === 'group') return this.#forwardToCoordinator(route, createGroupCoordinatorLookup(broker, address), call)
-    if (leader === 'queue') return this.#forwardToCoordinator(route, createQueueCoordinatorLookup(broker, address), call)
+    if (leader === 'group')
+      return this.#forwardToCoordinator(route, createGroupCoordinatorLookup(broker, address), call)
+    if (leader === 'queue')
+      return this.#forwardToCoordinator(route, createQueueCoordinatorLookup(broker, address), call)
     if (leader === 'scheduled')
       return this.#forwardToCoordinator(route, createDelayedRecordCoordinatorLookup(broker, address), call)
-    if (leader === 'schedule') return this.#forwardToCoordinator(route, createCronCoordinatorLookup(broker, address), call)
+    if (leader === 'schedule')
+      return this.#forwardToCoordinator(route, createCronCoordinatorLookup(broker, address), call)
     const topics = topicsOf(leader, address, call)
     if (topics === null) return call
     // Fast path for almost every produce and fetch request, with no asynchronous step.

@@ -43,7 +43,9 @@ export function mergeCloudEventAttributes(
 ): UnvalidatedProduceRecordParams | BodyValidationError {
   const error = validateCloudEventAttributes(attributes)
   if (error !== null) return error
-  const headers: HeaderNameValuePair[] = [...new Map([...cloudEventAttributesToHeaders(attributes), ...(given?.headers ?? [])])]
+  const headers: HeaderNameValuePair[] = [
+    ...new Map([...cloudEventAttributesToHeaders(attributes), ...(given?.headers ?? [])]),
+  ]
   return { ...given, key: given?.key ?? attributes.get('partitionkey'), headers }
 }
 

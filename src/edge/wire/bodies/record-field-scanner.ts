@@ -211,7 +211,10 @@ export class RecordFieldScanner {
     const name = parseJsonStringSpan(this.#bytes, start, end)
     const field = findRecordField(name, this.namesTopic)
     if (field >= 0) return field
-    if (BROKER_ASSIGNED_RECORD_FIELDS.has(name) && ((seen & (1 << IGNORED_FIELD)) !== 0 || this.#isFetchedRecord(inputEnd)))
+    if (
+      BROKER_ASSIGNED_RECORD_FIELDS.has(name) &&
+      ((seen & (1 << IGNORED_FIELD)) !== 0 || this.#isFetchedRecord(inputEnd))
+    )
       return IGNORED_FIELD
     this.error = unknownFieldError(name)
     return -1

@@ -6,7 +6,11 @@ import { RecordAttribute, type RecordFieldSpans } from '../../../core/record/ind
 import { decodeRecordHeaders } from './stored-headers.ts'
 import type { ByteWriter } from './byte-writer.ts'
 import { decodeUtf8Span } from './json-text.ts'
-import { headersToCloudEventAttributes, isJsonMediaType, REQUIRED_CLOUD_EVENT_ATTRIBUTES } from './cloud-event-attributes.ts'
+import {
+  headersToCloudEventAttributes,
+  isJsonMediaType,
+  REQUIRED_CLOUD_EVENT_ATTRIBUTES,
+} from './cloud-event-attributes.ts'
 
 /** The partition that stores a record, and the time at which the record was appended to it. */
 export interface RecordOrigin {

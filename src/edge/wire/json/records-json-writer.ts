@@ -214,7 +214,8 @@ export class RecordsJsonWriter {
       }
       if (inflated.records === null || !reader.open(batches, at, this.#codec, inflated.records)) return false
     } else {
-      if (compressionCodecIdOf(batches, at) !== CompressionCodecId.none) this.#inflatedBytes += recordsBytesOf(batches, at)
+      if (compressionCodecIdOf(batches, at) !== CompressionCodecId.none)
+        this.#inflatedBytes += recordsBytesOf(batches, at)
       if (!reader.open(batches, at, this.#codec)) return false
     }
     reader.skipTo(fromOffset)

@@ -141,7 +141,10 @@ export function parseProduceRequest(
  * Encodes the request's Content-Type and trace context as shared record headers, which do not count towards the record
  * size limit. Returns undefined if the record has its own `content-type` header.
  */
-function encodeMediaTypeHeaders(headers: RequestHeaderMap, given: UnvalidatedProduceRecordParams | null): Uint8Array | undefined {
+function encodeMediaTypeHeaders(
+  headers: RequestHeaderMap,
+  given: UnvalidatedProduceRecordParams | null,
+): Uint8Array | undefined {
   const contentType = headers['content-type'] ?? ''
   const own = new Map(given?.headers)
   if (own.has(CONTENT_TYPE_HEADER) || !isStorableMediaType(contentType)) return undefined
@@ -227,7 +230,10 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
  * Parses the key, tags, timestamp, tombstone flag and headers that apply to every record in the request. Returns null
  * if none are set, which is the common case.
  */
-function parseRecordParameters(query: QueryParams, headers: RequestHeaderMap): UnvalidatedProduceRecordParams | Problem | null {
+function parseRecordParameters(
+  query: QueryParams,
+  headers: RequestHeaderMap,
+): UnvalidatedProduceRecordParams | Problem | null {
   const given: { -readonly [Name in keyof UnvalidatedProduceRecordParams]: UnvalidatedProduceRecordParams[Name] } = {}
   let isGiven = false
   for (const name in headers) {

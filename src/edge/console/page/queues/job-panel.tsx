@@ -84,7 +84,9 @@ export function JobPanel({ queue, at, state, onChange }: JobPanelProps) {
       </p>
       {answer === null && problem === null && <LoadingIndicator />}
       {answer !== null && job === undefined && outcome === '' && (
-        <p>This job is not in the state “{JOB_STATE_LABELS[state]}”. It may have been retried, completed or discarded.</p>
+        <p>
+          This job is not in the state “{JOB_STATE_LABELS[state]}”. It may have been retried, completed or discarded.
+        </p>
       )}
       {job?.reason !== undefined && (
         <section>
@@ -132,7 +134,9 @@ function JobDetails({ queue: { topic, attemptsMax }, job }: { queue: Queue; job:
     <>
       <RecordMetadataList record={job}>
         <RecordMetadataRow name="State">{JOB_STATE_LABELS[state]}</RecordMetadataRow>
-        <RecordMetadataRow name="Attempts">{attemptsMax === 0 ? attempts : `${attempts} of ${attemptsMax}`}</RecordMetadataRow>
+        <RecordMetadataRow name="Attempts">
+          {attemptsMax === 0 ? attempts : `${attempts} of ${attemptsMax}`}
+        </RecordMetadataRow>
         {until !== undefined && (state === 'waiting' || state === 'leased') && (
           <RecordMetadataRow name={state === 'waiting' ? 'Next retry' : 'Lease ends'}>
             {formatDateTime(until)} {timeZoneLabel()}

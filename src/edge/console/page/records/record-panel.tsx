@@ -105,7 +105,13 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
 }
 
 /** Lists a record's timestamps, key, tags and headers, after any entries passed in `children`. */
-export function RecordMetadataList({ record, children }: { record: ConsoleRecord; children?: preact.ComponentChildren }) {
+export function RecordMetadataList({
+  record,
+  children,
+}: {
+  record: ConsoleRecord
+  children?: preact.ComponentChildren
+}) {
   const { appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
   return (
     <dl class="facts">

@@ -152,7 +152,11 @@ export function recordExamples(): Examples {
       status: 200,
       response: { orderId: 1001, total: 25.5 },
     },
-    fetchBatches: { parameters: { topic: 'orders', partition: 0, from: '1' }, status: 200, response: BINARY_BODY_PLACEHOLDER },
+    fetchBatches: {
+      parameters: { topic: 'orders', partition: 0, from: '1' },
+      status: 200,
+      response: BINARY_BODY_PLACEHOLDER,
+    },
     produceBatches: {
       parameters: { topic: 'orders', partition: 0 },
       body: BINARY_BODY_PLACEHOLDER,
