@@ -230,7 +230,8 @@ test('fetches a record that exceeds the WebSocket frame limit over HTTP, then re
   const large = '\u0001'.repeat(150_000)
   for (let n = 3; n < 5; n++) await producer.send(topic, { value: new TextEncoder().encode(large.repeat(6)) })
   await produceNumbers(topic, 5, 8)
-  const consumer = createConsumer(topic, { transports: ['websocket'] })
+  // A `parse` function selects JSON frames, in which the escaped value is six times as large as the stored one.
+  const consumer = createConsumer(topic, { transports: ['websocket'], parse: (json) => JSON.parse(json) })
   const offsets: number[] = []
   for await (const { offset, value } of consumer) {
     offsets.push(offset)

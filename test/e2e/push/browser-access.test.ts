@@ -45,7 +45,7 @@ async function createApiKey(grants: readonly object[], name = 'page'): Promise<{
 /** Opens the console at the route `place` and enters the API key. */
 async function openConsoleWithKey(page: Page, place: string, key: string): Promise<void> {
   await page.goto(`${broker.url}/#/${place}`)
-  const field = page.getByRole('dialog', { name: 'API key required' }).getByLabel('Key')
+  const field = page.locator('main.sign-in').getByLabel('API key or JWT')
   await field.fill(key)
   await field.press('Enter')
 }
@@ -68,7 +68,7 @@ async function requestAsAdmin(
 
 for (const over of ['WebSocket', 'EventSource']) {
   test(
-    `the console uses an API key over ${over}, never persists it, and prompts again after it is revoked`,
+    `the console uses an API key over ${over}, stores it only for the tab, and prompts again after it is revoked`,
     async () => {
       const topic = `orders-${over}`
       await requestAsAdmin('PUT', `/v1/topics/${topic}`)
@@ -84,9 +84,9 @@ for (const over of ['WebSocket', 'EventSource']) {
       page.on('console', (message) => seen.push(message.text()))
       if (over === 'EventSource') await page.routeWebSocket(/./, (socket) => void socket.close())
       await page.goto(`${broker.url}/#/topics/${topic}?live=1`)
-      const dialog = page.getByRole('dialog', { name: 'API key required' })
-      await dialog.getByLabel('Key').fill(key)
-      await dialog.getByLabel('Key').press('Enter')
+      const signIn = page.locator('main.sign-in')
+      await signIn.getByLabel('API key or JWT').fill(key)
+      await signIn.getByLabel('API key or JWT').press('Enter')
       await page.locator('.state.live').waitFor()
       expect((await page.locator('.state').textContent())!.includes('EventSource')).toBe(over === 'EventSource')
       await requestAsAdmin('POST', `/v1/topics/${topic}/records`, 'first words', 'text/plain')
@@ -99,16 +99,17 @@ for (const over of ['WebSocket', 'EventSource']) {
       await page.goBack()
       await page.locator('.state.live').waitFor()
       expect(seen.filter((text) => text.includes(key))).toEqual([])
-      const kept = await page.evaluate('JSON.stringify([{ ...localStorage }, { ...sessionStorage }, document.cookie])')
-      expect(kept).toBe('[{},{},""]')
+      const kept = await page.evaluate('JSON.stringify([{ ...localStorage }, document.cookie])')
+      expect(kept).toBe('[{},""]')
       // Block the page's periodic requests, so that only the live connection can reveal the revocation.
       const others = /\/v1\/(?!whoami|tickets)/
       await page.route(others, () => {})
       await requestAsAdmin('DELETE', `/v1/keys/${id}`)
-      await dialog.waitFor()
+      await signIn.waitFor()
       await page.unrouteAll({ behavior: 'ignoreErrors' })
       await page.reload()
-      await dialog.waitFor()
+      await signIn.waitFor()
+      expect(await page.evaluate('JSON.stringify({ ...sessionStorage })')).not.toContain(key)
       await context.close()
     },
     TEST_TIMEOUT_MS,
@@ -218,7 +219,7 @@ test(
     }
     const [left, right] = tabs
     await requestAsAdmin('DELETE', `/v1/keys/${left.id}`)
-    await left.page.getByRole('dialog', { name: 'API key required' }).waitFor()
+    await left.page.locator('main.sign-in').waitFor()
     await requestAsAdmin('POST', '/v1/topics/right/records', 'goes on', 'text/plain')
     await right.page.locator('td', { hasText: 'goes on' }).waitFor()
     await context.close()
