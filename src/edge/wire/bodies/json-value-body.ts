@@ -2,7 +2,7 @@
 // becomes one record value, or one array in the body is split into a record per element.
 
 import type { Codec } from '../../../core/ports/index.ts'
-import { createInt32ViewForJsonScan, skipJsonSpace } from '../../../core/record/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { type BodyValidationError, createBodyError, jsonSyntaxError } from '../problems/body-error.ts'
@@ -11,7 +11,9 @@ import type { ProduceRecordTemplate } from './record-parameters.ts'
 import type { RecordSink } from './record-sink.ts'
 import { transcodeToUtf8ByBom } from './text-encoding.ts'
 
+const COMMA = 0x2c
 const OPEN_ARRAY = 0x5b
+const CLOSE_ARRAY = 0x5d
 
 export interface JsonValueBodyOptions {
   readonly parameters: ProduceRecordTemplate
@@ -41,20 +43,44 @@ export function readJsonValueBody(
     const after = values.scan(start, end)
     return validateEnd(bytes, after) ?? values.emit(start, after)
   }
+  if (splitPointer.steps.length === 0 && bytes[start] === OPEN_ARRAY) {
+    // A top-level array needs no search, so its syntax is checked while its elements are read.
+    const after = readElements(bytes, start, values, splitPointer)
+    if (typeof after === 'number' && after >= 0) return validateEnd(bytes, after)
+    const syntaxError = validateEnd(bytes, skipJsonValue(bytes, start, end, words))
+    return syntaxError ?? (typeof after === 'number' ? validateEnd(bytes, after) : after)
+  }
   const array = new JsonPointerResolver([splitPointer.steps])
   const error = validateEnd(bytes, array.search(bytes, start, end, words))
   if (error !== null) return error
   if (bytes[array.startOf(0)] !== OPEN_ARRAY) return notAnArrayError(splitPointer)
-  const arrayEnd = array.endOf(0) - 1
-  for (let at = skipJsonSpace(bytes, array.startOf(0) + 1, end), index = 0; at < arrayEnd; index++) {
-    const after = values.scan(at, arrayEnd)
+  const after = readElements(bytes, array.startOf(0), values, splitPointer)
+  return typeof after === 'number' ? null : after
+}
+
+/**
+ * Passes each element of the array at `start` to `values`. Returns the position after the array, a negative position
+ * for a syntax error, or the error of an invalid element.
+ */
+function readElements(
+  bytes: Uint8Array,
+  start: number,
+  values: JsonValueReader,
+  { text }: JsonPointerPath,
+): number | BodyValidationError {
+  const end = bytes.length
+  let at = skipJsonSpace(bytes, start + 1, end)
+  if (bytes[at] === CLOSE_ARRAY) return at + 1
+  for (let index = 0; ; index++) {
+    const after = values.scan(at, end)
+    if (after < 0) return after
     const invalid = values.emit(at, after)
-    if (invalid !== null)
-      return { ...invalid, pointer: `${splitPointer.text}/${index}${invalid.pointer}`, record: index }
-    // Skip the comma or the closing bracket.
-    at = skipJsonSpace(bytes, skipJsonSpace(bytes, after, end) + 1, end)
+    if (invalid !== null) return { ...invalid, pointer: `${text}/${index}${invalid.pointer}`, record: index }
+    at = skipJsonSpace(bytes, after, end)
+    if (bytes[at] === CLOSE_ARRAY) return at + 1
+    if (bytes[at] !== COMMA) return -1 - at
+    at = skipJsonSpace(bytes, at + 1, end)
   }
-  return null
 }
 
 /** Validates that a scan succeeded and that only whitespace follows. `after` is the result of the scan. */
