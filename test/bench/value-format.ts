@@ -19,8 +19,8 @@ export async function benchValueFormat(world: BenchContext): Promise<BenchResult
       synced: true,
       tidy: () => trimTopic(world, topic),
     })
-    const [envelope, plain] = await compareVariants(
-      world,
+    // Earlier releases do not support `format=value`.
+    const [envelope, plain] = await compareVariants({ ...world, beside: null },
       count === 1
         ? [variant('envelope', '', records[0]), variant('value', '?format=value', values[0])]
         : [
