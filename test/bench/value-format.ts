@@ -20,7 +20,8 @@ export async function benchValueFormat(world: BenchContext): Promise<BenchResult
       tidy: () => trimTopic(world, topic),
     })
     // Earlier releases do not support `format=value`.
-    const [envelope, plain] = await compareVariants({ ...world, beside: null },
+    const [envelope, plain] = await compareVariants(
+      { ...world, beside: null },
       count === 1
         ? [variant('envelope', '', records[0]), variant('value', '?format=value', values[0])]
         : [

@@ -21,14 +21,19 @@ function parseOrNull(text: string): unknown {
 }
 
 test('split=array accepts exactly the valid JSON arrays, and stores one record per element', () => {
-  const tokens = fc.array(fc.constantFrom('1', '"a"', '{"b":[2]}', '[]', ',', ',', ']', '[', ' ', '\n'), { maxLength: 7 })
+  const tokens = fc.array(fc.constantFrom('1', '"a"', '{"b":[2]}', '[]', ',', ',', ']', '[', ' ', '\n'), {
+    maxLength: 7,
+  })
   const property = fc.property(tokens, fc.constantFrom(']', ''), (parts, last) => {
     const text = `[${parts.join('')}${last}`
     const values: unknown[] = []
     const error = readJsonValueBody(
       new TextEncoder().encode(text),
       options,
-      { add: ({ value, valueStart, valueEnd }) => void values.push(JSON.parse(new TextDecoder().decode(value.subarray(valueStart, valueEnd)))) },
+      {
+        add: ({ value, valueStart, valueEnd }) =>
+          void values.push(JSON.parse(new TextDecoder().decode(value.subarray(valueStart, valueEnd)))),
+      },
       bunCodec,
     )
     expect(error === null ? values : null, text).toEqual(parseOrNull(text) as never)
