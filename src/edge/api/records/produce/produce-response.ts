@@ -35,7 +35,8 @@ export function produceSuccessResponse(
  */
 export function formatProduceResultJson(broker: Broker, outcome: ProduceOutcome, as: ProduceBodyFormat): string {
   const createdField = outcome.created ? ',"created":true' : ''
-  return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField},${formatProduceResultJsonFields(broker, outcome)}}`
+  const resultFields = formatProduceResultJsonFields(broker, outcome)
+  return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField},${resultFields}}`
 }
 
 /**
