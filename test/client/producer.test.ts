@@ -243,6 +243,30 @@ describe('producer under request failures', () => {
     })
   })
 
+  test('stores the batches after a rejected one if their sequence errors arrive out of order', async () => {
+    const topic = await newTopic()
+    await fixture.broker.call('PATCH', `/v1/topics/${topic}`, { config: { recordBytesMax: 2_000 } })
+    await withProducer({ batchBytes: 1_000 }, async (producer) => {
+      await producer.send(topic, { value: { n: 0 } })
+      // The batch with sequence 1 is rejected. Hold the responses to 1 and 2 until the client has the one to 3.
+      const held = Promise.withResolvers<void>()
+      const gap = { code: 'gap', status: 409, detail: 'gap', outcome: 'none', retryable: false, expectedSeq: 1 }
+      proxy.fault = (request) => {
+        const sequence = request.headers.get('producer-seq')
+        if (sequence === '1' || sequence === '2') return { kind: 'hold-answer', until: held.promise }
+        if (sequence !== '3') return null
+        setTimeout(held.resolve, 200)
+        return { kind: 'refuse', response: Response.json(gap, { status: 409, headers: { 'content-type': 'application/problem+json' } }) }
+      }
+      const sends = [5_000, 900, 900].map((bytes, i) =>
+        producer.send(topic, { value: { n: i + 1, filling: 'x'.repeat(bytes) } }),
+      )
+      const outcomes = await Promise.allSettled(sends)
+      expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled'])
+    })
+    expect(numbersOf(await fixture.stored(topic))).toEqual([0, 2, 3])
+  })
+
   test('without idempotence, reports an unknown outcome for a lost response instead of retrying', async () => {
     const topic = await newTopic()
     await withProducer({ idempotence: false }, async (producer) => {

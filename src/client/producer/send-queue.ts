@@ -76,6 +76,8 @@ export class PartitionSendQueue {
   /** Complete batches that have not been sent yet, oldest first. */
   #queue: PendingBatch[] = []
   #inFlight: PendingBatch[] = []
+  /** For each batch in flight, resolves when it has an outcome or has been set aside for renumbering. */
+  readonly #departures = new Map<PendingBatch, Promise<void>>()
   #toRenumber: PendingBatch[] = []
   #identity: ClientProducerIdentity | null
   #nextSequence = 0
@@ -166,6 +168,8 @@ export class PartitionSendQueue {
 
   /** Sends a batch, and retries until its outcome is known or its deadline passes. */
   async #deliver(batch: PendingBatch): Promise<void> {
+    let depart!: () => void
+    this.#departures.set(batch, new Promise((resolve) => (depart = resolve)))
     if (this.#context.settings.isCompressed && !batch.isCompressed) {
       batch.bytes = await gzipBatch(batch.bytes, this.#context.codec)
       batch.isCompressed = true
@@ -180,6 +184,8 @@ export class PartitionSendQueue {
       }
     }
     this.#inFlight.splice(this.#inFlight.indexOf(batch), 1)
+    this.#departures.delete(batch)
+    depart()
     if (result === 'aside') this.#toRenumber.push(batch)
     if (this.#needsNewIdentity && this.#inFlight.length === 0) await this.#resetIdentity()
     this.#pump()
@@ -281,7 +287,8 @@ export class PartitionSendQueue {
       return this.#failBatch(batch, NaruError.of(problem, 'unknown'))
     }
     if (before !== undefined) {
-      await before.settled
+      // Do not wait for its outcome: if it is set aside, it is resent only after this batch has been set aside too.
+      await this.#departures.get(before)
       return this.#needsNewIdentity && problem.code === 'gap' ? this.#setAside(batch) : 'again'
     }
     if (isProducerIdInvalid(problem) && batch.isUncertain) {
