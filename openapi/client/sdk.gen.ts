@@ -330,7 +330,7 @@ export const pauseQueue = <ThrowOnError extends boolean = false>(options: Option
 /**
  * Resume a paused queue
  *
- * Restarts the delivery of a paused queue. The request is idempotent.
+ * Resumes the delivery of records from a paused queue. The request is idempotent.
  */
 export const resumeQueue = <ThrowOnError extends boolean = false>(options: Options<ResumeQueueData, ThrowOnError>): RequestResult<ResumeQueueResponses, ResumeQueueErrors, ThrowOnError> => (options.client ?? client).post<ResumeQueueResponses, ResumeQueueErrors, ThrowOnError>({ url: '/v1/topics/{topic}/queues/{queue}/resume', ...options });
 
@@ -547,7 +547,7 @@ export const putWebhook = <ThrowOnError extends boolean = false>(options: Option
 /**
  * Rotate the URL of an inbound webhook
  *
- * Generates a new URL for a webhook and returns it once. Set `overlapMs` to keep the previous URL valid while you update the sender.
+ * Generates a new URL for a webhook. The URL appears only in this response. Set `overlapMs` to keep the previous URL valid while you update the sender.
  */
 export const rotateWebhook = <ThrowOnError extends boolean = false>(options: Options<RotateWebhookData, ThrowOnError>): RequestResult<RotateWebhookResponses, RotateWebhookErrors, ThrowOnError> => (options.client ?? client).post<RotateWebhookResponses, RotateWebhookErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/webhooks/{webhook}/rotate',
@@ -787,7 +787,7 @@ export const listReassignments = <ThrowOnError extends boolean = false>(options?
 /**
  * Balance leaders or replicas across the brokers
  *
- * Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.
+ * Returns leadership to the preferred replicas, or moves replicas so that each broker hosts a similar number of replicas. The controller also balances leaders automatically. Use `dryRun` to preview the moves.
  */
 export const balanceCluster = <ThrowOnError extends boolean = false>(options?: Options<BalanceClusterData, ThrowOnError>): RequestResult<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError> => (options?.client ?? client).post<BalanceClusterResponses, BalanceClusterErrors, ThrowOnError>({
     url: '/v1/cluster/balance',
@@ -885,7 +885,7 @@ export const createBackupCut = <ThrowOnError extends boolean = false>(options: O
 /**
  * Renew or release the lease that keeps records available to a backup
  *
- * Extends the lease of a running backup to one minute from now, or releases it.
+ * Renews or releases the lease of a running backup. A renewed lease expires one minute after the request.
  */
 export const updateBackupLease = <ThrowOnError extends boolean = false>(options: Options<UpdateBackupLeaseData, ThrowOnError>): RequestResult<UpdateBackupLeaseResponses, UpdateBackupLeaseErrors, ThrowOnError> => (options.client ?? client).post<UpdateBackupLeaseResponses, UpdateBackupLeaseErrors, ThrowOnError>({
     url: '/v1/backup/lease',
@@ -899,7 +899,7 @@ export const updateBackupLease = <ThrowOnError extends boolean = false>(options:
 /**
  * Fetch the record batches of one partition for a running backup
  *
- * Returns record batches starting at the offset in `from`, including archived batches. Transaction markers, and records of transactions that had not committed when the backup started, are replaced by empty batches. After this request, retention may delete the records before that offset. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header contains the new start offset.
+ * Returns record batches starting at the offset in `from`, including archived batches. Transaction markers, and records of transactions that had not committed when the backup started, are replaced by empty batches. After this request, retention may delete the records below the offset in `from`. If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header contains the new start offset.
  */
 export const readBackupBatches = <ThrowOnError extends boolean = false>(options: Options<ReadBackupBatchesData, ThrowOnError>): RequestResult<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError> => (options.client ?? client).get<ReadBackupBatchesResponses, ReadBackupBatchesErrors, ThrowOnError>({ url: '/v1/backup/batches', ...options });
 
@@ -1079,7 +1079,7 @@ export const fetch_ = <ThrowOnError extends boolean = false>(options: Options<Fe
  *
  * Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has the `create` permission. Records with the same key go to the same partition.
  *
- * Send `application/json` for one or more records, or `application/x-ndjson` to stream one value per line. Most other media types store the body as one raw value. To store your own JSON or CSV, set `format`. CloudEvents are accepted in binary, structured and batch mode. The body may have the `Content-Encoding` `gzip`, `deflate`, `zstd` or `br`. The broker stores records in batches and appends each batch atomically. A request that spans several batches or partitions can succeed in part. Send an `Idempotency-Key` to make retries safe.
+ * Send `application/json` for one or more records, or `application/x-ndjson` to stream one value per line. For most other media types, the broker stores the body as one raw value. To store a JSON body as the record value, set `format=value`. To store each CSV row as a JSON object, set `format=csv`. CloudEvents are accepted in binary, structured and batch mode. The body may have the `Content-Encoding` `gzip`, `deflate`, `zstd` or `br`. The broker stores records in batches and appends each batch atomically. A request that spans several batches or partitions can succeed in part. Send an `Idempotency-Key` to make retries safe.
  */
 export const produce = <ThrowOnError extends boolean = false>(options: Options<ProduceData, ThrowOnError>): RequestResult<ProduceResponses, ProduceErrors, ThrowOnError> => (options.client ?? client).post<ProduceResponses, ProduceErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/records',
@@ -1093,7 +1093,7 @@ export const produce = <ThrowOnError extends boolean = false>(options: Options<P
 /**
  * Fetch records from a partition
  *
- * Returns records from one partition in offset order. It works like fetching from a topic, except that `from` can also be a plain offset.
+ * Returns records from one partition in offset order. It works like fetching from a topic, except that `from` accepts an offset such as `42` in addition to `earliest`, `latest`, a negative number or a time.
  */
 export const fetchPartition = <ThrowOnError extends boolean = false>(options: Options<FetchPartitionData, ThrowOnError>): RequestResult<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError> => (options.client ?? client).get<FetchPartitionResponses, FetchPartitionErrors, ThrowOnError>({ url: '/v1/topics/{topic}/partitions/{partition}/records', ...options });
 
@@ -1136,7 +1136,7 @@ export const produceBatches = <ThrowOnError extends boolean = false>(options: Op
 /**
  * Deliver an event to an inbound webhook
  *
- * Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid signature if the webhook has `verify` set. A repeated delivery returns the position of the first record and stores nothing. The query string is ignored.
+ * Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid signature if the webhook has `verify` set. If the request duplicates an earlier one, the broker stores nothing and returns the partition and offset of the original record. The query string is ignored.
  */
 export const deliverWebhook = <ThrowOnError extends boolean = false>(options: Options<DeliverWebhookData, ThrowOnError>): RequestResult<DeliverWebhookResponses, DeliverWebhookErrors, ThrowOnError> => (options.client ?? client).post<DeliverWebhookResponses, DeliverWebhookErrors, ThrowOnError>({
     url: '/hooks/{secret}',
@@ -1208,7 +1208,7 @@ export const poll = <ThrowOnError extends boolean = false>(options: Options<Poll
 /**
  * Receive records from a queue
  *
- * Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long polling. To save a request, pass the receipts of finished records in the body. The broker acknowledges them before it leases new records, and the response is always JSON.
+ * Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long polling. To acknowledge processed records in the same request, pass their receipts in the body. The broker then acknowledges those records before it leases new ones, and the response is always JSON.
  */
 export const receive = <ThrowOnError extends boolean = false>(options: Options<ReceiveData, ThrowOnError>): RequestResult<ReceiveResponses, ReceiveErrors, ThrowOnError> => (options.client ?? client).post<ReceiveResponses, ReceiveErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/queues/{queue}/receive',

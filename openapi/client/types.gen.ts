@@ -751,7 +751,7 @@ export type GroupStats = {
      */
     lagRecords: number;
     /**
-     * True if the lag is an upper bound, because it is too large to count. It then includes offsets without a readable record, such as transaction markers, expired or compacted records and records with other tags.
+     * True if the lag is an upper bound, because there are too many unread records to count exactly. The lag then includes offsets without a readable record, such as transaction markers, expired or compacted records, and records that the tag filter excludes.
      */
     isEstimate: boolean;
     /**
@@ -894,11 +894,11 @@ export type GroupPartition = {
      */
     nextOffset: number | null;
     /**
-     * Number of records that the group has yet to read. Without a committed offset, it counts from the first record. Null if it is unknown.
+     * Number of records that the group has yet to read. If the group has no committed offset, the count starts at the first record. Null if the number is unknown.
      */
     lag: number | null;
     /**
-     * True if the lag is an upper bound, because it is too large to count. It then includes offsets without a readable record, such as transaction markers, expired or compacted records and records with other tags.
+     * True if the lag is an upper bound, because there are too many unread records to count exactly. The lag then includes offsets without a readable record, such as transaction markers, expired or compacted records, and records that the tag filter excludes.
      */
     isEstimate: boolean;
     /**
@@ -1007,7 +1007,7 @@ export type PlanRequest = {
  */
 export type GroupJoin = {
     /**
-     * Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.
+     * Names of the topics to subscribe to. If a topic does not exist yet, its partitions are assigned after the topic is created.
      */
     topics: Array<string>;
     /**
@@ -1143,7 +1143,7 @@ export type GroupPlanned = {
  */
 export type GroupPlan = {
     /**
-     * Name of the member that submits the plan. It must be the group leader.
+     * Name of the member that submits the partition assignment. This member must be the group leader.
      */
     member: string;
     /**
@@ -1438,7 +1438,7 @@ export type Queue = {
      */
     lost: number;
     /**
-     * Defaults that could not be applied. Present only in the response that creates the queue.
+     * Warnings about default settings that the broker could not apply, such as the default dead-letter topic. Present only in the response to the request that creates the queue.
      */
     warnings?: Array<string>;
     /**
@@ -1454,7 +1454,7 @@ export type Queue = {
          */
         nextOffset: number;
         /**
-         * Lowest offset that the queue has read but that is not acknowledged. Null if there is none.
+         * Offset of the first unacknowledged record among those that the queue has read. Null if there is none.
          */
         firstHeld: number | null;
         /**
@@ -1880,7 +1880,7 @@ export type Schedule = {
      */
     until?: number;
     /**
-     * How runs that were missed while no broker was available are handled.
+     * Policy for runs that were missed while no broker was available.
      */
     missed: 'skip' | 'once' | 'all';
     /**
@@ -2110,7 +2110,7 @@ export type Webhook = {
      */
     url?: string;
     /**
-     * The signature check, or null if there is none.
+     * How the broker verifies the signatures of incoming requests. Null if signatures are not verified.
      */
     verify: {
         /**
@@ -2131,7 +2131,7 @@ export type Webhook = {
      */
     tagHeader: string | null;
     /**
-     * Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker deduplicates only by data that the signature covers.
+     * Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker uses only signed parts of the request to detect duplicates.
      */
     idHeader: string | null;
     /**
@@ -2182,7 +2182,7 @@ export type WebhookPut = {
      */
     tagHeader?: string | null;
     /**
-     * Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker deduplicates only by data that the signature covers.
+     * Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker uses only signed parts of the request to detect duplicates.
      */
     idHeader?: string | null;
     /**
@@ -2267,7 +2267,7 @@ export type Transaction = {
      */
     state: 'open' | 'committing' | 'aborting' | 'committed' | 'aborted';
     /**
-     * What ended the transaction, or null while it is open. `holder`: the client that owns it. `successor`: a client began a new transaction with the same name. `time-out`: it timed out. `operator`: an operator. `broker-gone`: the broker that ran it for an atomic produce request was lost.
+     * What ended the transaction, or null while it is open. `holder`: the client that owns it. `successor`: a client began a new transaction with the same name. `time-out`: it timed out. `operator`: an operator. `broker-gone`: the transaction belonged to an atomic produce request, and the broker that was handling the request became unavailable.
      */
     endedBy: 'holder' | 'successor' | 'time-out' | 'operator' | 'broker-gone' | null;
     /**
@@ -3016,7 +3016,7 @@ export type Balance = {
          */
         partition: number;
         /**
-         * Id of the broker that gives up the leadership or replica. Null if no broker had it before.
+         * Id of the broker that the leadership or replica moves from. Null if there is no such broker.
          */
         from: number | null;
         /**
@@ -3179,7 +3179,7 @@ export type Restored = {
      */
     objects: number;
     /**
-     * Size of the restored records so far.
+     * Size of the records restored so far, in bytes.
      */
     bytes: number;
     /**
@@ -3199,11 +3199,11 @@ export type Restored = {
      */
     unknownObjects: number;
     /**
-     * Names of up to 100 corrupt or unreadable objects that `acceptDataLoss` skipped.
+     * Names of up to 100 corrupt or unreadable objects that were skipped because of `acceptDataLoss`.
      */
     skippedObjects?: Array<string>;
     /**
-     * When the cluster being restored last wrote to the archive, accurate to a minute.
+     * Time when the original cluster last wrote to the archive, accurate to a minute.
      */
     seenAt: string | null;
     /**
@@ -3281,7 +3281,7 @@ export type BackupCut = {
          */
         createdAt: number;
         /**
-         * Numbers of the removed partitions.
+         * Partition number of each removed partition.
          */
         removed: Array<number>;
         /**
@@ -3385,7 +3385,7 @@ export type RestoreStep = {
 
 export type RestoreAppendResult = {
     /**
-     * Offset at which the next batch must start. Null if no batches are needed.
+     * Offset at which the next batch must start. Null if the partition needs no more batches, because its restore has finished or it has been retired.
      */
     endOffset: number | null;
 };
@@ -4686,7 +4686,7 @@ export type Received = {
      */
     waiting: number;
     /**
-     * Present if the request had a body. Lists the receipts that were not acknowledged because their leases were lost. All other receipts were acknowledged.
+     * Receipts from the request body that were not acknowledged because their leases were lost. All other receipts in the body were acknowledged. Present only if the request had a body.
      */
     lost?: Array<string>;
     /**

@@ -256,7 +256,10 @@ describe('producer under request failures', () => {
         if (sequence === '1' || sequence === '2') return { kind: 'hold-answer', until: held.promise }
         if (sequence !== '3') return null
         setTimeout(held.resolve, 200)
-        return { kind: 'refuse', response: Response.json(gap, { status: 409, headers: { 'content-type': 'application/problem+json' } }) }
+        return {
+          kind: 'refuse',
+          response: Response.json(gap, { status: 409, headers: { 'content-type': 'application/problem+json' } }),
+        }
       }
       const sends = [5_000, 900, 900].map((bytes, i) =>
         producer.send(topic, { value: { n: i + 1, filling: 'x'.repeat(bytes) } }),

@@ -99,7 +99,7 @@ export const ArchiveRestoreProgressSchema = z
       .enum(['running', 'done'])
       .describe('State of the restore. While it is `running`, repeat the request to poll the progress.'),
     objects: z.int().describe('Number of objects read so far.'),
-    bytes: z.int().describe('Size of the restored records so far.'),
+    bytes: z.int().describe('Size of the records restored so far, in bytes.'),
     topics: z.int().describe('Number of topics that were restored with their ids, offsets and records.'),
     emptyTopics: z
       .int()
@@ -114,11 +114,11 @@ export const ArchiveRestoreProgressSchema = z
     skippedObjects: z
       .array(z.string())
       .optional()
-      .describe('Names of up to 100 corrupt or unreadable objects that `acceptDataLoss` skipped.'),
+      .describe('Names of up to 100 corrupt or unreadable objects that were skipped because of `acceptDataLoss`.'),
     seenAt: z.iso
       .datetime()
       .nullable()
-      .describe('When the cluster being restored last wrote to the archive, accurate to a minute.'),
+      .describe('Time when the original cluster last wrote to the archive, accurate to a minute.'),
     lastRecordAt: z.iso.datetime().nullable().describe('Append time of the newest archived record.'),
   })
   .openapi('Restored')

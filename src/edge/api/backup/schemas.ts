@@ -35,7 +35,7 @@ const TopicCutSchema = z.object({
   replicationFactor: z.int().describe('Requested number of replicas.'),
   config: settings.describe('The settings that the topic sets explicitly.'),
   createdAt: z.int().describe('Creation time of the topic, in Unix milliseconds.'),
-  removed: z.array(z.int()).describe('Numbers of the removed partitions.'),
+  removed: z.array(z.int()).describe('Partition number of each removed partition.'),
   retiring: z
     .array(
       z.object({
@@ -109,7 +109,13 @@ export type RestoreStepResultView = z.infer<typeof RestoreStepResultSchema>
 
 export const RestoreAppendResultSchema = z
   .object({
-    endOffset: z.int().nullable().describe('Offset at which the next batch must start. Null if no batches are needed.'),
+    endOffset: z
+      .int()
+      .nullable()
+      .describe(
+        'Offset at which the next batch must start. Null if the partition needs no more batches, because its ' +
+          'restore has finished or it has been retired.',
+      ),
   })
   .openapi('RestoreAppendResult')
 

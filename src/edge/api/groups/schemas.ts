@@ -16,8 +16,9 @@ import {
 } from '../../wire/index.ts'
 
 const ESTIMATED_LAG_DESCRIPTION =
-  'True if the lag is an upper bound, because it is too large to count. It then includes offsets without a readable ' +
-  'record, such as transaction markers, expired or compacted records and records with other tags.'
+  'True if the lag is an upper bound, because there are too many unread records to count exactly. The lag then ' +
+  'includes offsets without a readable record, such as transaction markers, expired or compacted records, and ' +
+  'records that the tag filter excludes.'
 
 const Offset = z.int().min(0).max(Number.MAX_SAFE_INTEGER)
 const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
@@ -114,7 +115,10 @@ export const GroupJoinOpenApiSchema = z
       .array(TopicNameSchema)
       .min(1)
       .max(limits.GROUP_TOPICS_MAX)
-      .describe('Names of the topics to subscribe to. A topic that does not exist yet is assigned once it is created.'),
+      .describe(
+        'Names of the topics to subscribe to. If a topic does not exist yet, its partitions are assigned after the ' +
+          'topic is created.',
+      ),
     from: StartPositionSchema.default('earliest').describe(
       'Start position for partitions without a committed offset. With `none`, reading such a partition fails ' +
         'with the error `no-position`. Must be the same for all members.',
@@ -225,7 +229,9 @@ export const GroupRetryResponseSchema = z
 
 export const AssignmentPlanRequestSchema = z
   .strictObject({
-    member: z.string().describe('Name of the member that submits the plan. It must be the group leader.'),
+    member: z
+      .string()
+      .describe('Name of the member that submits the partition assignment. This member must be the group leader.'),
     epoch: Epoch,
     plan: z
       .array(
@@ -508,8 +514,8 @@ const GroupPartitionSchema = z
         'one.',
     ),
     lag: Offset.nullable().describe(
-      'Number of records that the group has yet to read. Without a committed offset, it counts from the first ' +
-        'record. Null if it is unknown.',
+      'Number of records that the group has yet to read. If the group has no committed offset, the count starts at ' +
+        'the first record. Null if the number is unknown.',
     ),
     isEstimate: z.boolean().describe(ESTIMATED_LAG_DESCRIPTION),
     highWatermark: Offset.nullable().describe(

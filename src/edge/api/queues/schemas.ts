@@ -299,14 +299,17 @@ export const QueueSchema = z
     warnings: z
       .array(z.string())
       .optional()
-      .describe('Defaults that could not be applied. Present only in the response that creates the queue.'),
+      .describe(
+        'Warnings about default settings that the broker could not apply, such as the default dead-letter topic. ' +
+          'Present only in the response to the request that creates the queue.',
+      ),
     partitions: z
       .array(
         z.object({
           partition: PartitionNumberSchema,
           nextOffset: Offset.describe('Offset of the first record that the queue has not read yet.'),
           firstHeld: Offset.nullable().describe(
-            'Lowest offset that the queue has read but that is not acknowledged. Null if there is none.',
+            'Offset of the first unacknowledged record among those that the queue has read. Null if there is none.',
           ),
           isFull: z
             .boolean()
@@ -361,8 +364,8 @@ export const QueueReceiveResponseSchema = z
       .array(ReceiptSchema)
       .optional()
       .describe(
-        'Present if the request had a body. Lists the receipts that were not acknowledged because their leases were ' +
-          'lost. All other receipts were acknowledged.',
+        'Receipts from the request body that were not acknowledged because their leases were lost. All other ' +
+          'receipts in the body were acknowledged. Present only if the request had a body.',
       ),
     alone: z
       .literal(true)

@@ -106,7 +106,7 @@ export const BalanceResultSchema = z
           from: z
             .int()
             .nullable()
-            .describe('Id of the broker that gives up the leadership or replica. Null if no broker had it before.'),
+            .describe('Id of the broker that the leadership or replica moves from. Null if there is no such broker.'),
           to: z.int().describe('Id of the broker that receives the leadership or replica.'),
         }),
       )

@@ -57,9 +57,7 @@ export const CronScheduleSchema = z
     name: ScheduleName,
     ...rule,
     timeZone: z.string().describe('IANA time zone in which `cron` is evaluated.'),
-    missed: z
-      .enum(['skip', 'once', 'all'])
-      .describe('How runs that were missed while no broker was available are handled.'),
+    missed: z.enum(['skip', 'once', 'all']).describe('Policy for runs that were missed while no broker was available.'),
     state: z
       .enum(['active', 'paused', 'ended', 'no-topic', 'refused'])
       .describe(

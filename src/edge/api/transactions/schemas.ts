@@ -92,7 +92,8 @@ export const TransactionSchema = z
       .describe(
         'What ended the transaction, or null while it is open. `holder`: the client that owns it. `successor`: a ' +
           'client began a new transaction with the same name. `time-out`: it timed out. `operator`: an operator. ' +
-          '`broker-gone`: the broker that ran it for an atomic produce request was lost.',
+          '`broker-gone`: the transaction belonged to an atomic produce request, and the broker that was handling ' +
+          'the request became unavailable.',
       ),
     startedAt: z.iso.datetime().describe('Time when the transaction began.'),
     ageMs: z.int().describe('Time since the transaction began, in milliseconds.'),

@@ -21,8 +21,8 @@ const SETTING_FIELDS = {
   tagHeader: HeaderName.nullable().describe('Request header whose value becomes the record tag.'),
   idHeader: HeaderName.nullable().describe(
     'Request header that contains a unique delivery id, which the broker uses to deduplicate retries. By default, the ' +
-      'broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker deduplicates only by data that ' +
-      'the signature covers.',
+      'broker uses `X-GitHub-Delivery` or `webhook-id`. If `verify` is set, the broker uses only signed parts of ' +
+      'the request to detect duplicates.',
   ),
   keepHeaders: z
     .array(HeaderName)
@@ -76,7 +76,10 @@ export const WebhookSchema = z
         'Path to which the sender posts. It is a credential, and is returned only when the webhook is created or ' +
           'its URL is rotated.',
       ),
-    verify: z.object({ scheme: Scheme }).nullable().describe('The signature check, or null if there is none.'),
+    verify: z
+      .object({ scheme: Scheme })
+      .nullable()
+      .describe('How the broker verifies the signatures of incoming requests. Null if signatures are not verified.'),
     ...SETTING_FIELDS,
     createdAt: z.int().describe('Time when the webhook was created, in Unix milliseconds.'),
     createdBy: z.string().describe('Principal that created the webhook.'),

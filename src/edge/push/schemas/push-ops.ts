@@ -107,7 +107,7 @@ const SubscribeOp = z.strictObject({
     ),
   credit: z
     .strictObject({
-      records: Amount.describe('Number of records that the broker can send.'),
+      records: Amount.describe('Number of records that the broker may send before it waits for more credit.'),
       bytes: Amount.describe('Number of bytes that the broker may send before it waits for more credit.'),
     })
     .optional()

@@ -11,7 +11,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Appends records to a topic, and creates the topic if automatic creation is enabled and the caller has ' +
       'the `create` permission. Records with the same key go to the same partition.\n\nSend ' +
       '`application/json` for one or more records, or `application/x-ndjson` to stream one value per line. ' +
-      'Most other media types store the body as one raw value. To store your own JSON or CSV, set `format`. ' +
+      'For most other media types, the broker stores the body as one raw value. To store a JSON body as the record ' +
+      'value, set `format=value`. To store each CSV row as a JSON object, set `format=csv`. ' +
       'CloudEvents are accepted in binary, structured and batch mode. The body may have the `Content-Encoding` ' +
       '`gzip`, `deflate`, `zstd` or `br`. The broker stores records in batches and ' +
       'appends each batch atomically. A request that spans several batches or partitions can succeed in ' +
@@ -36,7 +37,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'header.',
     fetchPartition:
       'Returns records from one partition in offset order. It works like fetching from a topic, except that ' +
-      '`from` can also be a plain offset.',
+      '`from` accepts an offset such as `42` in addition to `earliest`, `latest`, a negative number or a time.',
     fetchTopics:
       'Returns records from all partitions of the listed topics, with one cursor that covers them all. Records ' +
       'are ordered only within each partition.',
@@ -154,7 +155,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     pauseQueue:
       'Stops the delivery of records to all receivers until the queue is resumed. Producers can still add records, ' +
       'and leased records can still be settled. The request is idempotent.',
-    resumeQueue: 'Restarts the delivery of a paused queue. The request is idempotent.',
+    resumeQueue: 'Resumes the delivery of records from a paused queue. The request is idempotent.',
     discardRecords:
       'Removes the given dead records from the queue, so that they can no longer be requeued. Copies that were ' +
       'written to a dead-letter topic stay in that topic.',
@@ -177,8 +178,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     receive:
       'Leases up to `limit` records to the caller. Acknowledge each record with its receipt before the lease ' +
       'expires; otherwise the delivery counts as failed and the record is redelivered. Set `wait` for long ' +
-      'polling. To save a request, pass the receipts of finished records in the body. The broker acknowledges them ' +
-      'before it leases new records, and the response is always JSON.',
+      'polling. To acknowledge processed records in the same request, pass their receipts in the body. The broker ' +
+      'then acknowledges those records before it leases new ones, and the response is always JSON.',
     getQueueRecords:
       'Returns records in the given state with their attempt counts and last failure reasons. The request does not ' +
       'lease or change the records. Records that have never been delivered are not included.',
@@ -302,13 +303,14 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       '`url` field of this response only. If the webhook exists, the request changes the given settings and keeps the URL.',
     getWebhook: 'Returns the settings of one inbound webhook. Its URL and signing secret are never included.',
     rotateWebhook:
-      'Generates a new URL for a webhook and returns it once. Set `overlapMs` to keep the previous URL valid while ' +
+      'Generates a new URL for a webhook. The URL appears only in this response. ' +
+      'Set `overlapMs` to keep the previous URL valid while ' +
       'you update the sender.',
     deleteWebhook: 'Deletes a webhook and revokes its URL. The records that it has stored remain in the topic.',
     deliverWebhook:
       'Stores the body as one record in the topic of the webhook. The request needs no API key, but it needs a valid ' +
-      'signature if the webhook has `verify` set. A repeated delivery returns the position of the first record and ' +
-      'stores nothing. The query string is ignored.',
+      'signature if the webhook has `verify` set. If the request duplicates an earlier one, the broker stores ' +
+      'nothing and returns the partition and offset of the original record. The query string is ignored.',
 
     // Monitoring
     getHealth:
@@ -374,8 +376,8 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'from the leader. Before a replica truncates committed records, it copies those records to a directory ' +
       'named `set-aside`.',
     balanceCluster:
-      'Returns leadership to the preferred replicas, or moves replicas so that the brokers have similar numbers ' +
-      'of them. The controller also balances leaders automatically. Use `dryRun` to preview the moves.',
+      'Returns leadership to the preferred replicas, or moves replicas so that each broker hosts a similar number ' +
+      'of replicas. The controller also balances leaders automatically. Use `dryRun` to preview the moves.',
     drainBroker:
       'Moves partition leadership away from a broker, for example before maintenance. With `replicas: true`, ' +
       'the replicas on that broker also move to other brokers. Follow the progress with `GET ' +
@@ -409,11 +411,12 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Starts a backup. `naru backup create` sends this request. Transaction commits and scheduled deliveries pause ' +
       'while the end offsets are captured. Retention and compaction then leave the captured records in place until ' +
       'the lease of the backup is released or expires.',
-    updateBackupLease: 'Extends the lease of a running backup to one minute from now, or releases it.',
+    updateBackupLease:
+      'Renews or releases the lease of a running backup. A renewed lease expires one minute after the request.',
     readBackupBatches:
       'Returns record batches starting at the offset in `from`, including archived batches. Transaction markers, and ' +
       'records of transactions that had not committed when the backup started, are replaced by empty batches. After ' +
-      'this request, retention may delete the records before that offset. ' +
+      'this request, retention may delete the records below the offset in `from`. ' +
       'If the requested records were deleted, the body is empty and the `Naru-Log-Start-Offset` header ' +
       'contains the new start offset.',
     restoreBackupMetadata:

@@ -30,8 +30,8 @@ export function clientMessageDocs(): MessageDocsByName {
     subscribePartition: {
       summary: 'Subscribe to one partition',
       description:
-        'Opens a subscription to a single partition. When `partition` is given, the start position `from` can also be' +
-        ' an offset.',
+        'Opens a subscription to the single partition given in `partition`. Set the start position `from` to an ' +
+        'offset, `earliest`, `latest`, a negative number of records or a time.',
       example: { op: 'subscribe', id: 'orders', topics: ['orders'], partition: 0, from: '1' },
     },
     resume: {
@@ -101,7 +101,7 @@ export function clientMessageDocs(): MessageDocsByName {
     commit: {
       summary: 'Commit a cursor for the group',
       description:
-        'Commits the position in the cursor of a `records` message as the offsets of the consumer group. The broker ' +
+        'Commits offsets for the consumer group. The offsets come from the cursor of a `records` message. The broker ' +
         'responds with `ok`.',
       example: { op: 'commit', id: '5', sub: 'billing', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
     },
