@@ -129,8 +129,17 @@ test('a backup includes archived records, and a cluster without an archive resto
 test('a restore rejects an inconsistent topic definition or a broker metadata record, and changes nothing', () => {
   const rig = new BrokerRig().start()
   const topic = {
-    ...{ id: 'a'.repeat(20), name: 't', partitionCount: 1, replicationFactor: 1, config: {}, createdAt: 0 },
-    ...{ removed: [], retiring: [], begins: [0], defaults: {}, nextEpoch: 1 },
+    id: 'a'.repeat(20),
+    name: 't',
+    partitionCount: 1,
+    replicationFactor: 1,
+    config: {},
+    createdAt: 0,
+    removed: [],
+    retiring: [],
+    begins: [0],
+    defaults: {},
+    nextEpoch: 1,
   }
   const steps = [
     ...[{ removed: [5] }, { begins: [] }, { name: '__transactions' }].map((change) => ({
