@@ -97,7 +97,7 @@ export const retirePartition = <ThrowOnError extends boolean = false>(options: O
 });
 
 /**
- * Delete the records of a partition below an offset
+ * Delete all records that precede a given offset in a partition
  *
  * Advances the log start offset of one partition, which permanently deletes the records below `beforeOffset`. Disk space is freed when a segment contains only deleted records.
  */
@@ -855,7 +855,7 @@ export const verifyArchive = <ThrowOnError extends boolean = false>(options: Opt
 });
 
 /**
- * Restore the archive of a lost cluster into an empty cluster, or poll the progress
+ * Restore the archive of a lost cluster into an empty cluster, or check the progress of that restore
  *
  * Restores topics and consumer group offsets from the archive into an empty cluster. The restore runs in the background; repeat the request until `state` is `done`. API keys, queues, schedules and transactions are not restored.
  */

@@ -47,7 +47,7 @@ export type TopicStats = {
      */
     records: number;
     /**
-     * True if `records` is an upper bound, because the listed topics are too large to count. It then includes offsets without a readable record: transaction markers, and aborted, expired or compacted records.
+     * True if `records` is an upper bound, because the listed topics are too large to count. In that case, `records` includes offsets without a readable record: transaction markers, and aborted, expired or compacted records.
      */
     isEstimate: boolean;
     /**
@@ -686,7 +686,7 @@ export type Trimmed = {
 };
 
 /**
- * Request to delete the records of a partition below an offset. Disk space is freed only when an entire log segment can be deleted.
+ * Request to delete all records that precede a given offset in a partition. Disk space is freed only when an entire log segment can be deleted.
  */
 export type TopicTrim = {
     /**
@@ -1545,7 +1545,7 @@ export type QueuePush = {
          */
         downSince: string | null;
         /**
-         * Time until which the broker waits before it sends the next request, in RFC 3339 format. Null if there is none.
+         * Earliest time at which the broker sends the next request, in RFC 3339 format. Null if there is none.
          */
         nextProbeAt: string | null;
     };
@@ -1595,7 +1595,7 @@ export type QueuePut = {
      */
     deadLetter?: string | null;
     /**
-     * If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the default), the queue skips the expired record.
+     * If true, the queue dead-letters any unacknowledged record whose TTL expires. If false (the default), the queue skips the expired record.
      */
     deadLetterExpired?: boolean;
     /**
@@ -1978,7 +1978,7 @@ export type SchedulePut = {
      */
     until?: number;
     /**
-     * How to handle runs that were missed while no broker was available: `skip` them, deliver `once` for the latest (default), or deliver `all`.
+     * How to handle runs that were missed while no broker was available: `skip` skips them, `once` (the default) delivers one record for the latest missed run, and `all` delivers one record for each.
      */
     missed?: 'skip' | 'once' | 'all';
     record: RecordNow;
@@ -2255,7 +2255,7 @@ export type TransactionList = {
 
 export type Transaction = {
     /**
-     * Short id of the transaction. It is sufficient to inspect or abort the transaction, but not to produce or commit.
+     * Short id of the transaction. You can use this id to inspect or abort the transaction, but not to produce or commit.
      */
     transaction: string;
     /**
@@ -2334,7 +2334,7 @@ export type TransactionOffsets = {
      */
     group: string;
     /**
-     * Cursor from the poll that returned the consumed records. The request fails if another consumer has committed an offset beyond the position at which that poll started reading.
+     * Cursor from the poll that returned the consumed records. The request fails if another consumer has committed an offset after the start position of that poll.
      */
     cursor: string;
     /**
@@ -2977,7 +2977,7 @@ export type Recovered = PartitionReplicas & {
 
 export type RecoverRequest = {
     /**
-     * Id of the broker whose replica becomes the leader. Records that it does not have are lost.
+     * Id of the broker whose replica becomes the leader. Records missing from that replica are lost.
      */
     broker: number;
     /**
@@ -3016,7 +3016,7 @@ export type Balance = {
          */
         partition: number;
         /**
-         * Id of the broker that the leadership or replica moves from. Null if there is no such broker.
+         * Id of the broker that gives up the leadership or replica. Null if the move has no source broker.
          */
         from: number | null;
         /**
@@ -3149,7 +3149,7 @@ export type Verified = {
      */
     damaged: Array<string>;
     /**
-     * Pass this as `from` in the next request. Null if verification is complete.
+     * Offset to pass as `from` in the next request. Null if verification is complete.
      */
     nextOffset: number | null;
 };
@@ -3271,7 +3271,7 @@ export type BackupCut = {
          */
         replicationFactor: number;
         /**
-         * The settings that the topic sets explicitly.
+         * Settings that are explicitly configured for the topic.
          */
         config: {
             [key: string]: number | string;
@@ -3314,7 +3314,7 @@ export type BackupCut = {
              */
             leaderEpoch: number;
             /**
-             * Offset of the first record.
+             * Offset of the first record in the partition.
              */
             startOffset: number;
             /**
@@ -4359,7 +4359,7 @@ export type Fetched = {
          */
         partition: number | null;
         /**
-         * Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.
+         * Offset that the consumer requested but could not read. Null if the reset applies to the entire topic.
          */
         from: number | null;
         /**
@@ -4489,7 +4489,7 @@ export type Event = {
      */
     partition: number | null;
     /**
-     * Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.
+     * Offset that the consumer requested but could not read. Null if the reset applies to the entire topic.
      */
     from: number | null;
     /**
@@ -4644,7 +4644,7 @@ export type GroupPolled = {
          */
         partition: number | null;
         /**
-         * Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.
+         * Offset that the consumer requested but could not read. Null if the reset applies to the entire topic.
          */
         from: number | null;
         /**
@@ -9094,7 +9094,7 @@ export type GetReadinessData = {
     path?: never;
     query?: {
         /**
-         * If true, the broker is ready only after it has rejoined the in-sync replicas of its partitions once since it started. Offline partitions and corrupt replicas are ignored. Use this to pace a rolling restart.
+         * If true, the broker is not ready after a start until its replicas are in sync for the first time. Offline partitions and corrupt replicas are ignored. Use this to pace a rolling restart.
          */
         inSync?: boolean;
     };
@@ -9432,7 +9432,7 @@ export type GetStatsData = {
     path?: never;
     query?: {
         /**
-         * Return only the series of this broker.
+         * Return only the time series of the broker with this id.
          */
         broker?: number;
         /**
@@ -9667,7 +9667,7 @@ export type GetClusterError = GetClusterErrors[keyof GetClusterErrors];
 
 export type GetClusterResponses = {
     /**
-     * The cluster according to the metadata of the responding broker.
+     * Overview of the cluster, based on the metadata of the responding broker.
      */
     200: Cluster;
 };
@@ -10622,7 +10622,7 @@ export type GetArchiveError = GetArchiveErrors[keyof GetArchiveErrors];
 
 export type GetArchiveResponses = {
     /**
-     * The state of each reachable broker.
+     * The archive state of each reachable broker.
      */
     200: Archive;
 };
@@ -10930,7 +10930,7 @@ export type ReadBackupBatchesData = {
          */
         to?: number;
         /**
-         * If true, returns only one batch, and the records before `from` stay protected from retention.
+         * If true, the read returns only the batch that contains `from`. Earlier records stay protected from retention.
          */
         probe?: boolean;
     };
@@ -11000,7 +11000,7 @@ export type RestoreBackupBatchesData = {
          */
         partition?: number;
         /**
-         * Deletes the records below this offset after the append.
+         * After the append, the broker deletes all records below this offset.
          */
         startOffset?: number;
     };
@@ -12107,7 +12107,7 @@ export type ProduceData = {
          */
         at?: string;
         /**
-         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. It becomes available sooner if 50000 more records with a `scheduleId` are delivered.
+         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. The id is released sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
         /**
@@ -12439,7 +12439,7 @@ export type ProduceToPartitionData = {
          */
         at?: string;
         /**
-         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. It becomes available sooner if 50000 more records with a `scheduleId` are delivered.
+         * Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, the new record replaces it. After delivery, the id cannot be reused for one day. The id is released sooner if 50000 more records with a `scheduleId` are delivered.
          */
         scheduleId?: string;
         /**
@@ -13523,7 +13523,7 @@ export type GetRecordValueError = GetRecordValueErrors[keyof GetRecordValueError
 
 export type GetRecordValueResponses = {
     /**
-     * The value as it was produced, with the media type in the `content-type` header of the record. Without that header, the media type is `application/json` for a JSON value and otherwise `application/octet-stream`.
+     * The record value as it was produced. Its media type is taken from the `content-type` header of the record. Without that header, the media type is `application/json` for a JSON value and otherwise `application/octet-stream`.
      */
     200: unknown;
     /**
@@ -13832,7 +13832,7 @@ export type GetQueueRecordsError = GetQueueRecordsErrors[keyof GetQueueRecordsEr
 
 export type GetQueueRecordsResponses = {
     /**
-     * The queue records in the requested state, starting at the lowest offset in each partition.
+     * The records that are in the requested state, starting at the lowest offset in each partition.
      */
     200: HeldRecords;
 };

@@ -70,7 +70,7 @@ function parseJsonField(json: unknown): unknown {
   try {
     return JSON.parse(typeof json === 'string' ? json : new TextDecoder().decode(json as Uint8Array))
   } catch (error) {
-    throw invalidValueError(`json is not valid JSON (${errorMessageOf(error)})`, error)
+    throw invalidValueError(`the "json" field is not valid JSON (${errorMessageOf(error)})`, error)
   }
 }
 

@@ -151,8 +151,8 @@ export const SETTINGS = {
     default: '',
     about:
       'CA certificates (PEM) for mutual TLS. The broker rejects connections without a client certificate ' +
-      'signed by one of these CAs. Identity and permissions still come from the API key. Brokers present their ' +
-      'server certificate to each other.',
+      'signed by one of these CAs. Identity and permissions still come from the API key. When a broker ' +
+      'connects to another broker, it uses its server certificate as its client certificate.',
   },
   hosts: {
     schema: hostNames,
@@ -236,7 +236,7 @@ export const SETTINGS = {
     default: 0,
     about:
       'Broker ID, unique within the cluster. Pass a number or the word "hostname". With "hostname", the ID is the ' +
-      'number at the end of the host name plus one, so host naru-2 is broker 3. With the default, the broker keeps ' +
+      'number at the end of the host name plus one, so host naru-2 is broker 3. By default, the broker keeps ' +
       'the ID stored in its data directory, and a broker with an empty directory gets the ID 1.',
   },
   clusterSecretFile: {
@@ -354,8 +354,8 @@ export const SETTINGS = {
     argument: 'name',
     default: 'us-east-1',
     about:
-      'Region of the archive bucket. Use auto for Cloudflare R2. Without this setting, AWS_REGION or ' +
-      'AWS_DEFAULT_REGION takes precedence over the default.',
+      'Region of the archive bucket. Use auto for Cloudflare R2. If this setting is omitted, the broker uses ' +
+      'AWS_REGION or AWS_DEFAULT_REGION if either is set, and otherwise the default.',
   },
   archiveKeyFile: {
     schema: z.string(),
@@ -506,7 +506,7 @@ export const SETTINGS = {
     argument: 'number',
     bounds: { min: 0, max: 1 },
     default: 0,
-    about: 'Fraction of requests without a traceparent header to trace, such as 0.01. Requires --otlp-endpoint.',
+    about: 'Trace sampling rate for requests that have no traceparent header, such as 0.01. Requires --otlp-endpoint.',
   },
   logFormat: {
     schema: z.enum(['auto', 'text', 'json']),

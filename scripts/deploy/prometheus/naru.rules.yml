@@ -272,7 +272,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'An inbound webhook has rejected several deliveries in a row, although they had the correct URL. Their events were not stored, and some senders, such as GitHub, do not retry.'
+          summary: 'An inbound webhook has rejected several consecutive deliveries that were sent to its correct URL. Their events were not stored, and some senders, such as GitHub, do not retry.'
           action: 'Run `naru webhook list TOPIC` to see the settings. If the error is signature-invalid, set the same signing secret on the sender and on the webhook, and check the clock of the broker. Then redeliver the failed events from the sender. If the requests do not come from your sender, rotate the URL. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/webhook-rejecting
       - alert: NaruTransactionHangs

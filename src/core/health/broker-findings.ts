@@ -101,7 +101,7 @@ function diskFindings(broker: Broker): HealthFinding[] {
   const freeSpaceText = `${formatMib(freeBytes)} of ${formatMib(totalBytes)} free`
   const what = isLow
     ? `Broker ${nodeId} rejects writes because its disk is almost full (${freeSpaceText}). ` +
-      `Writes resume above ${Math.ceil(resumeAtFreeBytes / MIB)} MiB free`
+      `Writes resume when free space exceeds ${Math.ceil(resumeAtFreeBytes / MIB)} MiB`
     : `Broker ${nodeId} is low on disk space (${freeSpaceText}). ` +
       `It will reject writes if free space falls below ${formatMib(freeBytesMin)}`
   return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]

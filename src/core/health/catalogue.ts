@@ -293,13 +293,13 @@ export const HEALTH_FINDING_CATALOGUE = {
     doNext:
       'Run `naru queue describe TOPIC QUEUE` to see the URL and the last failure. Repair the endpoint or correct ' +
       'the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically.',
-    prevent: 'Run several instances of the endpoint, and keep the retention of the topic longer than an outage.',
+    prevent: 'Run several instances of the endpoint, and set the topic retention high enough to outlast an outage.',
   },
   'webhook-rejecting': {
     severity: 'warning',
     scope: 'topic',
     means:
-      'An inbound webhook has rejected several deliveries in a row, although they had the correct URL. Their events ' +
+      'An inbound webhook has rejected several consecutive deliveries that were sent to its correct URL. Their events ' +
       'were not stored, and some senders, such as GitHub, do not retry.',
     doNext:
       'Run `naru webhook list TOPIC` to see the settings. If the error is signature-invalid, set the same signing ' +

@@ -224,7 +224,7 @@ export class AuthenticatedCaller implements ResourceOwner {
       const allowed = ticket[field]
       if (allowed === null || requested[field]?.isSubsetOf(allowed) !== false) continue
       const detail =
-        `The request filters by record ${field} that the ticket does not allow. ` +
+        `The ticket does not allow some of the ${field} in the request's filter. ` +
         'Remove the filter to read all records that the ticket allows.'
       return new Problem('not-allowed', detail, { principal: this.principal, action: 'read' })
     }

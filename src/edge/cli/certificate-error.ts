@@ -8,7 +8,7 @@ import { activeTlsOptions } from './tls-options.ts'
 const SKIP_VERIFICATION_HINT =
   'To skip verification (insecure: an impostor could receive your API key), run NODE_TLS_REJECT_UNAUTHORIZED=0 ' +
   'naru …'
-const TRUST_CA_HINT = 'pass the CA certificate, or the certificate itself, with --ca file.pem'
+const TRUST_CA_HINT = 'pass the CA certificate, or the server certificate, with --ca file.pem'
 const HANDSHAKE_TIMEOUT_MS = 5_000
 
 const describeUnknownCa = (): string => `is signed by an unknown CA: ${TRUST_CA_HINT}`

@@ -8,7 +8,7 @@ const STANDARD_INPUT = 0
 
 export const SKIP_CONFIRMATION_OPTION = [
   '--yes',
-  'skip the confirmation prompt (shown only if standard input is a terminal)',
+  'skip the confirmation prompt (the prompt appears only if standard input is a terminal)',
 ] as const
 
 /**

@@ -69,7 +69,7 @@ export function addKeyCommand(program: Command): void {
       })
       await printSecret(`${created.key}\n`).catch(async (error: Error) => {
         const outcome = await remote.call('DELETE', `/v1/keys/${created.id}`).then(
-          () => 'The new key was revoked, because its secret is lost.',
+          () => 'The new key was revoked because its secret could not be printed.',
           () => `The secret of the new key is lost. Run naru key revoke ${created.id}`,
         )
         throw new CommandError(`${error.message}. ${outcome}`)

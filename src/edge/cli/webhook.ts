@@ -93,7 +93,9 @@ function webhookPath(topic: string, name: string): string {
 async function toSettings(options: PutOptions): Promise<object> {
   const { verify: scheme, secretFile, keyPointer, tagPointer, tagHeader, idHeader, keepHeaders } = options
   if ((scheme !== undefined && scheme !== 'none') !== (secretFile !== undefined))
-    throw new UsageError('--verify with a signature scheme and --secret-file must be used together')
+    throw new UsageError(
+      '--verify <scheme> and --secret-file must be used together (--verify none takes no secret file)',
+    )
   const texts = Object.entries({ keyPointer, tagPointer, tagHeader, idHeader })
   return {
     ...Object.fromEntries(texts.map(([field, text]) => [field, text === '' ? null : text])),

@@ -5,8 +5,8 @@ const UNKNOWN_CA = 'the server certificate is signed by an unknown CA'
 export const CLIENT_CERTIFICATE_REJECTED = {
   kind: 'client-certificate',
   cause:
-    'the server rejected the client certificate, which must be unexpired, allow clientAuth and be signed by a CA in ' +
-    "the server's --tls-client-ca",
+    'the server rejected the client certificate. The certificate must be signed by a CA in ' +
+    "the server's --tls-client-ca, must allow clientAuth usage and must not have expired",
 } as const
 
 /**

@@ -107,8 +107,8 @@ export const METRIC_CATALOGUE = {
     'by',
   ),
   naru_budget_used_bytes: gauge(
-    'Bytes in use in each memory pool. A full pool causes the broker to reject requests that need memory ' +
-      'from that pool, except for the cache of recent writes, which evicts entries.',
+    'Bytes in use in each memory pool. If a pool is full, the broker rejects requests that need memory ' +
+      'from that pool. The cache of recent writes evicts entries instead.',
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),
@@ -223,8 +223,8 @@ export const METRIC_CATALOGUE = {
   naru_group_commits_total: counter('Offset commit requests that succeeded.'),
   naru_group_fenced_total: counter('Requests rejected because the group member was fenced and must rejoin.'),
   naru_group_lag_records: gauge(
-    'Consumer lag in records, by group and topic (--metrics-top limits the number of series). A large lag is ' +
-      'counted by offset, which gives an upper bound.',
+    'Consumer lag in records, by group and topic (--metrics-top limits the number of series). If the lag is large, ' +
+      'the broker counts offsets instead of records, so the value is an upper bound.',
     'group',
     'topic',
   ),
@@ -256,7 +256,7 @@ export const METRIC_CATALOGUE = {
   naru_queues: gauge('Queues that this broker coordinates.'),
   naru_queue_records: gauge(
     'Records in each queue, by state. The backlog state counts records that have not been delivered yet. A long ' +
-      'backlog is counted by offset, which gives an upper bound.',
+      'backlog is estimated from offsets, so its count is an upper bound.',
     'topic',
     'queue',
     'state',
@@ -273,7 +273,7 @@ export const METRIC_CATALOGUE = {
   naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
   naru_queue_failed_total: counter('Failed delivery attempts (nack or expired lease), by queue.', 'topic', 'queue'),
   naru_queue_lost_total: counter(
-    'Records that retention or a trim deleted before the queue processed them, counted by offset.',
+    'Records that retention or a trim deleted before the queue processed them. Each offset counts as one record.',
     'topic',
     'queue',
   ),

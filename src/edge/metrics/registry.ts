@@ -158,7 +158,9 @@ export class MetricsRegistry implements Meter {
     const family = this.#familyOf(name, type)
     const given = Object.keys(labels)
     if (given.length !== family.labels.length || !family.labels.every((label) => label in labels)) {
-      throw new Error(`${name} has the labels ${family.labels.join(', ') || 'none'}, not ${given.join(', ') || 'none'}`)
+      throw new Error(
+        `Wrong labels for metric ${name} (expected: ${family.labels.join(', ') || 'none'}; given: ${given.join(', ') || 'none'})`,
+      )
     }
     const series = this.#families.get(name) ?? new Map<string, Series>()
     this.#families.set(name, series)

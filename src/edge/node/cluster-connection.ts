@@ -273,8 +273,8 @@ function explainBlockers(
   const hosts = [...blockers.keys()].map((address) => new URL(address).host).toSorted()
   return (
     `The broker has not joined a cluster and is waiting for its seeds${revealsSeeds ? ` (${hosts.join(', ')})` : ''}. ` +
-    'Start the seeds that are down. If they are running, see the join-waiting and join-refused events in the log of ' +
-    'this broker.'
+    'Start the seeds that are down. If all seeds are running, see the join-waiting and join-refused events in the ' +
+    'log of this broker.'
   )
 }
 

@@ -315,7 +315,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
       this.#onDown(link, reason)
       // Close the peer's other channel too. The peer treats its in-flight messages on both channels as lost, so none of
       // them must be delivered afterwards.
-      link.close('the other connection to the peer was lost')
+      link.close('one of the two connections to the peer was lost, so both are closed')
     }
     if (link.isEmpty && this.#links.get(link.peer.nodeId) === link) this.#links.delete(link.peer.nodeId)
     this.#scheduleReconnect(link.peer.nodeId)

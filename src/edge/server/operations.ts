@@ -24,8 +24,8 @@ const encoder = new TextEncoder()
 
 const READINESS_QUERY = {
   inSync: flagParameter(
-    'If true, the broker is ready only after it has rejoined the in-sync replicas of its partitions once since it ' +
-      'started. Offline partitions and corrupt replicas are ignored. Use this to pace a rolling restart.',
+    'If true, the broker is not ready after a start until its replicas are in sync for the first time. ' +
+      'Offline partitions and corrupt replicas are ignored. Use this to pace a rolling restart.',
   ),
 }
 

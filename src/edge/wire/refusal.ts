@@ -173,8 +173,8 @@ const rows: Rows = {
   },
   'foreign-producer': ({ producerId }) => {
     const detail =
-      'This producer id was issued to different credentials, or this API key was rotated and the secret that ' +
-      'obtained the id has expired. Get a new id from POST /v1/producers.'
+      'This producer id was issued to different credentials, or to a previous secret of this API key that has ' +
+      'expired. Get a new id from POST /v1/producers.'
     return new Problem('not-allowed', detail, { producerId })
   },
   'key-conflict': ({ first }) =>
@@ -232,8 +232,8 @@ const rows: Rows = {
   diverged: ({ topic, partition, offset, nearestOffset }) =>
     new Problem(
       'diverged',
-      `The log of partition ${partition} was truncated below offset ${offset} after this cursor was issued. Resume ` +
-        `from offset ${nearestOffset}.`,
+      `The cursor points to offset ${offset} of partition ${partition}, but the log has since been truncated and ` +
+        `diverges before that offset. Resume from offset ${nearestOffset}.`,
       {
         topic,
         partition,

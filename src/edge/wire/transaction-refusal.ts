@@ -23,10 +23,10 @@ type Rows = { readonly [Kind in Kinds]: (refusal: Extract<ProduceRefusal, { kind
 
 const HOW_ENDED = {
   holder: 'by the client that owns it',
-  successor: 'by a newer client that replaced the client that began it',
+  successor: 'by a newer client that replaced the original client',
   'time-out': 'because it timed out',
   operator: 'by an operator',
-  'broker-gone': 'because the broker that ran it stopped',
+  'broker-gone': 'because the broker running the transaction stopped',
 } as const
 
 export const transactionProblemBuilders: Rows = {

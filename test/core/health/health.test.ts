@@ -194,7 +194,9 @@ test('the health check reports transaction-hangs for a transaction that has been
   // Writes resume at a higher threshold than the one that stops them, which prevents flapping.
   const { freeBytesMin, resumeAtFreeBytes } = rig.broker.status.disk
   expect(resumeAtFreeBytes).toBeGreaterThan(freeBytesMin)
-  expect(found()[0]).toEndWith(`free). Writes resume above ${Math.ceil(resumeAtFreeBytes / 2 ** 20)} MiB free`)
+  expect(found()[0]).toEndWith(
+    `free). Writes resume when free space exceeds ${Math.ceil(resumeAtFreeBytes / 2 ** 20)} MiB`,
+  )
   rig.makeRoom()
   rig.pass(10_000)
   expect(found()).toEqual([])

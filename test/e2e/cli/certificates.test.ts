@@ -38,7 +38,7 @@ test('the CLI explains an expired, untrusted or mismatched certificate, and conn
     expect(await runHealthCommand(at)).toEqual([
       1,
       `naru: the TLS certificate of ${at} is signed by an unknown CA: pass the CA certificate, or the ` +
-        'certificate itself, with --ca file.pem. To skip verification (insecure: an impostor could receive your ' +
+        'server certificate, with --ca file.pem. To skip verification (insecure: an impostor could receive your ' +
         'API key), run NODE_TLS_REJECT_UNAUTHORIZED=0 naru …\n',
     ])
     const [, ended] = await runHealthCommand(`https://127.0.0.1:${old.port}`, trusting)

@@ -69,7 +69,7 @@ test(
     await open('groups')
     await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
     await page
-      .getByText('The group has no committed offset in 2 partitions, for which the lag counts from the first record')
+      .getByText('The group has no committed offset in 2 partitions. The lag there is measured from the first record')
       .waitFor()
     expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
     await expectAccessibleLayout(page, 'group')

@@ -226,7 +226,7 @@ test(
 
     await click('Stop pushing…')
     await click('Stop pushing')
-    await page.getByRole('heading', { name: 'This queue does not push' }).waitFor()
+    await page.getByRole('heading', { name: 'Push delivery is not configured for this queue' }).waitFor()
   },
   TEST_TIMEOUT_MS,
 )

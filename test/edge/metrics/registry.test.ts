@@ -64,8 +64,8 @@ test('the metrics registry throws if a metric is not in the catalogue or has the
   const registry = new MetricsRegistry()
   expect(() => registry.counter('naru_made_up_total')).toThrow('not in the catalogue')
   expect(() => registry.counter('naru_push_sockets')).toThrow('is a gauge')
-  expect(() => registry.counter('naru_http_requests_total', { route: 'fetch' })).toThrow('has the labels')
-  expect(() => registry.counter('naru_log_synced_files_total', { topic: 't' })).toThrow('has the labels none')
+  expect(() => registry.counter('naru_http_requests_total', { route: 'fetch' })).toThrow('Wrong labels')
+  expect(() => registry.counter('naru_log_synced_files_total', { topic: 't' })).toThrow('expected: none')
 })
 
 test('counts HTTP requests by route and status class, and omits long polls from the latency histogram', async () => {

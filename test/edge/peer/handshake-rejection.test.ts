@@ -79,8 +79,8 @@ function dialerProof(said: string, challenge: string): string {
 
 describe('accepting broker', () => {
   const first: [string, string | Uint8Array, number, string][] = [
-    ['garbage', 'GET / HTTP/1.1', 4400, 'hello is malformed'],
-    ['JSON of another kind', '{"op":"hello"}', 4400, 'hello is malformed'],
+    ['garbage', 'GET / HTTP/1.1', 4400, 'hello message of the handshake is malformed'],
+    ['JSON of another kind', '{"op":"hello"}', 4400, 'hello message of the handshake is malformed'],
     ['binary', new Uint8Array([0, 1, 2]), 4400, 'before the handshake finished'],
     [
       'a hello with only newer protocol versions',
@@ -88,8 +88,8 @@ describe('accepting broker', () => {
       4426,
       'peer protocol 2 is required, but 3, 4 was offered: run the same version',
     ],
-    ['a hello for an unknown channel', hello({ lane: 'express' }), 4400, 'hello is malformed'],
-    ['a hello with an invalid node id', hello({ nodeId: 0 }), 4400, 'hello is malformed'],
+    ['a hello for an unknown channel', hello({ lane: 'express' }), 4400, 'hello message of the handshake is malformed'],
+    ['a hello with an invalid node id', hello({ nodeId: 0 }), 4400, 'hello message of the handshake is malformed'],
     ['an oversized hello', `{"kind":"hello","nonce":"${'x'.repeat(300_000)}"}`, 4400, 'handshake only'],
   ]
   test.each(first)('a broker closes an incoming peer connection if the first message is %s', (_, said, code, reason) =>
@@ -110,8 +110,13 @@ describe('accepting broker', () => {
     }))
 
   const identities: [string, Partial<PeerIdentity>, number, string][] = [
-    ['a broker of another cluster', { clusterId: 'cluster-b' }, 4409, 'in another cluster'],
-    ['a broker that requests a channel without a cluster id', { clusterId: null }, 4409, 'in another cluster'],
+    ['a broker of another cluster', { clusterId: 'cluster-b' }, 4409, 'this data folder is in cluster'],
+    [
+      'a broker that requests a channel without a cluster id',
+      { clusterId: null },
+      4409,
+      'this data folder is in cluster',
+    ],
     ['a broker without a directory id', { directoryId: null }, 4400, 'data directory id'],
     ['a broker with the same node id as the acceptor', { nodeId: 1 }, 4409, 'use another --node-id'],
     ['a broker whose node id is registered to another data folder', { nodeId: 5 }, 4412, 'naru cluster replace 5'],

@@ -283,7 +283,7 @@ function createTicket(
     return problemResponse(accessRefusalToProblem({ kind: 'access-refused', why: 'level-too-low' }))
   // Different strings with unpaired surrogates have the same UTF-8 encoding.
   if (![...(keys ?? []), ...(tags ?? []), subject ?? ''].every((text) => text.isWellFormed()))
-    return problemResponse(Problem.at('', 'keys, tags and subject must be well-formed Unicode'))
+    return problemResponse(Problem.at('', 'the "keys", "tags" and "subject" fields must be well-formed Unicode'))
   const expiresAt = broker.nowMs() + ttlMs
   const ticket = gate.issueTicket(caller, topics, expiresAt, isScoped ? { actions, keys, tags, subject } : null)
   if (isScoped && ticket.length > limits.TICKET_CHARS_MAX) {

@@ -36,7 +36,7 @@ export const clusterOperations: readonly ControlOperation[] = [
     tag: 'operations',
     summary: 'Get an overview of the cluster',
     responses: {
-      200: { about: 'The cluster according to the metadata of the responding broker.', shape: ClusterSchema },
+      200: { about: 'Overview of the cluster, based on the metadata of the responding broker.', shape: ClusterSchema },
     },
     problems: [],
     run: getCluster,

@@ -33,7 +33,10 @@ const EVENTS_DEFAULT = 100
 const EVENTS_MAX = 1_000
 
 const STATS_QUERY = {
-  broker: integerParameter('Return only the series of this broker.', z.int().min(1).max(BROKER_ID_MAX)),
+  broker: integerParameter(
+    'Return only the time series of the broker with this id.',
+    z.int().min(1).max(BROKER_ID_MAX),
+  ),
   topic: textParameter(
     'Return the time series of this topic. Each broker reports only its own share, so add up the values of ' +
       'all brokers to get the total.',

@@ -126,7 +126,7 @@ export const topicOperations: readonly ControlOperation[] = [
     leader: 'topic',
     needs: [['alter', 'topic']],
     tag: 'topics',
-    summary: 'Delete the records of a partition below an offset',
+    summary: 'Delete all records that precede a given offset in a partition',
     body: { shape: TrimTopicRequestSchema, isOptional: false },
     responses: { 200: { about: 'The new log start offset.', shape: TrimResponseSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'beyond-end'],

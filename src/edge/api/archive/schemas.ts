@@ -71,7 +71,7 @@ export const ArchiveVerifyResultSchema = z
     nextOffset: z
       .int()
       .nullable()
-      .describe('Pass this as `from` in the next request. Null if verification is complete.'),
+      .describe('Offset to pass as `from` in the next request. Null if verification is complete.'),
   })
   .openapi('Verified')
 

@@ -62,11 +62,13 @@ const READ_PARAMETERS = {
     'The offset at which the read ends. Defaults to the end offset captured when the backup started.',
     offsetSchema,
   ),
-  probe: flagParameter('If true, returns only one batch, and the records before `from` stay protected from retention.'),
+  probe: flagParameter(
+    'If true, the read returns only the batch that contains `from`. Earlier records stay protected from retention.',
+  ),
 }
 const APPEND_PARAMETERS = {
   ...PARTITION_PARAMETERS,
-  startOffset: integerParameter('Deletes the records below this offset after the append.', offsetSchema, 0),
+  startOffset: integerParameter('After the append, the broker deletes all records below this offset.', offsetSchema, 0),
 }
 
 export const backupOperations: readonly ControlOperation[] = [

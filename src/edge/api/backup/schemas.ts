@@ -16,7 +16,7 @@ export const BackupCutRequestSchema = z.strictObject({ backup }).openapi('Backup
 const PartitionCutSchema = z.object({
   partition: z.int().describe('Partition number.'),
   leaderEpoch: z.int().describe('Leader epoch of the partition when the backup started.'),
-  startOffset: z.int().describe('Offset of the first record.'),
+  startOffset: z.int().describe('Offset of the first record in the partition.'),
   stableOffset: z
     .int()
     .describe(
@@ -33,7 +33,7 @@ const TopicCutSchema = z.object({
   name: z.string().describe('Topic name.'),
   partitionCount: z.int().describe('Number of partitions, including removed ones.'),
   replicationFactor: z.int().describe('Requested number of replicas.'),
-  config: settings.describe('The settings that the topic sets explicitly.'),
+  config: settings.describe('Settings that are explicitly configured for the topic.'),
   createdAt: z.int().describe('Creation time of the topic, in Unix milliseconds.'),
   removed: z.array(z.int()).describe('Partition number of each removed partition.'),
   retiring: z

@@ -216,8 +216,8 @@ const groupProblemMappers: GroupProblemMappers = {
   },
   'held-elsewhere': ({ group, topic }) => {
     const detail =
-      `Group "${group}" cannot use topic "${topic}" because another broker leads partitions of the topic, and the ` +
-      'group coordinator cannot fetch from that broker'
+      `Group "${group}" cannot consume topic "${topic}": the group coordinator cannot fetch the partitions ` +
+      'whose leader is on another broker'
     return new Problem('unsupported', detail, { group, topic })
   },
   'coordinator-loading': refusalToProblem,

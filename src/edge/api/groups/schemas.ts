@@ -302,7 +302,7 @@ export const TransactionOffsetsOpenApiSchema = z
       group: GroupNameSchema,
       cursor: ResponseCursorSchema.describe(
         'Cursor from the poll that returned the consumed records. The request fails if another consumer has ' +
-          'committed an offset beyond the position at which that poll started reading.',
+          'committed an offset after the start position of that poll.',
       ),
       ...committerFields,
     }),

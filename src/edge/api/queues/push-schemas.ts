@@ -94,7 +94,7 @@ export const QueuePushSchema = z
         lastFailureAt: timeOrNull('Time of the last failed request'),
         lastFailure: z.string().nullable().describe('Reason for the last failed request, such as `HTTP 503`, or null.'),
         downSince: timeOrNull('Time when the endpoint was marked as down'),
-        nextProbeAt: timeOrNull('Time until which the broker waits before it sends the next request'),
+        nextProbeAt: timeOrNull('Earliest time at which the broker sends the next request'),
       })
       .describe('State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.'),
   })

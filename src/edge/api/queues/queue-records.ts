@@ -123,7 +123,8 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   const declared = parseContentLength(headers['content-length'])
   const hasBody = declared > 0 || (declared < 0 && request.body !== null)
   if (hasBody && mediaTypeOf(headers['content-type'] ?? 'application/json') !== 'application/json') {
-    const detail = 'The body of a receive request must be JSON with receipts. Pass the options as query parameters.'
+    const detail =
+      'The body of a receive request must be JSON that lists receipts. Pass the receive options as query parameters.'
     return new Problem('malformed', detail)
   }
   const query = QueryParams.parse(queryText, RECEIVE_PARAMETERS)

@@ -89,7 +89,7 @@ const settings = {
     .boolean()
     .optional()
     .describe(
-      'If true, a record is dead-lettered if its TTL expires before it is acknowledged. If false (the ' +
+      'If true, the queue dead-letters any unacknowledged record whose TTL expires. If false (the ' +
         'default), the queue skips the expired record.',
     ),
   ratePerS: z

@@ -27,7 +27,7 @@ export const RecoverPartitionRequestSchema = z
       .int()
       .min(1)
       .max(1_000_000)
-      .describe('Id of the broker whose replica becomes the leader. Records that it does not have are lost.'),
+      .describe('Id of the broker whose replica becomes the leader. Records missing from that replica are lost.'),
     acceptDataLoss: z.literal(true).describe('Must be true, to confirm that acknowledged records may be lost.'),
   })
   .openapi('RecoverRequest')
@@ -106,7 +106,9 @@ export const BalanceResultSchema = z
           from: z
             .int()
             .nullable()
-            .describe('Id of the broker that the leadership or replica moves from. Null if there is no such broker.'),
+            .describe(
+              'Id of the broker that gives up the leadership or replica. Null if the move has no source broker.',
+            ),
           to: z.int().describe('Id of the broker that receives the leadership or replica.'),
         }),
       )

@@ -42,8 +42,8 @@ const rule = {
     .enum(['skip', 'once', 'all'])
     .optional()
     .describe(
-      'How to handle runs that were missed while no broker was available: `skip` them, deliver `once` for the ' +
-        'latest (default), or deliver `all`.',
+      'How to handle runs that were missed while no broker was available: `skip` skips them, `once` (the default) ' +
+        'delivers one record for the latest missed run, and `all` delivers one record for each.',
     ),
 }
 

@@ -81,8 +81,8 @@ export const TransactionSchema = z
     transaction: z
       .string()
       .describe(
-        'Short id of the transaction. It is sufficient to inspect or abort the transaction, but not to produce or ' +
-          'commit.',
+        'Short id of the transaction. You can use this id to inspect or abort the transaction, but not to produce ' +
+          'or commit.',
       ),
     name: z.string().nullable().describe('Name given when the transaction began. Null if it has none.'),
     state: TransactionState,

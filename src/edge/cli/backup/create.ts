@@ -107,7 +107,8 @@ export class BackupRun {
           throw error
       }
       cut = await withRetries(() => this.#takeCut())
-      if (cut.clusterId !== this.#clusterId) throw new CommandError(`${this.#api.base} now belongs to another cluster`)
+      if (cut.clusterId !== this.#clusterId)
+        throw new CommandError(`the broker at ${this.#api.base} is no longer in the cluster that is being backed up`)
     }
   }
 

@@ -155,7 +155,7 @@ export class PartitionCopier {
   #restartAt(startOffset: number): void {
     this.#files = []
     this.#startOffset = Math.min(startOffset, this.#cut.endOffset)
-    warn(`the records below offset ${this.#startOffset} of ${this.#name} were deleted before they could be copied`)
+    warn(`${this.#name}: records with offsets below ${this.#startOffset} were deleted before they could be copied`)
   }
 
   /** Reads at least one batch, and verifies the checksums of all batches. */

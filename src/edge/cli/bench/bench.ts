@@ -100,7 +100,7 @@ export function addBenchCommand(program: Command): void {
     sub(kind, PRODUCER_BENCH_DESCRIPTIONS[kind])
       .option('--batch <number>', 'records per request', parsePositiveInteger, 1)
       .option('--rate <number>', 'target requests per second (default: unlimited)', parsePositiveInteger)
-      .option('--records <number>', 'stop after this many records, or when --duration expires', parsePositiveInteger)
+      .option('--records <number>', 'stop after this many records, unless --duration ends first', parsePositiveInteger)
       .option('--acks <acks>', 'acknowledgements to wait for: all, 1 or 0', 'all')
       .action((options: BenchOptions) => run(kind, options))
   }

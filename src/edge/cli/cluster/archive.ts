@@ -129,7 +129,7 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
     `Restored ${formatCount(topics, 'topic')} (${formatBytes(bytes)}) and ${formatCount(groups, 'group')}.`,
   ]
   if (lastRecordAt !== null) lines.push(`Newest archived record: ${lastRecordAt}`)
-  if (seenAt !== null) lines.push(`Lost cluster last seen: ${seenAt}`)
+  if (seenAt !== null) lines.push(`Last write by the original cluster: ${seenAt}`)
   if (emptyTopics > 0) lines.push(`Recreated ${formatCount(emptyTopics, 'unarchived topic')} without records.`)
   if (unknownObjects > 0) {
     const count = formatCount(unknownObjects, 'object')

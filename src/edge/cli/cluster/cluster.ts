@@ -48,7 +48,7 @@ tolerates the failure of one broker.`,
 
   sub(
     'remove-voter',
-    'remove a permanently lost broker from the metadata quorum; a live non-voter replaces it if there is one',
+    'remove a permanently lost broker from the metadata quorum; a live non-voting broker, if available, becomes a voter instead',
   )
     .argument('<broker>', 'broker ID', parseBrokerId)
     .action((broker: number, options: ClusterOptions) => changeVoter('DELETE', broker, options))

@@ -25,7 +25,7 @@ export function addRecoverQuorumCommand(cluster: Command): void {
       'after',
       `
 Stop all remaining brokers. Run this command without --accept-data-loss on each
-data directory, then recover only the one that reports the most in-sync
+data directory, then recover only the directory with the most in-sync
 partitions. The other brokers must rejoin with empty data directories.
 
 Examples:
@@ -49,7 +49,7 @@ async function printReport(report: QuorumRecoveryReport): Promise<void> {
   )
   const lines = [
     '',
-    'In sync: partitions that have all records that were acknowledged before this broker stopped or was disconnected.',
+    'In sync: partitions with every record acknowledged before this broker stopped or was disconnected.',
   ]
   if (topics.some(({ outOfSync }) => outOfSync.length > 0))
     lines.push('Out of sync: partitions that may lack their newest records.')

@@ -122,7 +122,7 @@ async function waitUntilReplicated({ urls }: LocalCluster): Promise<void> {
     return voters?.length === urls.length
   }
   for (const deadlineMs = performance.now() + HEALTHY_TIMEOUT_MS; !(await isReplicated()); await Bun.sleep(100)) {
-    if (performance.now() > deadlineMs) throw new CommandError('the brokers did not get in sync', EXIT_CODES.tryAgain)
+    if (performance.now() > deadlineMs) throw new CommandError('the brokers did not sync in time', EXIT_CODES.tryAgain)
   }
 }
 

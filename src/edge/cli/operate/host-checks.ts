@@ -105,8 +105,8 @@ function timeChecks(): DoctorCheck[] {
   const found = result.stdout.toString().trim()
   if (found !== 'yes' && found !== 'no') return []
   const fix =
-    'record timestamps, schedules and token expiry depend on the clock. Run timedatectl set-ntp true, or install ' +
-    'chrony.'
+    'run timedatectl set-ntp true, or install chrony. The broker uses the clock for record timestamps, schedules ' +
+    'and token expiry.'
   return [{ state: found === 'yes' ? 'ok' : 'warn', check: 'clock synchronised', found, want: 'yes', fix }]
 }
 

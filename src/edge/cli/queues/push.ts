@@ -49,7 +49,12 @@ export function addPushCommands(
     )
     .addOption(new Option('--no-headers', 'remove the stored request headers').conflicts('header'))
     .option('--from <position>', 'where a new queue starts: earliest, latest, -N or @time')
-    .addOption(new Option('--order <order>', 'delivery order of a new queue').choices(['none', 'key']))
+    .addOption(
+      new Option('--order <order>', 'delivery order of records, if the command creates the queue').choices([
+        'none',
+        'key',
+      ]),
+    )
     .addHelpText(
       'after',
       '\nThe command creates the queue if it does not exist.\n\nExample:\n' +
@@ -74,7 +79,7 @@ export function addPushCommands(
     // Check that the queue exists. If its name is misspelled, the PUT request would create a new queue.
     await client.call('GET', queuePath(topic, queue))
     const view = await client.call<QueueView>('PUT', queuePath(topic, queue), { push: null })
-    return options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes\n`)
+    return options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes records\n`)
   })
 
   sub(

@@ -121,7 +121,7 @@ export function addQueueCommand(program: Command): void {
     (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'pause', options),
   )
 
-  sub('resume <topic> <queue>', 'restart the delivery of a paused queue').action(
+  sub('resume <topic> <queue>', 'resume delivery from a paused queue').action(
     (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'resume', options),
   )
 
@@ -132,7 +132,7 @@ export function addQueueCommand(program: Command): void {
 
   sub(
     'receive <topic> <queue>',
-    'lease and print records without acknowledging them; each has a receipt, the token for acknowledging it (see also naru work)',
+    'lease and print records without acknowledging them; use the receipt of a record to acknowledge it later (see also naru work)',
   )
     .option('--limit <number>', 'maximum number of records', parseNonNegativeIntegerOption, 1)
     .option('--wait <duration>', 'how long to wait if no record is available', '0s')
@@ -164,7 +164,7 @@ export function addQueueCommand(program: Command): void {
   sub('redrive <topic> <queue>', 'return dead-lettered records to the queue and reset their attempt counts')
     .option(
       '--from <position>',
-      'requeue only dead records from this position on: -N (the last N records) or @time (@-1h is an hour ago)',
+      'requeue only dead records at or after this position: -N (the last N records) or @time (@-1h is an hour ago)',
     )
     .option('--until <position>', 'requeue only records appended before this position, such as @-1h (an hour ago)')
     .option(
@@ -282,7 +282,7 @@ function parseRate(text: string): number {
 
 function addRecordLocation(text: string, earlier: readonly RecordLocation[] = []): RecordLocation[] {
   const parts = /^(\d{1,5}):(\d{1,15})$/.exec(text)
-  if (parts === null) throw new InvalidArgumentError('It must be a partition and an offset, such as 0:17.')
+  if (parts === null) throw new InvalidArgumentError('Expected a partition and an offset, such as 0:17.')
   return [...earlier, { partition: Number(parts[1]), offset: Number(parts[2]) }]
 }
 

@@ -53,7 +53,7 @@ export function addWorkCommand(program: Command): void {
     )
     .option(
       '--job-timeout <duration>',
-      'time limit for each command; on timeout, it is killed and the attempt fails',
+      'kill a command that runs longer than this, and count the attempt as failed',
       (text) => parseDurationBetween(text, 1, TIMEOUT_MS_MAX),
     )
     .option(

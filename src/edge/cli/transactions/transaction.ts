@@ -41,7 +41,7 @@ export function addTransactionCommand(program: Command): void {
 
   sub(
     'abort <transaction>',
-    'abort a transaction by its ID from naru transaction list; its records are never committed',
+    'abort a transaction, so that its records are never committed (naru transaction list shows the IDs)',
   )
     .addHelpText('after', '\nExample:\n  naru transaction abort 3-1007-12')
     .action(async (name: string, options: TransactionOptions) => {

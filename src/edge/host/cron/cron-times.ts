@@ -49,7 +49,7 @@ function findDialectMistake(expression: string): string | null {
     return (
       'in a six-field expression, the first field is seconds and there is no year field. ' +
       'For this EventBridge expression, use ' +
-      `"${fields.slice(0, 5).join(' ')}", and write days of the week as names, because Sunday is 0 and not 1`
+      `"${fields.slice(0, 5).join(' ')}". Write days of the week as names, because EventBridge numbers Sunday as 1 and Naru as 0`
     )
   }
   return null

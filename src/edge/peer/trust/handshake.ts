@@ -149,7 +149,7 @@ export class DialerHandshake implements PeerHandshake {
   #handleWelcome(text: string, peer: PeerIdentity): HandshakeStep {
     const opened = this.#cipher === null ? text : decryptText(this.#cipher, text)
     const welcome = opened === null ? null : parseHandshakeMessage(PeerWelcomeSchema, opened)
-    if (welcome === null) return refuse(PeerCloseCode.malformed, 'the handshake welcome is malformed')
+    if (welcome === null) return refuse(PeerCloseCode.malformed, 'the welcome message of the handshake is malformed')
     return { kind: 'done', lane: this.#channel, peer, peers: welcome.peers, text: null, seal: this.#cipher }
   }
 }
@@ -197,7 +197,7 @@ export class AcceptorHandshake implements PeerHandshake {
 
   #handleHello(text: string): HandshakeStep {
     const hello = parseHandshakeMessage(PeerHelloSchema, text)
-    if (hello === null) return refuse(PeerCloseCode.malformed, 'the handshake hello is malformed')
+    if (hello === null) return refuse(PeerCloseCode.malformed, 'the hello message of the handshake is malformed')
     const isCurrent = hello.versions.includes(PEER_PROTOCOL_VERSION)
     if (!isCurrent && !(hello.versions.includes(LEGACY_PEER_PROTOCOL_VERSION) && this.#deps.acceptsLegacyHandshake())) {
       const offered = hello.versions.slice(0, 4).join(', ')
@@ -269,7 +269,7 @@ function removedBrokerReason(nodeId: number): string {
 }
 
 function clusterMismatchReason(peerClusterId: string | null, own: string | null): string {
-  return `the peer is in cluster ${peerClusterId}, this data folder in another cluster, ${own}`
+  return `the peer is in cluster ${peerClusterId}, but this data folder is in cluster ${own}`
 }
 
 function identityOf({ clusterId, nodeId, directoryId, address, processId, seedsDigest }: PeerIdentity): PeerIdentity {

@@ -81,7 +81,7 @@ export class CoordinatorCallChannel implements PeerListener {
 
   onMessage({ nodeId }: Peer, message: Uint8Array): void | Promise<void> {
     if (message.length < HEADER_BYTES || message[0] > MessageType.replyEnd)
-      throw new InvalidPeerMessageError('a subscriber message has an invalid header')
+      throw new InvalidPeerMessageError('a message to or from a coordinator has an invalid header')
     const type = message[0]
     const id = new DataView(message.buffer, message.byteOffset).getUint32(1, true)
     const body = message.subarray(HEADER_BYTES)

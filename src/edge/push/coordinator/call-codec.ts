@@ -177,7 +177,7 @@ export function encodeCoordinatorCall(call: CoordinatorCall): Uint8Array {
 /** Decodes a call. Throws `InvalidPeerMessageError` if it is malformed. */
 export function decodeCoordinatorCall(body: Uint8Array): CoordinatorCall {
   const call = parseJson(body)
-  if (!isCall(call)) throw new InvalidPeerMessageError('a subscriber call is malformed')
+  if (!isCall(call)) throw new InvalidPeerMessageError('a call to the coordinator is malformed')
   return call as CoordinatorCall
 }
 

@@ -135,7 +135,10 @@ export function validateSubscribeOp(op: SubscribeInput): Problem | null {
   if (op.partition !== undefined)
     return Problem.at('/partition', 'cannot be used with the "group" field, because the group assigns the partitions')
   if (op.keys !== undefined)
-    return Problem.at('/keys', 'cannot be used with the "group" field. Filter a group by tags.')
+    return Problem.at(
+      '/keys',
+      'cannot be used with the "group" field. To filter the records of a group, use tags instead.',
+    )
   if (op.replica !== undefined)
     return Problem.at(
       '/replica',

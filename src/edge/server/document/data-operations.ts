@@ -345,8 +345,8 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
     answers: {
       200: {
         about:
-          'The value as it was produced, with the media type in the `content-type` header of the record. Without that ' +
-          'header, the media type is `application/json` for a JSON value and otherwise `application/octet-stream`.',
+          'The record value as it was produced. Its media type is taken from the `content-type` header of the record. Without ' +
+          'that header, the media type is `application/json` for a JSON value and otherwise `application/octet-stream`.',
         content: { 'application/octet-stream': Binary, 'application/json': z.unknown(), '*/*': Binary },
       },
       204: { about: 'The record is a tombstone and has no value.', content: {} },
@@ -394,7 +394,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
     headers: [],
     answers: {
       200: {
-        about: 'The queue records in the requested state, starting at the lowest offset in each partition.',
+        about: 'The records that are in the requested state, starting at the lowest offset in each partition.',
         content: { 'application/json': UnacknowledgedRecordsSchema },
       },
     },

@@ -62,7 +62,7 @@ export const delayedDeliveryParameters: readonly QueryParameter[] = [
     name: 'scheduleId',
     about:
       'Client-chosen id for a single delayed record. If a record with this id is still waiting for delivery, ' +
-      'the new record replaces it. After delivery, the id cannot be reused for one day. It becomes available ' +
+      'the new record replaces it. After delivery, the id cannot be reused for one day. The id is released ' +
       `sooner if ${limits.SCHEDULED_ENDED_MAX} more records with a \`scheduleId\` are delivered.`,
     shape: z.string().regex(/^[A-Za-z0-9._-]{1,249}$/),
   },

@@ -14,7 +14,7 @@ const TopicStatsSchema = z
     isEstimate: z
       .boolean()
       .describe(
-        'True if `records` is an upper bound, because the listed topics are too large to count. It then includes ' +
+        'True if `records` is an upper bound, because the listed topics are too large to count. In that case, `records` includes ' +
           'offsets without a readable record: transaction markers, and aborted, expired or compacted records.',
       ),
     bytes: z.int().describe('Size on disk in bytes, counting only the leader replicas.'),

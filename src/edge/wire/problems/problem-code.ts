@@ -49,7 +49,8 @@ export const problemCodes = {
     explanation:
       'The signature of a webhook delivery is missing, does not match the body, or has a timestamp that is too old or too new.',
     remedy:
-      'Set the same signing secret on the sender and on the webhook. Check both clocks, and that no proxy changes the body.',
+      'Set the same signing secret on the sender and on the webhook. Check the clocks of the sender and the broker. ' +
+      'Make sure that no proxy changes the body.',
   },
   'token-expired': {
     status: 401,
@@ -161,7 +162,7 @@ export const problemCodes = {
     retryable: false,
     explanation:
       'No inbound webhook has this name or URL. The webhook or its topic may have been deleted, or its URL rotated.',
-    remedy: 'List the webhooks with `GET /v1/topics/{topic}/webhooks`. If the URL is lost, rotate it.',
+    remedy: 'List the webhooks with `GET /v1/topics/{topic}/webhooks`. If you lost a URL, rotate it to get a new one.',
   },
   'unknown-broker': {
     status: 404,
@@ -221,8 +222,8 @@ export const problemCodes = {
     title: 'Backup snapshot has expired',
     retryable: false,
     explanation:
-      'The backup can no longer read the partition. Either the partition changed its leader or was deleted after the ' +
-      'backup started, or the client did not renew the lease of the backup for a minute.',
+      'The backup can no longer read the partition. Since the backup started, the partition leader has changed, the ' +
+      'partition has been deleted, or the client has gone a minute without renewing the backup lease.',
     remedy:
       'Start the backup again. `naru backup create` does this automatically and keeps the records already copied.',
   },
@@ -353,8 +354,7 @@ export const problemCodes = {
     explanation:
       'In a consumer group with client-side assignment, only the member that is the group leader can submit a ' +
       'partition assignment plan.',
-    remedy:
-      'Submit the partition assignment from the group leader, the member named in the `leader` field of the error.',
+    remedy: 'Have the group leader submit the partition assignment. The `leader` field of the error names that member.',
   },
   'stale-plan': {
     status: 409,

@@ -258,7 +258,7 @@ export const offsetResetFields = {
     .nullable()
     .describe('Partition whose position was reset. Null if the reset applies to the entire topic.'),
   from: OffsetSchema.nullable().describe(
-    'Offset that the consumer requested but could not read. Null if its position was reset for the entire topic.',
+    'Offset that the consumer requested but could not read. Null if the reset applies to the entire topic.',
   ),
   to: OffsetSchema.nullable().describe(
     'Offset at which reading continues. Null if the reset applies to the entire topic.',

@@ -48,7 +48,7 @@ export const TrimTopicRequestSchema = z
   })
   .openapi('TopicTrim', {
     description:
-      'Request to delete the records of a partition below an offset. Disk space is freed only when an entire log ' +
+      'Request to delete all records that precede a given offset in a partition. Disk space is freed only when an entire log ' +
       'segment can be deleted.',
   })
 

@@ -122,7 +122,7 @@ function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] 
   return (
     <p class={records > 0 ? 'notice warn' : 'muted'}>
       The group has no committed offset in {formatCountWithNoun(partitions.length, 'partition')}
-      {records > 0 && `, for which the lag counts from the first record`}.
+      {records > 0 && `. The lag there is measured from the first record`}.
     </p>
   )
 }

@@ -38,7 +38,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
   return (
     <>
       {push === undefined ? (
-        <EmptyState title="This queue does not push">
+        <EmptyState title="Push delivery is not configured for this queue">
           <p>
             With push, the broker sends each record to your URL as a signed POST request, so you need no worker. A 2xx
             response completes the job, and any other response is a failed attempt.

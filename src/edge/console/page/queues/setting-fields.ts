@@ -63,7 +63,7 @@ export const QUEUE_SETTINGS: readonly QueueSetting[] = [
   {
     name: 'order',
     explanation:
-      'With "key", records with the same key are delivered one at a time, in order. It cannot be changed later.',
+      'With "key", records with the same key are delivered one at a time, in order. This setting cannot be changed later.',
     format: ({ order }) => order,
   },
   {

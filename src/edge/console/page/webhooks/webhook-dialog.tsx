@@ -19,7 +19,7 @@ const RECORD_FIELDS = [
   ['keyPointer', '/repository/id', 'JSON Pointer that selects the record key from the body.'],
   ['tagPointer', '/type', 'JSON Pointer that selects the record tag from the body.'],
   ['tagHeader', 'X-GitHub-Event', 'Request header whose value becomes the record tag.'],
-  ['idHeader', 'X-Request-Id', 'Request header that identifies a delivery, so that a retry stores no second record.'],
+  ['idHeader', 'X-Request-Id', 'Request header that identifies a delivery, so that a retry is not stored twice.'],
   ['keepHeaders', 'User-Agent', 'Comma-separated request headers to store as record headers.'],
 ] as const
 

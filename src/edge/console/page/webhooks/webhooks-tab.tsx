@@ -80,7 +80,7 @@ export function WebhooksTab({ topic }: { topic: string }) {
           title="webhook URL"
           path={`${pathOf(dialog.name)}/rotate`}
           overlapField="overlapMs"
-          hint="Until then, both URLs work, so that you can update the sender. If the URL has leaked, choose Immediately."
+          hint="Both URLs work until the old one expires, so you can update the sender. If the old URL has leaked, choose Immediately."
           onRotated={showUrl}
           onClose={close}
         />
@@ -103,7 +103,7 @@ export function WebhooksTab({ topic }: { topic: string }) {
       )}
       {dialog?.kind === 'url' && (
         <SecretDialog title="webhook URL" secret={dialog.url} onClose={close}>
-          Enter this URL in the sender. The URL is a credential that allows appending to this topic.
+          Enter this URL in the service that sends the events. The URL is a credential for writing to this topic.
         </SecretDialog>
       )}
     </>

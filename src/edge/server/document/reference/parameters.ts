@@ -31,7 +31,7 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
     'Naru-Log-End-Offset': 'Offset that the next appended record will get.',
     'Naru-Leader-Epoch': 'Current leader epoch of the partition.',
     'Naru-Partition-State': 'State of the partition: `active` or `retiring`.',
-    ETag: 'The log end offset in quotes. Send it as `If-Match` in a conditional produce request.',
+    ETag: 'The log end offset, enclosed in double quotes. Send it as `If-Match` in a conditional produce request.',
   }
   const position = {
     'Naru-Cursor': 'Cursor that marks the position after the returned records. Sent with NDJSON and binary responses.',
