@@ -11,6 +11,7 @@ import { readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../test/support/host.ts'
+import { TEST_TIMEOUT_MS } from '../test/support/test-timeout.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -71,8 +72,7 @@ const STATIC: readonly Step[] = [
 ]
 
 const IS_QUICK = process.argv.includes('--quick')
-/** The default test timeout. Tests that need longer set their own. */
-const TEST = ['bun', 'test', '--only-failures', '--timeout=60000', `--timings=${TIMINGS}`]
+const TEST = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, `--timings=${TIMINGS}`]
 /** The duration of each test file that has run, in milliseconds. */
 const fileDurations = new Map<string, number>()
 

@@ -5,6 +5,7 @@ import { expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -80,7 +81,7 @@ test.each([['websocket'], ['poll']] as [Transport][])(
       expect(members).toEqual([])
       await producer.close()
     }),
-  120_000,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -113,5 +114,5 @@ test(
       for (const { leader, leaderUrl } of partitions) expect(leaderUrl).toBe(cluster.urlOf(leader))
       await first.end()
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )

@@ -5,6 +5,7 @@ import { expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 /**
@@ -12,7 +13,6 @@ const WAIT_TIMEOUT_MS = 30_000
  * three times this limit.
  */
 const FAILOVER_TIMEOUT_MS = 15_000
-const TEST_TIMEOUT_MS = 90_000
 
 interface Topic {
   readonly partitions: readonly { leader: number | null; isr: number[] }[]

@@ -7,10 +7,10 @@ import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
 import { testRequiring } from '../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 
-const TEST_MS = 180_000
 const HOUR_MS = 3_600_000
 const TWO_YEARS_MS = 2 * 365 * 24 * HOUR_MS
 
@@ -41,11 +41,11 @@ async function openAndCheck(size: string, end: string, ageMs: number): Promise<v
 test.each(SHAPES)(
   'the broker opens data directories written by release 0bb7eb0c with all contents intact (brokers: %s, shutdown: %s)',
   (size, end) => openAndCheck(size, end, HOUR_MS),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )
 
 testRequiring('faketime').each(['one', 'three'])(
   'opens the data folders of release 0bb7eb0c two years after they were written (brokers: %s)',
   (size) => openAndCheck(size, 'killed', TWO_YEARS_MS),
-  TEST_MS,
+  TEST_TIMEOUT_MS,
 )

@@ -4,6 +4,7 @@
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath } from '../support/broker-process.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { findBreaks } from './surface/breaks.ts'
 import { extractSurface } from './surface/extract.ts'
 import { readSnapshot, type Surface } from './surface/surface.ts'
@@ -28,7 +29,7 @@ let current: Surface
 beforeAll(async () => {
   const client = process.env['NARU_CLIENT'] ?? join(ROOT, 'dist/client')
   current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
-}, 120_000)
+}, TEST_TIMEOUT_MS)
 
 test.each(Object.keys(ACCEPTED))(
   'the public interfaces of release %s have no breaking change in this build',

@@ -28,6 +28,7 @@ import { startMonitoring } from '../../src/edge/node/monitoring.ts'
 import { PushServer } from '../../src/edge/push/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 export const BODY_TIMEOUT_MS = 500
 export const UPLOAD_IDLE_MS = 700
@@ -279,9 +280,6 @@ function withoutImplicitContentType(init: RequestInit = {}): RequestInit {
     : init
 }
 
-/** Startup timeout. Three brokers can take a long time to form a quorum on a busy host. */
-const START_TIMEOUT_MS = 60_000
-
 const binary = process.env['NARU_BINARY'] ?? join(import.meta.dir, '../../dist/naru')
 /** True if `NARU_CONFORMANCE=cluster` is set, in which case all tests run only against a three-broker cluster. */
 export const isClusterOnly = process.env['NARU_CONFORMANCE'] === 'cluster'
@@ -307,7 +305,7 @@ function declare(start: () => Promise<RunningTarget>, tests: (target: () => Conf
     let target: RunningTarget
     beforeAll(async () => {
       target = await start()
-    }, START_TIMEOUT_MS)
+    }, TEST_TIMEOUT_MS)
     afterAll(() => target.stop())
     tests(() => target)
   })

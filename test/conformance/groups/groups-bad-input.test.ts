@@ -14,6 +14,7 @@ import {
 } from '../client.ts'
 import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from './group-client.ts'
 import { forEachTarget, isClusterOnly, type ConformanceTarget } from '../target.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const MEMBERS_MAX = 1_000
 const GROUPS_MAX = 5_000
@@ -422,20 +423,28 @@ forEachTarget((target) => {
     })
   })
 
-  test('rejects a new member if the group has reached its member limit', async () => {
-    const crowd = new GroupTestClient(target, uniqueGroupName())
-    const ask = { topics: ['nowhere'] }
+  test(
+    'rejects a new member if the group has reached its member limit',
+    async () => {
+      const crowd = new GroupTestClient(target, uniqueGroupName())
+      // The members send no heartbeats, so their sessions must outlast the test.
+    const ask = { topics: ['nowhere'], sessionMs: TEST_TIMEOUT_MS }
     for (let at = 0; at < MEMBERS_MAX; at += 100) {
-      await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
-    }
-    const one = await sendJson(target(), 'PUT', crowd.member('more'), ask)
-    expectProblem(one, 422, 'limit-reached')
-    expect(one.json).toMatchObject({ membersMax: MEMBERS_MAX })
-    expect(((await crowd.describe())['members'] as unknown[]).length).toBe(MEMBERS_MAX)
-    expectOk(
-      await sendRequest(target(), 'PUT', crowd.member('m7'), { body: JSON.stringify(ask), headers: JSON_CONTENT_TYPE }),
-    )
-  }, 30_000)
+        await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
+      }
+      const one = await sendJson(target(), 'PUT', crowd.member('more'), ask)
+      expectProblem(one, 422, 'limit-reached')
+      expect(one.json).toMatchObject({ membersMax: MEMBERS_MAX })
+      expect(((await crowd.describe())['members'] as unknown[]).length).toBe(MEMBERS_MAX)
+      expectOk(
+        await sendRequest(target(), 'PUT', crowd.member('m7'), {
+          body: JSON.stringify(ask),
+          headers: JSON_CONTENT_TYPE,
+        }),
+      )
+    },
+    TEST_TIMEOUT_MS,
+  )
 
   // Skipped in a cluster, where groups are spread over several brokers.
   test.skipIf(isClusterOnly)(
@@ -461,7 +470,7 @@ forEachTarget((target) => {
       expectOk(await sendRequest(target(), 'DELETE', '/v1/groups/many-0'))
       expectOk(await make(left))
     },
-    30_000,
+    TEST_TIMEOUT_MS,
   )
 })
 

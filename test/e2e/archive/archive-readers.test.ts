@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { Consumer, type Transport } from '../../../src/client/index.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 const WAIT_TIMEOUT_MS = 60_000
@@ -27,7 +28,7 @@ async function fetchLeaderId(): Promise<number> {
 beforeAll(async () => {
   mkdirSync(folder)
   cluster = await ClusterProcesses.start(3, ['--archive', `file://${folder}`])
-}, 120_000)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await cluster?.end()
@@ -64,7 +65,7 @@ test.each<Transport>(['websocket', 'events', 'poll'])(
     }
     expect(numbers).toEqual(range(recordCount))
   },
-  WAIT_TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -90,7 +91,7 @@ test(
     expect(found.value.n).toBeLessThanOrEqual(700)
     expect((await at(`-${recordCount - 10}`)).value.n).toBe(10)
   },
-  WAIT_TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -104,5 +105,5 @@ test(
       expect((await read(recordCount - 1)).headers.get('cache-control')).toBe('no-store')
     }
   },
-  WAIT_TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 )

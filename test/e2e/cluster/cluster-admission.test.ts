@@ -6,8 +6,8 @@ import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-const TEST_TIMEOUT_MS = 60_000
 const WAIT_TIMEOUT_MS = 15_000
 
 let scratch: ReturnType<typeof createScratchFolder>

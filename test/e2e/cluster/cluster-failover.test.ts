@@ -3,10 +3,10 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 import { runFailoverSoak } from '../soak/failover-run.ts'
 
-const TEST_TIMEOUT_MS = 60_000
 /**
  * Maximum failover time. It is looser than the limit of `scripts/soak --failovers`, because other tests run
  * concurrently.

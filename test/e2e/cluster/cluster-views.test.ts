@@ -5,8 +5,8 @@ import { binaryPath } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { testRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-const TEST_TIMEOUT_MS = 60_000
 const WAIT_TIMEOUT_MS = 15_000
 
 /**

@@ -6,8 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-
-const TEST_TIMEOUT_MS = 60_000
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 test(
   'at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader',

@@ -5,6 +5,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 async function naru(...args: readonly string[]): Promise<{ code: number; output: string }> {
   const child = Bun.spawn([binaryPath(), ...args], { stdout: 'pipe', stderr: 'pipe' })
@@ -71,7 +72,7 @@ test(
       await cluster.stop(1)
       expect(await fetchValues(cluster, 2, 't')).toEqual([0, 1, 2, 3])
     }),
-  90_000,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -99,5 +100,5 @@ test(
         await returning.kill()
       }
     }),
-  90_000,
+  TEST_TIMEOUT_MS,
 )

@@ -4,9 +4,9 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const TEST_TIMEOUT_MS = 90_000
 const WAIT_TIMEOUT_MS = 30_000
 /** Extra time allowed beyond a timeout, for slow test hosts. */
 const SLACK_MS = 4_000

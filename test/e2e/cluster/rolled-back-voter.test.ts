@@ -6,6 +6,7 @@ import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 /** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
 type Backup = 'file copy' | 'block snapshot'
@@ -57,7 +58,7 @@ test.each<Backup>(['file copy', 'block snapshot'])(
       await cluster.controller()
       await cluster.broker(3).call('PUT', '/v1/topics/without-1', {})
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -73,7 +74,7 @@ test(
       await startStaleMajorityFirst(cluster)
       expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -90,7 +91,7 @@ test(
       expect(cluster.broker(3).output).toContain('witness')
       expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -107,5 +108,5 @@ test(
       expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
       expect(await topicNames(cluster, 3)).toEqual(['moved'])
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )

@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 120_000
 
 interface ClusterView {
   clusterId: string

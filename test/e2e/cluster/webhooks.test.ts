@@ -7,9 +7,9 @@ import { Webhook } from 'standardwebhooks'
 import { Admin, Producer } from '../../../src/client/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { backupJson, readTopic } from '../backup/support.ts'
 
-const TIMEOUT_MS = 120_000
 const SECRET = `whsec_${btoa('a signing secret for tests')}`
 const scratch = createScratchFolder('webhooks')
 const auditFile = join(scratch.folder, 'audit.jsonl')
@@ -19,12 +19,12 @@ let admin: Admin
 beforeAll(async () => {
   cluster = await ClusterProcesses.start(3, ['--access-log', 'all', '--audit-file', auditFile])
   admin = new Admin({ brokers: cluster.urlOf(2) })
-}, TIMEOUT_MS)
+}, TEST_TIMEOUT_MS)
 
 afterAll(async () => {
   await cluster?.end()
   scratch.remove()
-}, TIMEOUT_MS)
+}, TEST_TIMEOUT_MS)
 
 async function deliver(url: string, id: string, secret = SECRET): Promise<number> {
   const [body, time] = [JSON.stringify({ id }), new Date()]
@@ -79,7 +79,7 @@ test(
       await restored.kill()
     }
   },
-  TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -132,5 +132,5 @@ test(
       keys.flatMap((key) => [`${key} full anonymous#ann`, `${key} new anonymous#ann`, `${key} old anonymous`]),
     )
   },
-  TIMEOUT_MS,
+  TEST_TIMEOUT_MS,
 )

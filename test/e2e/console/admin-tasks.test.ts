@@ -8,12 +8,12 @@ import { readFileSync } from 'node:fs'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { DESKTOP_VIEWPORT, expectAccessibleLayout } from './accessible-layout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 120_000
 const HTML_INJECTION_TEXT = '<img src=x>'
 
 const data = createScratchFolder('chores')

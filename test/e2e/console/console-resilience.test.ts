@@ -6,11 +6,11 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 120_000
 
 const data = createScratchFolder('trouble')
 let broker: BrokerProcess

@@ -12,11 +12,11 @@ import { startChromium } from '../../support/chromium.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { findProgram } from '../../support/host.ts'
 import { suiteRequiring, testRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 120_000
 const HTML_INJECTION_TEXT = '<img src=x onerror="document.title=1"> it\'s text'
 /** Size budget for the gzip-compressed assets of a first visit. */
 const SIZE_BYTES_MAX = 150 * 1024

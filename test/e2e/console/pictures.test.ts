@@ -11,12 +11,12 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { testRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import known from './pictures.json'
 
 const test = testRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 120_000
 const GRID_COLUMNS = 40
 const GRID_ROWS = 25
 /**

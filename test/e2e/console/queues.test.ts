@@ -8,12 +8,12 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { startChromium } from '../../support/chromium.ts'
 import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectAccessibleLayout } from './accessible-layout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 120_000
 const QUEUE = '/v1/topics/mail/queues/send'
 const ADMIN_GRANT = {
   actions: ['describe', 'read', 'write', 'create', 'alter', 'delete', 'push', 'consume', 'monitor', 'access'],

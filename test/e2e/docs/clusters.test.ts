@@ -8,8 +8,8 @@ import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '.
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { runShellScript } from '../../support/shell.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-const TEST_TIMEOUT_MS = 180_000
 const WAIT_TIMEOUT_MS = 60_000
 
 let scratch: ReturnType<typeof createScratchFolder>

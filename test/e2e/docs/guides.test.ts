@@ -8,6 +8,7 @@ import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '.
 import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const test = testRequiring('curl', 'jq')
 
@@ -54,7 +55,7 @@ test.each(scripts)(
         expect(normalizeOutput(printed), script).toBe(normalizeOutput(output))
       }
     }),
-  60_000,
+  TEST_TIMEOUT_MS,
 )
 
 test(
@@ -73,5 +74,5 @@ test(
       await loop.end()
       expect(billed()).toBe('rudder\nsail\n')
     }),
-  30_000,
+  TEST_TIMEOUT_MS,
 )

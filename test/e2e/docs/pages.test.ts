@@ -7,10 +7,10 @@ import { BrokerProcess, createScratchFolder } from '../../support/broker-process
 import { startChromium } from '../../support/chromium.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const TEST_TIMEOUT_MS = 60_000
 const data = createScratchFolder('docs-pages')
 let broker: BrokerProcess
 let browser: Browser

@@ -5,9 +5,9 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const TEST_TIMEOUT_MS = 120_000
 const WAIT_TIMEOUT_MS = 30_000
 const GROUPS = Array.from({ length: 12 }, (_, i) => `g${String(i).padStart(2, '0')}`)
 /** Statuses that mean the request had no effect or an unknown outcome. These tests retry on both. */

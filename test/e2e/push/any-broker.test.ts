@@ -4,10 +4,10 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const BROKER_IDS = [1, 2, 3]
 const WAIT_MS = 45_000
-const TEST_TIMEOUT_MS = 120_000
 
 interface Message {
   readonly op: string

@@ -11,11 +11,11 @@ import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 60_000
 const scratch = createScratchFolder('browser-access')
 const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 let broker: BrokerProcess

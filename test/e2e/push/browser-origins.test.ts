@@ -10,10 +10,10 @@ import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
-const TEST_TIMEOUT_MS = 120_000
 const scratch = createScratchFolder('browser-origins')
 const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
 const ALLOWED_ORIGIN = 'http://friend.example'

@@ -8,12 +8,12 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { startChromium } from '../../support/chromium.ts'
 import { DisconnectingProxy } from '../../support/disconnecting-proxy.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './subscriber-page.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
 const WAIT_TIMEOUT_MS = 30_000
-const TEST_TIMEOUT_MS = 60_000
 
 const data = createScratchFolder('browser')
 /**
@@ -140,55 +140,59 @@ async function expectAllRecordsInOrder(topic: Topic, seen: () => Promise<Browser
 }
 
 describe('browser subscriptions', () => {
-  test('browser tabs receive every record once and in order despite a disconnect, a broker crash, a restart and going offline', async () => {
-    const topic = await Topic.create('through-it-all', 3)
-    const context = await newBrowserContext()
-    const [socket, stream, own] = await Promise.all([
-      openSubscriberPage(context, 'WebSocket', topic),
-      openSubscriberPage(context, 'EventSource', topic),
-      context.newPage(),
-    ])
-    await openConsoleLiveView(own, topic)
-    const expectEverywhere = async () => {
-      await Promise.all([
-        expectAllRecordsInOrder(topic, () => readReceivedRecords(socket)),
-        expectAllRecordsInOrder(topic, () => readReceivedRecords(stream)),
-        expectAllRecordsInOrder(topic, () => readDisplayedRecords(own)),
+  test(
+    'browser tabs receive every record once and in order despite a disconnect, a broker crash, a restart and going offline',
+    async () => {
+      const topic = await Topic.create('through-it-all', 3)
+      const context = await newBrowserContext()
+      const [socket, stream, own] = await Promise.all([
+        openSubscriberPage(context, 'WebSocket', topic),
+        openSubscriberPage(context, 'EventSource', topic),
+        context.newPage(),
       ])
-    }
-    await topic.produce(20)
-    await expectEverywhere()
+      await openConsoleLiveView(own, topic)
+      const expectEverywhere = async () => {
+        await Promise.all([
+          expectAllRecordsInOrder(topic, () => readReceivedRecords(socket)),
+          expectAllRecordsInOrder(topic, () => readReceivedRecords(stream)),
+          expectAllRecordsInOrder(topic, () => readDisplayedRecords(own)),
+        ])
+      }
+      await topic.produce(20)
+      await expectEverywhere()
 
-    await topic.produce(20)
-    proxy.cutAll()
-    await topic.produce(20)
-    proxy.cutAll()
-    await topic.produce(20)
-    await expectEverywhere()
+      await topic.produce(20)
+      proxy.cutAll()
+      await topic.produce(20)
+      proxy.cutAll()
+      await topic.produce(20)
+      await expectEverywhere()
 
-    await topic.produce(20)
-    await broker.kill()
-    broker = await startBroker()
-    proxy.target = broker.port
-    await topic.produce(20)
-    await expectEverywhere()
+      await topic.produce(20)
+      await broker.kill()
+      broker = await startBroker()
+      proxy.target = broker.port
+      await topic.produce(20)
+      await expectEverywhere()
 
-    await topic.produce(20)
-    expect(await broker.stop()).toBe(0)
-    broker = await startBroker()
-    proxy.target = broker.port
-    await topic.produce(20)
-    await expectEverywhere()
+      await topic.produce(20)
+      expect(await broker.stop()).toBe(0)
+      broker = await startBroker()
+      proxy.target = broker.port
+      await topic.produce(20)
+      await expectEverywhere()
 
-    await context.setOffline(true)
-    proxy.cutAll()
-    await topic.produce(20)
-    await context.setOffline(false)
-    await expectEverywhere()
-    expect(await socket.evaluate<string[]>('told')).toContain('drain')
-    expect(await stream.evaluate<string[]>('told')).toContain('drain')
-    await context.close()
-  }, 120_000)
+      await context.setOffline(true)
+      proxy.cutAll()
+      await topic.produce(20)
+      await context.setOffline(false)
+      await expectEverywhere()
+      expect(await socket.evaluate<string[]>('told')).toContain('drain')
+      expect(await stream.evaluate<string[]>('told')).toContain('drain')
+      await context.close()
+    },
+    TEST_TIMEOUT_MS,
+  )
 
   test.each(['WebSocket', 'EventSource'] as const)(
     'six concurrent browser tabs each receive every record over %s',

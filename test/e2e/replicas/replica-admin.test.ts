@@ -4,8 +4,8 @@
 import { expect, test } from 'bun:test'
 import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-const TEST_TIMEOUT_MS = 120_000
 const WAIT_TIMEOUT_MS = 30_000
 
 /** Runs a CLI command of the executable under test. */

@@ -3,9 +3,9 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
-const TEST_TIMEOUT_MS = 60_000
 const WAIT_TIMEOUT_MS = 20_000
 const SESSION_MS = 3_000
 /** Extra time allowed on a host that is running other tests. */

@@ -4,8 +4,8 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-const TEST_TIMEOUT_MS = 90_000
 /** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
 const WAIT_TIMEOUT_MS = 30_000
 

@@ -5,8 +5,8 @@ import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-const TEST_TIMEOUT_MS = 90_000
 const WAIT_TIMEOUT_MS = 30_000
 
 interface PartitionView {
