@@ -428,8 +428,8 @@ forEachTarget((target) => {
     async () => {
       const crowd = new GroupTestClient(target, uniqueGroupName())
       // The members send no heartbeats, so their sessions must outlast the test.
-    const ask = { topics: ['nowhere'], sessionMs: TEST_TIMEOUT_MS }
-    for (let at = 0; at < MEMBERS_MAX; at += 100) {
+      const ask = { topics: ['nowhere'], sessionMs: TEST_TIMEOUT_MS }
+      for (let at = 0; at < MEMBERS_MAX; at += 100) {
         await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
       }
       const one = await sendJson(target(), 'PUT', crowd.member('more'), ask)

@@ -69,7 +69,7 @@ test(
     await open('groups')
     await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
     await page
-      .getByText('The group has no committed offset in 2 partitions. The lag there is measured from the first record')
+      .getByText('The group has no committed offset in 2 partitions. Without a committed offset, lag is measured')
       .waitFor()
     expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
     await expectAccessibleLayout(page, 'group')
@@ -120,7 +120,7 @@ test(
     ])
 
     await open('topics/odd?find=long')
-    await page.getByText('1 found in 7 records', { exact: true }).waitFor()
+    await page.getByText('The search found 1 result in 7 records', { exact: true }).waitFor()
     await page.getByRole('button', { name: 'Export…' }).click()
     expect(JSON.parse(await downloadExport(/^NDJSON/))).toMatchObject({ offset: 6, value: long })
   },
@@ -133,10 +133,10 @@ test(
     await broker.call('POST', '/v1/topics/busy/records', { value: 'first' })
     await open('topics/busy?live=1')
     await page.locator('.state.live').waitFor()
-    expect(await page.getByText('older not shown').count()).toBe(0)
+    expect(await page.getByText('The list shows the newest').count()).toBe(0)
     const records = Array.from({ length: 6_200 }, (_, value) => ({ value }))
     await broker.call('POST', '/v1/topics/busy/records', { records })
-    await page.getByText('Showing the newest 5,000 records (1,201 older not shown).').waitFor()
+    await page.getByText('The list shows the newest 5,000 records and omits 1,201 older records.').waitFor()
     await expectAccessibleLayout(page, 'live')
   },
   TEST_TIMEOUT_MS,

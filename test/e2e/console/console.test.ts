@@ -148,7 +148,7 @@ test(
     await page.getByLabel('Tags').fill('')
     await page.getByLabel('Search', { exact: true }).fill('25')
     await page.getByLabel('Search', { exact: true }).press('Enter')
-    await page.getByText('2 found in 130 records', { exact: true }).waitFor()
+    await page.getByText('The search found 2 results in 130 records', { exact: true }).waitFor()
     expect((await shownValues()).sort()).toEqual(['125', '25'])
 
     await open('topics/orders')
@@ -319,7 +319,7 @@ test(
     const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
     await broker.call('POST', `/v1/topics/waits/records?transaction=${transaction}`, { value: 'a' })
     await open('topics/waits')
-    const told = page.getByText('1 record is blocked by an open transaction until it commits or aborts.')
+    const told = page.getByText('1 record cannot be read until an open transaction commits or aborts.')
     await told.waitFor()
     expect(await page.getByText(/new record|No records/).count()).toBe(0)
     await broker.call('POST', `/v1/transactions/${transaction}/commit`)

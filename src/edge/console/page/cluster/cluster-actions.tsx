@@ -76,7 +76,8 @@ function BalanceDialog({ onClose }: { onClose: () => void }) {
             />
             {shown.left > 0 && (
               <p class="muted">
-                Rebalance again afterwards for the remaining {formatCountWithNoun(shown.left, 'move')}.
+                The cluster needs {formatCountWithNoun(shown.left, 'more move')} after this rebalance. Rebalance again
+                when the listed moves have finished.
               </p>
             )}
             <button class="primary" disabled={balance.isBusy}>

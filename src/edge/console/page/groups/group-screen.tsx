@@ -121,8 +121,8 @@ function NeverCommitted({ partitions }: { partitions: readonly GroupPartition[] 
   const records = totalLag(partitions)
   return (
     <p class={records > 0 ? 'notice warn' : 'muted'}>
-      The group has no committed offset in {formatCountWithNoun(partitions.length, 'partition')}
-      {records > 0 && `. The lag there is measured from the first record`}.
+      The group has no committed offset in {formatCountWithNoun(partitions.length, 'partition')}.
+      {records > 0 && ' Without a committed offset, lag is measured from the first record of the partition.'}
     </p>
   )
 }
@@ -192,8 +192,8 @@ function DeleteGroup({ group, onClose }: { group: Group; onClose: () => void }) 
       onClose={onClose}
     >
       <p>
-        This deletes the group and its committed offsets for{' '}
-        <strong>{formatCountWithNoun(committed, 'partition')}</strong>. No records are deleted.
+        The group and its committed offsets for <strong>{formatCountWithNoun(committed, 'partition')}</strong> will be
+        deleted. No records will be deleted.
       </p>
       {group.members.length > 0 && (
         <p class="warn">

@@ -19,8 +19,9 @@ export function explainGroupLag(group: Group, now = Date.now()): string[] {
   const lag = totalLag(partitions)
   if (members.length === 0) {
     if (lag === 0) return []
-    const since = emptySince === null ? '' : ` for ${formatDuration(now - Date.parse(emptySince))}`
-    return [`The group has unread records, but has had no members${since}. Start a consumer.`]
+    if (emptySince === null) return ['The group has unread records, but has no members. Start a consumer.']
+    const duration = formatDuration(now - Date.parse(emptySince))
+    return [`The group has unread records, but has had no members for ${duration}. Start a consumer.`]
   }
   return [
     ...explainRebalance(group),

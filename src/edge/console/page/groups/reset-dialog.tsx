@@ -168,7 +168,7 @@ function summarizeChanges(changes: readonly Change[]): string {
   ]
   const uncommitted = changes.filter(({ before }) => before === null).length
   if (uncommitted > 0)
-    effects.push(`${formatCountWithNoun(uncommitted, 'partition')} will get a first committed offset`)
+    effects.push(`${formatCountWithNoun(uncommitted, 'partition')} will get a committed offset for the first time`)
   return effects.length === 0 ? 'No offsets will change.' : `${effects.join(', ')}.`
 }
 

@@ -65,7 +65,7 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
       {topic === null && (
         <FormField
           label="Topic"
-          hint="Each record in this topic is a job. A missing topic is created if automatic creation is allowed."
+          hint="Each record in this topic is a job. A topic that does not exist is created if automatic creation is allowed."
           isRequired
           pattern={NAME_PATTERN}
           placeholder="mail"

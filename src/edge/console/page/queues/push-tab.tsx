@@ -17,11 +17,11 @@ import { mayConfigureQueue, queuePath } from './queue-paths.ts'
 import { INTEGER_PATTERN } from './setting-fields.ts'
 
 const EXPLANATIONS = {
-  url: "Receives one POST request per record. The broker's --push-allow setting must allow the host.",
+  url: "This URL receives one POST request per record. The broker's --push-allow setting must allow the host.",
   format: 'The request body: the exact value, the record as a JSON object, or a CloudEvent.',
   concurrency: 'Maximum number of concurrent requests.',
   timeoutMs: 'Time in milliseconds within which the endpoint must respond.',
-  headers: 'Additional request headers, such as Authorization. Their values are never shown again.',
+  headers: 'Additional request headers, such as Authorization. Header values are not shown after you save them.',
 }
 
 export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => void }) {
@@ -78,7 +78,7 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
           title="signing secret"
           path={`${path}/rotate-secret`}
           overlapField="graceMs"
-          hint="Until then, each request is signed with both secrets, so that you can update the endpoint."
+          hint="Until the previous secret expires, each request is signed with both secrets, so that you can update the endpoint."
           onRotated={(rotated: PushSecret) => finish(rotated.secret)}
           onClose={() => setDialog(null)}
         />
@@ -92,12 +92,12 @@ export function PushTab({ queue, onChange }: { queue: Queue; onChange: () => voi
           onSubmit={() => sendJson('PUT', path, { push: null }).then(() => finish())}
           onClose={() => setDialog(null)}
         >
-          <p>This deletes the push settings and the signing secret. To interrupt delivery, pause the queue instead.</p>
+          <p>This deletes the push settings and the signing secret. To stop temporarily, pause the queue instead.</p>
         </FormDialog>
       )}
       {secret !== null && (
         <SecretDialog title="signing secret" secret={secret} onClose={() => setSecret(null)}>
-          Your endpoint verifies each request with this secret and a Standard Webhooks library.
+          In your endpoint, use this secret with a Standard Webhooks library to verify each request.
         </SecretDialog>
       )}
     </>

@@ -116,8 +116,8 @@ function DeadRecordActions({ at, queue, onDone }: { at: string; queue: Queue; on
           onClose={() => setDiscarding(false)}
         >
           <p>
-            This removes <strong>{formatCountWithNoun(queue.dead, 'dead record')}</strong> from the queue without a
-            retry. The records remain in the topic.
+            This removes <strong>{formatCountWithNoun(queue.dead, 'dead record')}</strong> from the queue. Discarded
+            records cannot be retried, but they remain in the topic.
           </p>
         </ConfirmDialog>
       )}

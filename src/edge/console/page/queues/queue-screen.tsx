@@ -111,8 +111,9 @@ function listWarnings({ paused, lost, partitions }: Queue): string[] {
   return [
     paused && 'The queue is paused. It accepts new jobs, but delivers none until you resume it.',
     fullCount > 0 &&
-      `New jobs in ${formatCountWithNoun(fullCount, 'partition')} are blocked by too many unacknowledged and dead ` +
-        'records. Retry or discard the dead records.',
-    lost > 0 && `Retention or a trim deleted up to ${formatCountWithNoun(lost, 'record')} before they were processed.`,
+      `The queue cannot deliver new jobs from ${formatCountWithNoun(fullCount, 'partition')}, because too many ` +
+        'records are unacknowledged or dead. Retry or discard the dead records.',
+    lost > 0 &&
+      `Retention or a trim request deleted up to ${formatCountWithNoun(lost, 'record')} that the queue had not processed.`,
   ].filter((warning) => warning !== false)
 }

@@ -52,8 +52,9 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
           onClose={() => setDeleting(false)}
         >
           <p>
-            This deletes the queue, its progress and its list of{' '}
-            <strong>{formatCountWithNoun(queue.dead, 'dead record')}</strong>. The records remain in the topic.
+            The queue, its delivery state and its list of{' '}
+            <strong>{formatCountWithNoun(queue.dead, 'dead record')}</strong> will be deleted. The records remain in the
+            topic.
           </p>
         </ConfirmDialog>
       )}
@@ -80,7 +81,7 @@ function EditSettingDialog({ queue, setting, onClose }: { queue: Queue; setting:
     >
       <FormField
         label={name}
-        hint={isOptional ? `${explanation} Leave empty to turn this off.` : explanation}
+        hint={isOptional ? `${explanation} Leave empty to disable this setting.` : explanation}
         isRequired={!isOptional}
         pattern={pattern}
         choices={choices}

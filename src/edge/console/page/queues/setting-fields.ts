@@ -23,7 +23,7 @@ const parseLimit = (text: string): number | null => (text === '' ? null : Number
 export const QUEUE_SETTINGS: readonly QueueSetting[] = [
   {
     name: 'attemptsMax',
-    explanation: 'Number of failed attempts after which a record is dead. 0 means no limit.',
+    explanation: 'Number of failed attempts after which a record is dead (no longer retried). 0 means no limit.',
     format: ({ attemptsMax }) => (attemptsMax === 0 ? 'no limit' : formatCount(attemptsMax)),
     parse: Number,
     pattern: INTEGER_PATTERN,
@@ -76,20 +76,20 @@ export const QUEUE_SETTINGS: readonly QueueSetting[] = [
   {
     name: 'deadLetter',
     explanation: 'Topic that receives a copy of each dead record.',
-    format: ({ deadLetter }) => (deadLetter === undefined ? 'not visible to this key' : (deadLetter ?? 'none')),
+    format: ({ deadLetter }) => (deadLetter === undefined ? 'not visible to your API key' : (deadLetter ?? 'none')),
     parse: (text) => (text === '' ? null : text),
     isOptional: true,
   },
   {
     name: 'deadLetterExpired',
-    explanation: 'If true, a record whose TTL expires is dead-lettered. If false, the queue skips it.',
+    explanation: 'If true, a record whose TTL expires is dead-lettered. If false, the queue skips the record.',
     format: ({ deadLetterExpired }) => String(deadLetterExpired),
     ...BOOLEAN,
   },
   {
     name: 'deleteDone',
     explanation:
-      'If true, a record is deleted from the topic once all its queues and consumer groups have processed it.',
+      'If true, a record is deleted from the topic once all queues and consumer groups of the topic have processed it.',
     format: ({ deleteDone }) => String(deleteDone),
     ...BOOLEAN,
   },

@@ -51,8 +51,8 @@ export function DroppedRecordsHint({ tail }: { tail: LiveTail }) {
   if (leftOut === 0) return null
   return (
     <p class="hint">
-      Showing the newest {formatCountWithNoun(tail.rows.value.length, 'record')} ({formatCount(leftOut)} older not
-      shown).
+      The list shows the newest {formatCountWithNoun(tail.rows.value.length, 'record')} and omits{' '}
+      {formatCountWithNoun(leftOut, 'older record')}.
     </p>
   )
 }

@@ -50,8 +50,8 @@ export function RecordsView({ topic }: { topic: Topic }) {
         )}
         {blocked > 0 && (
           <p class="notice warn">
-            {formatCountWithNoun(blocked, 'record')} {blocked === 1 ? 'is' : 'are'} blocked by an{' '}
-            <a href={buildRouteLink(['transactions'])}>open transaction</a> until it commits or aborts.
+            {formatCountWithNoun(blocked, 'record')} cannot be read until an{' '}
+            <a href={buildRouteLink(['transactions'])}>open transaction</a> commits or aborts.
           </p>
         )}
         {isEmpty && !browsed.hasMore ? (

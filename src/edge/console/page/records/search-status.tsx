@@ -12,9 +12,10 @@ export function SearchStatus({ search }: { search: TopicSearch }) {
     <>
       <div class="tools" role="status">
         <span>
-          <strong>{formatCount(search.rows.value.length)} found</strong> in{' '}
-          {formatCountWithNoun(scannedRecords, 'record')}
-          {state !== 'complete' && leftRecords > 0 && ` of ${formatCount(all)}`}
+          The search found <strong>{formatCountWithNoun(search.rows.value.length, 'result')}</strong> in{' '}
+          {state !== 'complete' && leftRecords > 0
+            ? `${formatCount(scannedRecords)} of ${formatCountWithNoun(all, 'record')}`
+            : formatCountWithNoun(scannedRecords, 'record')}
         </span>
         {state === 'running' && <progress max={Math.max(all, 1)} value={scannedRecords} aria-label="Search progress" />}
         {state === 'running' && (

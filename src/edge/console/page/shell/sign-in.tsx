@@ -45,7 +45,7 @@ export function SignInScreen({ rejection }: { rejection: string | null }) {
         </button>
         <p class="hint">
           This browser tab stores the key until you sign out or close the tab. For a new cluster, use the key in the
-          file given to <code>--admin-key-file</code>.
+          file that the broker's <code>--admin-key-file</code> option specifies.
         </p>
         {mayContinueAnonymously && (
           <a href="#/" onClick={() => (signInPrompt.value = null)}>

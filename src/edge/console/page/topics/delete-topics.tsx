@@ -56,8 +56,8 @@ function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void
       onClose={onClose}
     >
       <p>
-        This permanently deletes the following topics, their queues and{' '}
-        <strong>{formatCountWithNoun(records, 'record')}</strong>:
+        The following topics, their queues and <strong>{formatCountWithNoun(records, 'record')}</strong> will be
+        permanently deleted:
       </p>
       <ul class="names" tabIndex={0} aria-label="Topics to delete">
         {names.map((name) => (

@@ -34,7 +34,8 @@ export function TopicGroupsTab({ topic }: { topic: string }) {
       fills
       foot={
         <p class="foot">
-          The lag of a group covers all its topics.{answer.after !== null && ` Showing the first ${ROWS_MAX} groups.`}
+          The lag shown is the total for all topics that the group reads.
+          {answer.after !== null && ` Showing the first ${ROWS_MAX} groups.`}
         </p>
       }
     />

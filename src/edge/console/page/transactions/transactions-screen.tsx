@@ -132,9 +132,9 @@ function AbortDialog({ transaction, onClose, onDone }: AbortDialogProps) {
       onClose={onClose}
     >
       <p>
-        Aborting discards the records of this transaction and unblocks consumers in{' '}
-        <strong>{formatCountWithNoun(partitionCount, 'partition')}</strong>. The producer can no longer write to the
-        transaction or commit it.
+        If you abort this transaction, its records are discarded and consumers of{' '}
+        <strong>{formatCountWithNoun(partitionCount, 'partition')}</strong> are unblocked. The producer can no longer
+        write to the transaction or commit it.
       </p>
     </ConfirmDialog>
   )

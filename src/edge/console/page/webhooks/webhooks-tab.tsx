@@ -58,8 +58,8 @@ export function WebhooksTab({ topic }: { topic: string }) {
       {answer.webhooks.length === 0 ? (
         <EmptyState title="No webhooks on this topic">
           <p>
-            A webhook is a secret URL that appends each request body to this topic. Use it for senders that accept only
-            a URL, such as GitHub or Stripe.
+            A webhook is a secret URL. The body of each request that it receives is appended to this topic. Use a
+            webhook for senders that let you configure only a URL, such as GitHub or Stripe.
           </p>
         </EmptyState>
       ) : (
@@ -98,7 +98,7 @@ export function WebhooksTab({ topic }: { topic: string }) {
           }}
           onClose={close}
         >
-          <p>The URL stops working immediately. The records that it has stored remain in the topic.</p>
+          <p>The URL stops working immediately. Records already received through this webhook remain in the topic.</p>
         </ConfirmDialog>
       )}
       {dialog?.kind === 'url' && (
