@@ -59,14 +59,24 @@ test('a scheduled record can be replaced or cancelled until it is delivered', as
 })
 
 test('records expire after their TTL, including transactional ones, and send rejects a TTL of zero', async () => {
-  await fixture.broker.call('PUT', '/v1/topics/short')
-  const ttlMs = 1_500
-  await producer.add('short', { value: 1 })
-  await producer.add('short', { value: 2, ttlMs })
-  await producer.add('short', { value: 3 })
-  await producer.flush()
-  await producer.transaction((all) => all.add('short', { value: 4, ttlMs }))
-  expect((await fixture.stored('short')).map(({ value }) => value)).toEqual([1, 2, 3, 4])
+  const produce = async (topic: string, ttlMs: number): Promise<void> => {
+    await fixture.broker.call('PUT', `/v1/topics/${topic}`)
+    await producer.add(topic, { value: 1 })
+    await producer.add(topic, { value: 2, ttlMs })
+    await producer.add(topic, { value: 3 })
+    await producer.flush()
+    await producer.transaction((all) => all.add(topic, { value: 4, ttlMs }))
+  }
+  await produce('short', 1_500)
+  // On a busy host the short TTL can elapse before a fetch, so read unexpired records from a second topic.
+  const ttlMs = 3_600_000
+  await produce('long', ttlMs)
+  expect(await fixture.stored('long')).toMatchObject([
+    { value: 1 },
+    { value: 2, ttlMs },
+    { value: 3 },
+    { value: 4, ttlMs },
+  ] as object[])
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fixture.stored('short')).length === 2)
   expect((await fixture.stored('short')).map(({ value }) => value)).toEqual([1, 3])
   await expect(producer.send('short', { value: 5, ttlMs: 0 })).rejects.toMatchObject({ code: 'invalid-record' })

@@ -8,6 +8,8 @@ export type ProxyFault =
   /** The broker executes the request, but the proxy drops the response. */
   | { kind: 'lose-answer' }
   | { kind: 'delay'; ms: number }
+  /** The proxy forwards the request to the broker when `until` resolves. */
+  | { kind: 'hold-request'; until: Promise<unknown> }
   /** The broker executes the request, and the proxy forwards the response when `until` resolves. */
   | { kind: 'hold-answer'; until: Promise<unknown> }
   /** The broker executes the request, and the proxy adds a `naru-leader` header to the response. */
@@ -39,6 +41,7 @@ export class FaultyProxy {
     const fault = this.fault(request, this.seen++)
     if (fault?.kind === 'refuse') return fault.response
     if (fault?.kind === 'delay') await Bun.sleep(fault.ms)
+    if (fault?.kind === 'hold-request') await fault.until
     const { pathname, search } = new URL(request.url)
     const body = request.body === null ? null : await request.arrayBuffer()
     const { method, headers } = request

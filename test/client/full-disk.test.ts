@@ -48,10 +48,20 @@ test(
         expect(producer.metrics.bufferedBytes).toBeLessThan(BUFFER_BYTES + 2 * PADDING.length)
       }
     }
+    /** Sends records in groups that fit in the buffer, so that none can time out while it waits for buffer space. */
+    const sendInGroups = async (producer: Producer, count: number): Promise<void> => {
+      for (let left = count; left > 0; left -= 100) {
+        send(producer, Math.min(left, 100))
+        await Promise.all(sends)
+      }
+    }
     send(patient, 500)
     await Promise.all(sends)
-    send(hasty, 500)
-    await Promise.all(sends)
+    // Retry the first record, because on a busy host loading the topic metadata can exceed the delivery timeout.
+    const first = next++
+    await pollUntilTrue(Date.now() + 20_000, () => hasty.send('t', { value: { n: first } }).then(() => true))
+    kept.push(first)
+    await sendInGroups(hasty, 499)
     expect([kept.length, errors.length]).toEqual([1_000, 0])
 
     volume.fill()
@@ -70,8 +80,7 @@ test(
     await pollUntilTrue(Date.now() + 20_000, async () => patient.metrics.retries > 0)
     volume.free()
     await Promise.all(sends)
-    send(hasty, 500)
-    await Promise.all(sends)
+    await sendInGroups(hasty, 500)
     expect([kept.length, errors.length]).toEqual([2_000, 1_000])
     for (const producer of [patient, hasty]) {
       expect(producer.metrics.bufferedBytes).toBe(0)

@@ -189,10 +189,10 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
       })
       await waitForRecords(19, ann)
       const bob = new RecordingConsumer(given, { transports })
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => (await fetchGroupPartitions(given.group)).length === 2,
-      )
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+        const { members } = await fixture.broker.call<{ members: unknown[] }>('GET', `/v1/groups/${given.group}`)
+        return members.length === 2
+      })
       await Bun.sleep(100)
       expect(bob.numbers).toEqual([])
       gate.resolve()

@@ -4,6 +4,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { hashSlotOfKey, HashSlotToPartitionTable } from '../../src/core/record/index.ts'
+import { pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture, type StoredRecord } from './broker-fixture.ts'
 import { diskLowResponse, FaultyProxy, isBatchesRequest, shuttingDownResponse } from './faulty-proxy.ts'
 import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
@@ -292,6 +293,8 @@ describe('producer under request failures', () => {
   test('while the broker disk is full, the producer limits its buffer and reports an error, and it resumes sending once space is free', async () => {
     const topic = await newTopic()
     await withProducer({ bufferBytes: 20_000, deliveryTimeoutMs: 400 }, async (producer) => {
+      // Load the topic metadata first, because on a busy host that can take longer than the delivery timeout.
+      await pollUntilTrue(Date.now() + 30_000, () => producer.send(topic, { value: 'first' }).then(() => true))
       proxy.fault = (request) => (isBatchesRequest(request) ? { kind: 'refuse', response: diskLowResponse() } : null)
       const errors: NaruError[] = []
       for (let n = 0; n < 500; n++) {

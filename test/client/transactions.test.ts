@@ -266,13 +266,16 @@ test(
   async () => {
     const [from, to] = await createInputAndOutput(20, 1)
     let seen = 0
-    const late = createFaultyProducer((nth) => (seen++, nth === 0 ? { kind: 'delay', ms: 300 } : null))
+    const replaced = Promise.withResolvers<void>()
+    const hold: ProxyFault = { kind: 'hold-request', until: replaced.promise }
+    const late = createFaultyProducer((nth) => (seen++, nth === 0 ? hold : null))
     const member = 'worker'
     const first = startDoubler(from, to, late, { member })
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen === 1)
     const interruptions: unknown[] = []
     const onInterrupted = (error: unknown): void => void interruptions.push(error)
     const second = startDoubler(from, to, producer, { member, onInterrupted })
+    void second.consumer.opened.then(() => replaced.resolve())
     expect(await expectNaruError(first.done)).toMatchObject({ code: 'fenced', problem: { replaced: true } })
     await waitForZeroLag(from)
     second.consumer.close()

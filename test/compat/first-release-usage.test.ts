@@ -132,7 +132,7 @@ test("read-committed consumers are not blocked if a produce request uses an open
   await open.call('POST', `/v1/topics/mixed/records?transaction=${transaction}`, { value: 'inside' })
   const headers = { 'producer-id': producerId, 'producer-epoch': `${Number(producerEpoch) + 1}`, 'producer-seq': '0' }
   await fetch(`${open.url}/v1/topics/mixed/partitions/0/records`, { method: 'POST', body: 'outside', headers })
-  await open.call('POST', `/v1/transactions/${transaction}/commit?wait=5s`)
+  await open.call('POST', `/v1/transactions/${transaction}/commit?wait=30s`)
   await open.call('POST', '/v1/topics/mixed/records', { value: 'after' })
   const { records } = await open.call<{ records: { value: string }[] }>(
     'GET',

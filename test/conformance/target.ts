@@ -1,5 +1,5 @@
 // The brokers that the conformance tests run against: the app in process, the app on a TCP port, the compiled
-// executable, or a cluster. Timeouts are short, so that tests of stalled requests take about a second.
+// executable, or a cluster. The body timeout is short, so that tests of stalled requests take about a second.
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -31,7 +31,8 @@ import { ClusterProcesses } from '../support/cluster.ts'
 import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 export const BODY_TIMEOUT_MS = 500
-export const UPLOAD_IDLE_MS = 700
+/** The default idle timeout of a streaming upload. It is long, so that uploads survive a pause on a busy host. */
+const UPLOAD_IDLE_MS = 60_000
 export const ALLOWED_ORIGIN = 'https://pages.example'
 /** Host names that the broker is configured to accept. Handwritten raw requests use the Host `a`. */
 const TEST_HOSTS = ['a', 'naru.example', '*.naru.example', 'naru.*']
@@ -54,12 +55,12 @@ interface InProcessTarget extends RunningTarget {
 
 const quiet = { info: () => {}, warn: () => {}, error: () => {} }
 
-function config(folder: string): Config {
+function config(folder: string, uploadIdleMs = UPLOAD_IDLE_MS): Config {
   const flags = {
     data: folder,
     port: '0',
     bodyMs: String(BODY_TIMEOUT_MS),
-    uploadIdleMs: String(UPLOAD_IDLE_MS),
+    uploadIdleMs: String(uploadIdleMs),
     allowOrigins: ALLOWED_ORIGIN,
     hosts: TEST_HOSTS.join(','),
   }
@@ -113,11 +114,14 @@ const fail = (error: unknown): never => {
  * Starts a broker that is called in process, without a socket. `adminKey` plays the role of the key in the admin key
  * file.
  */
-export async function startInProcessTarget(adminKey: ParsedApiKey | null = null): Promise<InProcessTarget> {
+export async function startInProcessTarget(
+  adminKey: ParsedApiKey | null = null,
+  uploadIdleMs = UPLOAD_IDLE_MS,
+): Promise<InProcessTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
   const gate = new RequestAuthenticator(broker, systemClock, adminKey)
-  const { requestBytesMax, bodyMs, uploadIdleMs, allowOrigins } = config(scratch.folder)
+  const { requestBytesMax, bodyMs, allowOrigins } = config(scratch.folder)
   const monitor = startMonitoring(
     broker,
     new MetricsRegistry(),
@@ -170,16 +174,16 @@ function withContentLength(init: RequestInit = {}): RequestInit {
   return { ...init, headers }
 }
 
-const standalone = (): Promise<RunningTarget> => startInProcessTarget()
+const standalone = (uploadIdleMs: number): Promise<RunningTarget> => startInProcessTarget(null, uploadIdleMs)
 
-async function onPort(): Promise<RunningTarget> {
+async function onPort(uploadIdleMs: number): Promise<RunningTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
   const gate = new RequestAuthenticator(broker, systemClock, null)
   const metrics = new MetricsRegistry()
   const events = { ...quiet, error: (event: string, fields?: unknown) => fail([event, fields]) }
   const push = createPush(broker, gate)
-  const server = startHttpServer(config(scratch.folder), {
+  const server = startHttpServer(config(scratch.folder, uploadIdleMs), {
     websocket: push.websocket as Bun.WebSocketHandler<unknown>,
     peerPath: '/v1/peer',
     upgradePeer: () => null,
@@ -220,20 +224,20 @@ async function onPort(): Promise<RunningTarget> {
   }
 }
 
-const FLAGS = [
+const brokerFlags = (uploadIdleMs: number): string[] => [
   '--body-ms',
   String(BODY_TIMEOUT_MS),
   '--upload-idle-ms',
-  String(UPLOAD_IDLE_MS),
+  String(uploadIdleMs),
   '--allow-origins',
   ALLOWED_ORIGIN,
   '--hosts',
   TEST_HOSTS.join(','),
 ]
 
-async function executable(): Promise<RunningTarget> {
+async function executable(uploadIdleMs: number): Promise<RunningTarget> {
   const scratch = createScratchFolder('conformance')
-  const broker = await BrokerProcess.start({ data: scratch.folder, flags: FLAGS })
+  const broker = await BrokerProcess.start({ data: scratch.folder, flags: brokerFlags(uploadIdleMs) })
   return {
     name: 'executable',
     port: broker.port,
@@ -250,8 +254,8 @@ const LOADING_MS_MAX = 20_000
 /**
  * Starts three brokers and rotates requests and sockets over them, so that most reach a broker that is not the leader.
  */
-async function cluster(): Promise<RunningTarget> {
-  const brokers = await ClusterProcesses.start(3, FLAGS)
+async function cluster(uploadIdleMs: number): Promise<RunningTarget> {
+  const brokers = await ClusterProcesses.start(3, brokerFlags(uploadIdleMs))
   let turn = 0
   const next = (): number => (turn++ % 3) + 1
   return {
@@ -292,19 +296,26 @@ const targetFactories = isClusterOnly ? [cluster] : standaloneTargets
 
 /** Declares `tests` for a three-broker cluster if the executable has been built. */
 export function describeOnCluster(tests: (target: () => ConformanceTarget) => void): void {
-  if (existsSync(binary)) declare(cluster, tests)
+  if (existsSync(binary)) declare(cluster, tests, UPLOAD_IDLE_MS)
 }
 
 /** Declares `tests` once for each target. */
-export function forEachTarget(tests: (target: () => ConformanceTarget) => void, { needsPort = false } = {}): void {
-  for (const start of targetFactories) if (!needsPort || start !== standalone) declare(start, tests)
+export function forEachTarget(
+  tests: (target: () => ConformanceTarget) => void,
+  { needsPort = false, uploadIdleMs = UPLOAD_IDLE_MS } = {},
+): void {
+  for (const start of targetFactories) if (!needsPort || start !== standalone) declare(start, tests, uploadIdleMs)
 }
 
-function declare(start: () => Promise<RunningTarget>, tests: (target: () => ConformanceTarget) => void): void {
+function declare(
+  start: (uploadIdleMs: number) => Promise<RunningTarget>,
+  tests: (target: () => ConformanceTarget) => void,
+  uploadIdleMs: number,
+): void {
   describe(start.name, () => {
     let target: RunningTarget
     beforeAll(async () => {
-      target = await start()
+      target = await start(uploadIdleMs)
     }, TEST_TIMEOUT_MS)
     afterAll(() => target.stop())
     tests(() => target)

@@ -64,8 +64,10 @@ forEachTarget((target) => {
     topicId = (await sendGet(target(), `/v1/topics/${topic}`)).json['topicId'] as string
     group = new GroupTestClient(watched, uniqueGroupName())
     stranger = new GroupTestClient(target, uniqueGroupName())
-    await group.join('first', { topics: [topic], delivery: 'at-least-once', tags: [] })
-    await group.join('second', { topics: [topic] })
+    // The members send no regular heartbeats, so their sessions must outlast all the tests that share this group.
+    const sessionMs = TEST_TIMEOUT_MS
+    await group.join('first', { topics: [topic], delivery: 'at-least-once', tags: [], sessionMs })
+    await group.join('second', { topics: [topic], sessionMs })
     await group.poll('first')
     const polled = await group.poll('first', 'limit=2')
     expect(polled.partitions.length).toBe(1)

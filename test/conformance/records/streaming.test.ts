@@ -12,7 +12,7 @@ import {
   sendPost,
   fetchRecords,
 } from '../client.ts'
-import { forEachTarget, type ConformanceTarget, UPLOAD_IDLE_MS } from '../target.ts'
+import { forEachTarget, type ConformanceTarget } from '../target.ts'
 
 interface Lines {
   next(): Promise<Record<string, unknown> | null>
@@ -52,6 +52,27 @@ async function open(
   expect(response.status).toBe(200)
   return linesOf(response)
 }
+
+forEachTarget(
+  (target) => {
+    test('an idle upload times out with 408 and keeps the complete lines received', async () => {
+      const topic = uniqueTopicName()
+      const path = `/v1/topics/${topic}/records`
+      const responded = Promise.withResolvers<void>()
+      async function* silent(): AsyncGenerator<string> {
+        yield 'a\nb\nhalf a li'
+        await responded.promise
+        yield 'ne\n'
+      }
+      const answer = await sendPost(target(), `${path}?split=lines`, createChunkedBody(silent()))
+      responded.resolve()
+      expectProblem(answer, 408, 'upload-stalled', 'partial')
+      expect(answer.json).toMatchObject({ accepted: 2, firstUnacceptedLine: 3 })
+      expect(await fetchRecords(target(), path)).toHaveLength(2)
+    })
+  },
+  { uploadIdleMs: 700 },
+)
 
 forEachTarget((target) => {
   const records = (topic: string): string => `/v1/topics/${topic}/records`
@@ -132,19 +153,6 @@ forEachTarget((target) => {
       problem: { code: 'malformed', status: 400, outcome: 'partial', accepted: 2, firstUnacceptedLine: 3 },
     })
     expect(await lines.next()).toBeNull()
-  })
-
-  test('an idle upload times out with 408 and keeps the complete lines received', async () => {
-    const topic = uniqueTopicName()
-    async function* silent(): AsyncGenerator<string> {
-      yield 'a\nb\nhalf a li'
-      await Bun.sleep(UPLOAD_IDLE_MS + 2_000)
-      yield 'ne\n'
-    }
-    const answer = await sendPost(target(), `${records(topic)}?split=lines`, createChunkedBody(silent()))
-    expectProblem(answer, 408, 'upload-stalled', 'partial')
-    expect(answer.json).toMatchObject({ accepted: 2, firstUnacceptedLine: 3 })
-    expect(await fetchRecords(target(), records(topic))).toHaveLength(2)
   })
 
   test('stores all 60,000 records of a large streaming upload in order', async () => {

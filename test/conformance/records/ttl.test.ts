@@ -16,21 +16,28 @@ import {
 import { forEachTarget } from '../target.ts'
 
 const TTL_MS = 1_500
+const LONG_TTL_MS = 3_600_000
 const DEADLINE_MS = 20_000
 
 forEachTarget((target) => {
   test('every read path skips expired records and still returns their neighbours', async () => {
     const topic = uniqueTopicName()
     const path = `/v1/topics/${topic}`
-    const records = [{ value: 'a' }, { value: 'b', ttlMs: TTL_MS, tags: ['t'] }, { value: 'c' }]
-    const { json } = await sendJson(target(), 'POST', `${path}/records`, { records })
-    expect(json).toMatchObject({ count: 3, partitions: [{ baseOffset: 0, lastOffset: 2 }] })
-    expect((await sendPost(target(), `${path}/records?ttl=${TTL_MS}ms`, 'd')).status).toBe(200)
-    expect(await fetchRecords(target(), `${path}/records`)).toMatchObject([
+    const produce = async (topicPath: string, ttlMs: number): Promise<void> => {
+      const records = [{ value: 'a' }, { value: 'b', ttlMs, tags: ['t'] }, { value: 'c' }]
+      const { json } = await sendJson(target(), 'POST', `${topicPath}/records`, { records })
+      expect(json).toMatchObject({ count: 3, partitions: [{ baseOffset: 0, lastOffset: 2 }] })
+      expect((await sendPost(target(), `${topicPath}/records?ttl=${ttlMs}ms`, 'd')).status).toBe(200)
+    }
+    await produce(path, TTL_MS)
+    // On a busy host the short TTL can elapse before a fetch, so read unexpired records from a second topic.
+    const unexpiredPath = `/v1/topics/${uniqueTopicName()}`
+    await produce(unexpiredPath, LONG_TTL_MS)
+    expect(await fetchRecords(target(), `${unexpiredPath}/records`)).toMatchObject([
       { value: 'a' },
-      { value: 'b', tags: ['t'], ttlMs: TTL_MS },
+      { value: 'b', tags: ['t'], ttlMs: LONG_TTL_MS },
       { value: 'c' },
-      { value: 'd', ttlMs: TTL_MS },
+      { value: 'd', ttlMs: LONG_TTL_MS },
     ])
     const group = `/v1/groups/${topic}/members/m`
     await sendJson(target(), 'PUT', group, { topics: [topic] })

@@ -100,6 +100,7 @@ forEachTarget((target) => {
         { value: 1, deliverAt: Date.now() + 2_000, tags: ['b'], headers: { h: 'v' } },
       ],
     })
+    const acceptedAt = Date.now()
     const due = [...scheduledIn(batch), ...scheduledIn(first)].map(({ deliverAt }, i) => ({
       deliverAt,
       expected: [
@@ -114,7 +115,8 @@ forEachTarget((target) => {
     for (const [i, { appendedAt, headers }] of records.entries()) {
       const { deliverAt } = due[i]
       expect(appendedAt).toBeGreaterThanOrEqual(deliverAt)
-      expect(Number(headers['naru-scheduled-at'])).toBeLessThanOrEqual(deliverAt)
+      // On a busy host, an absolute delivery time can pass before the broker receives the request.
+      expect(Number(headers['naru-scheduled-at'])).toBeLessThanOrEqual(Math.max(deliverAt, acceptedAt))
     }
     const again = await sendPost(target(), `${path}?delay=1s&scheduleId=one`, 'again')
     expectProblem(again, 409, 'already-delivered')

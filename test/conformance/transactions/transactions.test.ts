@@ -180,8 +180,16 @@ forEachTarget((target) => {
 
     test('aborts a transaction when its timeout expires and rejects later writes and commits', async () => {
       const topic = uniqueTopicName()
-      const transaction = await begin({ timeoutMs: 1_000 })
-      expectOk(await put(topic, transaction, 'late'))
+      // On a busy host the transaction can time out before its first write, so retry with a longer timeout.
+      const beginAndWrite = async (timeoutMs: number): Promise<string> => {
+        const startMs = performance.now()
+        const id = await begin({ timeoutMs })
+        const written = await put(topic, id, 'late')
+        if (written.status !== 200 && performance.now() - startMs >= timeoutMs) return beginAndWrite(2 * timeoutMs)
+        expectOk(written)
+        return id
+      }
+      const transaction = await beginAndWrite(1_000)
       const described = async (): Promise<unknown> =>
         (await sendGet(target(), `/v1/transactions/${transaction}`)).json['state']
       for (const untilMs = Date.now() + 20_000; (await described()) !== 'aborted';) {

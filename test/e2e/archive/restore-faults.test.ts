@@ -73,10 +73,12 @@ test(
     const objects = new Map<string, Uint8Array>()
     let topicId = ''
     await withBroker(objects, null, async (broker) => {
-      await broker.call('PUT', '/v1/topics/t', { partitions: 1, config: { archive: 'copy' } })
+      await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
       ;({ topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/t'))
       await broker.call('POST', '/v1/topics/t/records', { records: [{ value: 1 }, { value: 2 }, { value: 3 }] })
       await broker.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 2 }] })
+      // Enable archiving last, so that the first metadata backup includes the group. The next one is 50 s later.
+      await broker.call('PATCH', '/v1/topics/t', { config: { archive: 'copy' } })
       const hasGroup = (): boolean => [...objects.values()].some((bytes) => Buffer.from(bytes).includes('"group":"g"'))
       await pollUntilTrue(Date.now() + 60_000, async () => objects.has('seen') && hasGroup())
       const [{ unarchived }] = (await broker.call<ArchiveStatusView>('GET', '/v1/archive')).brokers

@@ -222,7 +222,8 @@ test('an incremental backup copies only new records, and handles late transactio
   broker = await startBroker('older')
   await produce(broker, 'rolled-back', ['second', 'third'])
   await produce(broker, 'late', ['before'])
-  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+  const options = { timeoutMs: TEST_TIMEOUT_MS }
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', options)
   await produce(broker, 'late', ['in the transaction'], `?transaction=${transaction}`)
   await produce(broker, 'late', ['behind the transaction'])
   expect(await backupJson('create', location, '--server', broker.url)).toMatchObject({ records: 7 })
@@ -256,7 +257,8 @@ test('a restore discards an open transaction with its offsets, and --keep-expire
   await produce(broker, 't', ['before'])
   await broker.call('PUT', '/v1/topics/brief', { config: { retentionMs: 1_000 } })
   await broker.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 0 }] })
-  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+  const options = { timeoutMs: TEST_TIMEOUT_MS }
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', options)
   await produce(broker, 't', ['undecided'], `?transaction=${transaction}`)
   const offsets = [{ topic: 't', partition: 0, nextOffset: 1 }]
   await broker.call('POST', `/v1/transactions/${transaction}/offsets`, { group: 'g', offsets })

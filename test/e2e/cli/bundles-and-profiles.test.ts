@@ -152,7 +152,7 @@ test(
     await ask('PUT', '/v1/groups/private-group/offsets', {
       offsets: [{ topic: 'private-topic', partition: 0, nextOffset: 0 }],
     })
-    await ask('POST', '/v1/transactions', { name: 'private-worker' })
+    await ask('POST', '/v1/transactions', { name: 'private-worker', timeoutMs: 900_000 })
     const log = join(folder, 'naru.log')
     const recent = '{"time":"2999-01-01T00:00:00.000Z","event":"halt"}\nwhat follows it\n'
     writeFileSync(log, `{"time":"2001-01-01T00:00:00.000Z","event":"starting"}\n${recent}`)

@@ -162,8 +162,9 @@ test(
 test(
   'bench --rate does not wait for sends that are scheduled after --duration ends',
   async () => {
-    const { out } = await naru('bench produce --rate 1 --clients 10 --duration 500ms --json')
-    expect((JSON.parse(out) as { seconds: number }).seconds).toBeLessThan(8)
+    // The first send of the last client is scheduled 99 seconds after the start.
+    const { out } = await naru('bench produce --rate 1 --clients 100 --duration 500ms --json')
+    expect((JSON.parse(out) as { seconds: number }).seconds).toBeLessThan(90)
   },
   TEST_TIMEOUT_MS,
 )

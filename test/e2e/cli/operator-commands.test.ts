@@ -66,7 +66,7 @@ test('the "queue records" command prints JSON numbers with their exact digits', 
   })
   expect(sent.status).toBe(200)
   await broker.call('PUT', '/v1/topics/exact/queues/q', {})
-  await broker.call('POST', '/v1/topics/exact/queues/q/receive')
+  await broker.call('POST', '/v1/topics/exact/queues/q/receive?lease=1h')
   const { out } = await naru('queue', 'records', 'exact', 'q', '--state', 'leased')
   expect(out).toContain(`"value":${value}`)
   // The output also includes the lease expiry time.

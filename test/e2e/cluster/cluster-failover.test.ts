@@ -43,11 +43,13 @@ test(
       })
       expect(await cluster.broker(3).stop()).toBe(0)
       await cluster.kill(3)
-      const ask = (): Promise<Response> => fetch(`${cluster.urlOf(1)}/v1/topics/${gone}/records`)
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => ((await (await ask()).json()) as { code?: string }).code === 'no-leader',
-      )
+      const ask = (id = 1): Promise<Response> => fetch(`${cluster.urlOf(id)}/v1/topics/${gone}/records`)
+      for (const id of cluster.up) {
+        await pollUntilTrue(
+          Date.now() + WAIT_TIMEOUT_MS,
+          async () => ((await (await ask(id)).json()) as { code?: string }).code === 'no-leader',
+        )
+      }
       const refused = await fetch(`${cluster.urlOf(2)}/v1/topics/${gone}/records`, { method: 'POST', body: 'y' })
       expect([refused.status, await refused.json()]).toMatchObject([503, { code: 'no-leader', outcome: 'none' }])
       const other = topicOf.get(2)!

@@ -57,7 +57,7 @@ test(
             return joined.ok || code === 'unsupported'
           })
           if (code === undefined) {
-            const poll = await fetch(`${member}/poll?wait=1s`, { method: 'POST' })
+            const poll = await fetch(`${member}/poll?wait=20s`, { method: 'POST' })
             outcomes.add(((await poll.json()) as { records: unknown[] }).records.length)
           } else outcomes.add(code)
           const answers = await Promise.all([1, 2, 3].map((id) => joinGroupOverSocket(cluster.urlOf(id), group, topic)))

@@ -92,9 +92,9 @@ test('replica=nearest applies to NDJSON, batch, follow, SSE and WebSocket reads 
   socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['t'], from: 'latest', replica: 'nearest' }))
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => heard.some(({ op }) => op === 'subscribed'))
   expect(heard.find(({ op }) => op === 'subscribed')!.servedBy).toEqual([id])
-  const waiting = cluster
-    .broker(id)
-    .call<FetchResponse>('GET', `/v1/topics/t/records?${NEAREST_QUERY}&from=latest&wait=20s`)
+  // Resolve `latest` first, because the broker may receive the long poll after the record is produced.
+  const { cursor } = await read(id, `${NEAREST_QUERY}&from=latest`)
+  const waiting = read(id, `${NEAREST_QUERY}&cursor=${encodeURIComponent(cursor)}&wait=20s`)
   await Bun.sleep(0)
   await cluster.broker(1).call('POST', '/v1/topics/t/partitions/0/records', { value: 'new' })
   expect((await waiting).records).toMatchObject([{ value: 'new' }])

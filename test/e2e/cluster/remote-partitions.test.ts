@@ -239,7 +239,7 @@ test(
         Date.now() + WAIT_TIMEOUT_MS,
         async () => (await metric(broker, 'naru_place_reads_served')) === 0,
       )
-      expect(await metric(broker, 'naru_place_asked')).toBe(0)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await metric(broker, 'naru_place_asked')) === 0)
     }
   },
   TEST_TIMEOUT_MS,

@@ -235,7 +235,7 @@ test(
   'the group page shows the lag and its cause, and resets offsets after a preview',
   async () => {
     const group = '/v1/groups/slow-readers'
-    await broker.call('PUT', `${group}/members/ann`, { topics: ['busy'] })
+    await broker.call('PUT', `${group}/members/ann`, { topics: ['busy'], sessionMs: TEST_TIMEOUT_MS })
     await broker.call('PUT', `${group}/offsets`, {
       member: 'ann',
       offsets: [{ topic: 'busy', partition: 0, nextOffset: 30 }],
@@ -316,7 +316,8 @@ test(
 test(
   'the console shows records in an open transaction as blocked rather than as new',
   async () => {
-    const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+    const options = { timeoutMs: TEST_TIMEOUT_MS }
+    const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', options)
     await broker.call('POST', `/v1/topics/waits/records?transaction=${transaction}`, { value: 'a' })
     await open('topics/waits')
     const told = page.getByText('1 record cannot be read until an open transaction commits or aborts.')
@@ -333,7 +334,7 @@ test(
 test(
   'the console aborts an open transaction once the user types its name, and creates and displays an API key',
   async () => {
-    await broker.call('POST', '/v1/transactions', { name: 'copier' })
+    await broker.call('POST', '/v1/transactions', { name: 'copier', timeoutMs: TEST_TIMEOUT_MS })
     await open('transactions')
     await page.getByRole('button', { name: 'Abort…' }).click()
     const dialog = page.getByRole('dialog')

@@ -101,7 +101,7 @@ async function createFixtures(broker: BrokerProcess): Promise<void> {
     value: { order: i, total: i * 2.5 },
   }))
   await broker.call('POST', '/v1/topics/orders/records', { records })
-  await broker.call('PUT', '/v1/groups/billing/members/worker', { topics: ['orders'] })
+  await broker.call('PUT', '/v1/groups/billing/members/worker', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
   await broker.call('PUT', '/v1/topics/mail/queues/send')
   await broker.call('PUT', '/v1/schedules/nightly', { cron: '0 3 * * *', topic: 'mail', record: { value: 'report' } })
 }

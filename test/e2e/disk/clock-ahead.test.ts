@@ -64,6 +64,8 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN_FOLDER)].sort()) 
         const config = { retentionMs: 1_000, segmentMs: 1_000 }
         await broker.call('PATCH', '/v1/topics/t', { config })
         await pollUntilTrue(Date.now() + 20_000, async () => (await read(broker, 'from=earliest')).length === 0)
+        // Lengthen the retention, so that the next record cannot expire before it is read.
+        await broker.call('PATCH', '/v1/topics/t', { config: { retentionMs: 3_600_000 } })
         expect(await append(broker, 'eight')).toBeGreaterThan(sixth)
         expect(await read(broker, 'from=earliest')).toEqual(['eight'])
       } finally {

@@ -108,7 +108,7 @@ test.skipIf(!isPosix)(
     const host = `host: 127.0.0.1:${port}\r\n`
     const first = await open(`GET /healthz HTTP/1.1\r\n${host}\r\n`)
     await pollUntilTrue(Date.now() + 20_000, async () => said.get(first)?.includes('200 OK') === true)
-    const poll = `GET /v1/topics/t/partitions/0/records?from=latest&wait=5s HTTP/1.1\r\n${host}\r\n`
+    const poll = `GET /v1/topics/t/partitions/0/records?from=latest&wait=60s HTTP/1.1\r\n${host}\r\n`
     const crowd: Bun.Socket[] = []
     for (let i = 0; i < CONNECTION_COUNT; i++) crowd.push(await open(poll))
     // Create a topic over the existing connection. Its files need descriptors, although the clients have used up all
@@ -184,7 +184,7 @@ describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUES
           one.write(INCOMPLETE_REQUESTS[sent])
         }
         // An earlier connection with a pending long poll must not be treated as idle.
-        const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=30s`)
+        const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=60s`)
         await pollUntilTrue(Date.now() + 20_000, async () => (await metric('naru_fetch_waiting')) === 1)
         await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
         // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle

@@ -12,6 +12,8 @@ const WAIT_TIMEOUT_MS = 15_000
 const QUOTA_BYTES_PER_S = 100_000
 /** A payload size that exceeds the quota's two-second burst allowance. */
 const OVER_BURST_BYTES = 4 * QUOTA_BYTES_PER_S
+/** A payload size that exhausts the quota for seven seconds, which outlasts a pause on a busy host. */
+const FAR_OVER_BURST_BYTES = 9 * QUOTA_BYTES_PER_S
 
 interface AuditEntry {
   principal: string
@@ -49,7 +51,7 @@ test(
         ...(body === undefined ? {} : { body: typeof body === 'string' ? body : JSON.stringify(body) }),
       })
     const make = async (name: string): Promise<{ id: string; key: string }> => {
-      const grants = [{ actions: ['read', 'write'], topics: ['orders'] }]
+      const grants = [{ actions: ['read', 'write'], topics: ['orders', 'bulk'] }]
       const headers = { authorization: `Bearer ${admin}`, 'content-type': 'application/json' }
       const sent = { method: 'POST', headers, body: JSON.stringify({ name, grants }) }
       return (await (await fetch(`${broker.url}/v1/keys`, sent)).json()) as { id: string; key: string }
@@ -98,7 +100,11 @@ test(
       // A short request over the quota is rejected. A streaming upload and a subscriber are throttled instead, and lose
       // no records.
       const value = 'x'.repeat(OVER_BURST_BYTES)
-      expect((await ask(shop.key, 'POST', '/v1/topics/orders/records', value)).status).toBe(200)
+      expect((await ask(admin, 'POST', '/v1/topics/orders/records', value)).status).toBe(200)
+      // The largest record goes to another topic, so that the throttled subscriber does not have to read it.
+      expect((await ask(admin, 'PUT', '/v1/topics/bulk')).status).toBe(201)
+      const largest = 'x'.repeat(FAR_OVER_BURST_BYTES)
+      expect((await ask(shop.key, 'POST', '/v1/topics/bulk/records', largest)).status).toBe(200)
       const soon = await ask(shop.key, 'POST', '/v1/topics/orders/records', 'more')
       expect([soon.status, Number(soon.headers.get('retry-after'))]).toEqual([429, expect.any(Number)])
       expect(await soon.json()).toMatchObject({

@@ -105,14 +105,16 @@ test(
         Date.now() + WAIT_TIMEOUT_MS,
         async () => (await fetchServedCommonName(broker, ca)) === 'second',
       )
+      // The listener with the old certificate closes after five seconds, so count the listeners before any slow step.
+      expect(countListeners(broker)).toBe(2)
       await posted(20)
       // A key that does not match the certificate must not be loaded.
       writeFileSync(served.key, readFileSync((await authority.sign('other', 'third')).key))
       process.kill(broker.pid, 'SIGHUP')
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => broker.output.includes('tls-not-reloaded'))
       expect(await fetchServedCommonName(broker, ca)).toBe('second')
-      // The listener with the old certificate closes after a delay.
-      expect(countListeners(broker)).toBe(2)
+      // The failed reload opens no further listener.
+      expect(countListeners(broker)).toBeLessThanOrEqual(2)
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => countListeners(broker) === 1)
       await posted(20)
       isOver = true

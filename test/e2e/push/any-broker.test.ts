@@ -127,7 +127,7 @@ test(
     for (const entry of BROKER_IDS) {
       const topic = `large${entry}`
       await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-      await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/work`, {})
+      await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/work`, { leaseMs: 600_000 })
       const receiver = new Client(entry)
       await receiver.request({ op: 'receive', id: 's', topic, queue: 'work', credit: 10 })
       await produce(entry, topic, values)

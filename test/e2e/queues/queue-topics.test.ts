@@ -129,7 +129,7 @@ test('a queue delivers records from a partition that is scheduled for removal, a
     const records = range(0, 5).map((n) => ({ value: partition * 100 + n }))
     await broker.call('POST', `/v1/topics/retiring/partitions/${partition}/records`, { records })
   }
-  await broker.call('POST', '/v1/topics/retiring/partitions/0/retire', { afterMs: 4_000 })
+  await broker.call('POST', '/v1/topics/retiring/partitions/0/retire', { afterMs: 3_600_000 })
   const all = await receive('retiring', 100)
   expect(sortedValues(all)).toEqual([...range(0, 5), ...range(100, 105)])
   await sendReceipts(
@@ -143,6 +143,8 @@ test('a queue delivers records from a partition that is scheduled for removal, a
     all.filter(({ value }) => value % 100 >= 3),
     { delayMs: 0 },
   )
+  // A second request with a shorter delay moves the removal time forward.
+  await broker.call('POST', '/v1/topics/retiring/partitions/0/retire', { afterMs: 0 })
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const { partitions } = await broker.call<{ partitions: unknown[] }>('GET', '/v1/topics/retiring')
     return partitions.length === 1

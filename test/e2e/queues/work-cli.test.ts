@@ -101,6 +101,7 @@ test('if a record key cannot be passed to the command, only the job with that ke
   await broker.call('POST', `/v1/topics/${topic}/records`, { records })
   const work = startWork(topic, ['--', 'cat'])
   expect(new TextDecoder().decode((await work.stdout.getReader().read()).value)).toBe('2')
+  await waitFor(async () => (await fetchQueue(topic))['dead'] === 1)
   expect(await listRecords(topic, 'dead')).toMatchObject([{ value: 1, reason: expect.stringContaining('NUL') }])
   work.kill('SIGKILL')
 })

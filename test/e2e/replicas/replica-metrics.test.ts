@@ -67,11 +67,12 @@ test(
       const shrinksBefore = await sumMetric(cluster, 'naru_isr_shrinks_total')
       await cluster.kill(gone)
       await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count >= 6)
-      expect(await sumMetric(cluster, 'naru_leader_elections_total{kind="clean"}')).toBeGreaterThanOrEqual(led)
+      // Each broker caches its metrics page for a second, so the pages can reflect different moments.
+      await waitForMetricSum(cluster, 'naru_leader_elections_total{kind="clean"}', (count) => count >= led)
       expect(await sumMetric(cluster, 'naru_leader_elections_total{kind="unclean"}')).toBe(0)
-      expect((await sumMetric(cluster, 'naru_isr_shrinks_total')) - shrinksBefore).toBeGreaterThanOrEqual(6)
+      await waitForMetricSum(cluster, 'naru_isr_shrinks_total', (count) => count - shrinksBefore >= 6)
       await produce()
-      expect(await sumMetric(cluster, `naru_replica_lag_bytes{follower="${gone}"}`)).toBeGreaterThan(0)
+      await waitForMetricSum(cluster, `naru_replica_lag_bytes{follower="${gone}"}`, (bytes) => bytes > 0)
       const status = await naru('cluster', 'status', '--server', cluster.urlOf(cluster.up[0]))
       expect(status).toMatch(/^degraded: 1 finding \(naru cluster health\)\n/)
       expect(new Set((await partitions()).map(({ health }) => health))).toEqual(new Set(['under-replicated']))
@@ -79,7 +80,7 @@ test(
       await cluster.startBroker(gone)
       await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count === 0)
       await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
-      expect(await sumMetric(cluster, 'naru_isr_expands_total')).toBeGreaterThanOrEqual(6)
+      await waitForMetricSum(cluster, 'naru_isr_expands_total', (count) => count >= 6)
       expect(await sumMetric(cluster, 'naru_partitions_offline')).toBe(0)
     }),
   TEST_TIMEOUT_MS,

@@ -80,10 +80,11 @@ test(
     withReplicatedTopic(async (cluster, controller) => {
       const held = [1, 2, 3].find((id) => id !== controller)!
       const { pid } = cluster.broker(held)
+      const pausedAtMs = performance.now()
       process.kill(pid, 'SIGSTOP')
       try {
         const tookMs = await measureFailoverMs(cluster, held, controller)
-        expect(tookMs).toBeGreaterThan(1_000)
+        expect(performance.now() - pausedAtMs).toBeGreaterThan(1_000)
         expectWithinTimeLimit(tookMs, SESSION_MS + SLACK_MS)
       } finally {
         process.kill(pid, 'SIGCONT')

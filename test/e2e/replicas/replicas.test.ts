@@ -107,8 +107,8 @@ test(
       if (leaderNow !== first) {
         await cluster.kill(others.find((id) => id === leaderNow)!)
         await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-          const { leader } = await partitionOf(cluster, 't')
-          return leader !== null && leader !== leaderNow
+          const { leader, highWatermark } = await partitionOf(cluster, 't')
+          return leader !== null && leader !== leaderNow && highWatermark !== null
         })
         const again = new Set(await readAllValues(cluster, 't'))
         expect(acked.filter((value) => !again.has(value))).toEqual([])

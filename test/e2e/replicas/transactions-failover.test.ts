@@ -92,6 +92,8 @@ test(
         await cluster.kill(victim)
         await cluster.startBroker(away)
         await inSync('told', 2)
+        // A new leader appears in the metadata before it knows the high watermark.
+        await becomes('told', committed)
         expect([await valuesIn('told'), await valuesIn('waits')]).toEqual([committed, before])
         await cluster.startBroker(victim)
         await becomes('waits', committed)

@@ -143,10 +143,12 @@ class GroupChurnRunner {
 
   /** For `forMs`, repeatedly makes a random member leave or crash and adds a new one. */
   async #change(forMs: number): Promise<void> {
-    const untilMs = performance.now() + forMs
     const leaving: Promise<void>[] = []
-    while (performance.now() < untilMs) {
-      await Bun.sleep(this.#random.between(0, 2 * CHANGE_EVERY_MS))
+    // Sum the planned pauses instead of reading the clock, so that the number of changes depends only on the seed.
+    for (let plannedMs = 0; plannedMs < forMs;) {
+      const pauseMs = this.#random.between(0, 2 * CHANGE_EVERY_MS)
+      plannedMs += pauseMs
+      await Bun.sleep(pauseMs)
       const [gone] = this.#alive.splice(this.#random.between(0, this.#alive.length - 1), 1)
       if (this.#random.chance(0.5)) {
         this.#left++

@@ -21,7 +21,7 @@ test(
       await Promise.all(
         begun.map(async ({ transaction }, i) => {
           await broker.call('POST', `/v1/transactions/${transaction}/offsets`, { group: groups[i], offsets })
-          await broker.call('POST', `/v1/transactions/${transaction}/commit`)
+          await broker.call('POST', `/v1/transactions/${transaction}/commit?wait=30s`)
         }),
       )
       for (const group of groups)

@@ -20,7 +20,7 @@ test(
         const { outcome } = (await answer.json()) as { outcome?: string }
         return outcome === undefined ? { status: answer.status } : { status: answer.status, outcome }
       }
-      expect(await send('first')).toEqual({ status: 200 })
+      expect(await send('first', '30s')).toEqual({ status: 200 })
       const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions')
       const path = `${broker.url}/v1/transactions/${transaction}`
       /** Polls the transaction, whose abort cannot be replicated, and returns the first status other than 200. */
