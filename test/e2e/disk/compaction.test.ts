@@ -74,7 +74,7 @@ let serial = 0
 async function produce(to: BrokerProcess, view: Map<string, unknown>, count: number): Promise<void> {
   const records = Array.from({ length: count }, () => {
     const key = `key ${serial % KEYS}`
-    const isDeletion = serial % KEYS === 7 && serial % 4 === 1
+    const isDeletion = serial % 7 === 0
     return isDeletion
       ? { key, tombstone: true, serial: serial++ }
       : { key, value: { serial: serial++, padding: 'x'.repeat(200) } }
@@ -118,11 +118,12 @@ test(
       expect(latestValuesByKey(await readAll(running))).toEqual(view)
     }
 
-    // A slow host may have written little data, so wait for the duplicate keys to disappear instead of checking the size.
-    await pollUntilTrue(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length <= KEYS)
+    // A slow host may have written little data, so wait until the superseded values and the tombstones are gone
+    // instead of checking the size.
+    await pollUntilTrue(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length === view.size)
     const last = await readAll(running)
     expect(latestValuesByKey(last)).toEqual(view)
-    expect(last.length).toBeLessThanOrEqual(KEYS)
+    expect(view.size).toBeLessThan(KEYS)
     expect(await running.stop()).toBe(0)
     running = await start()
     expect(await readAll(running)).toEqual(last)
