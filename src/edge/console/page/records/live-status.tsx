@@ -2,7 +2,7 @@
 
 import { useEffect } from 'preact/hooks'
 import { formatProblem } from '../api/request.ts'
-import { formatCount, formatCountWithNoun } from '../parts/format.ts'
+import { formatCountWithNoun } from '../parts/format.ts'
 import type { PositionReset } from '../api/live-subscription.ts'
 import type { LiveTail } from './tail.ts'
 
