@@ -1,5 +1,5 @@
 // Generates the OpenAPI 3.1 document from the route table and the API schemas. `scripts/openapi.ts` writes it to
-// `openapi/`, and CI fails if that copy is out of date.
+// `openapi/`. The broker serves that copy, and CI fails if it is out of date.
 
 import { OpenAPIHono, type RouteConfig, z } from '@hono/zod-openapi'
 import {

@@ -41,6 +41,7 @@ import { transactionOperations, produceToTopicsAtomically } from '../api/transac
 import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
 import { dataEndpoints, type DataOperationId } from './data-endpoints.ts'
 import { runbookResponse, runbookPaths } from './document/runbooks.ts'
+import type { ServedDocumentName } from './document/served-documents.ts'
 import {
   fetchRecordValue,
   searchRecords,
@@ -169,8 +170,8 @@ export const routes: readonly Route[] = [
     servesHead: false,
   },
   openRoute('/openapi.json', openApiHandler()),
-  openRoute('/openapi-client.json', documentHandler(renderClientOpenApi)),
-  openRoute('/asyncapi.json', documentHandler(renderAsyncApi)),
+  openRoute('/openapi-client.json', documentHandler('clientOpenApi')),
+  openRoute('/asyncapi.json', documentHandler('asyncApi')),
   ...runbookPaths.map((page) => openRoute(page, () => runbookResponse(page))),
   ...pagePaths.map((page) =>
     openRoute(page, (_edge, _address, { headers }) => staticPageResponse(page, headers['if-none-match'])),
@@ -225,30 +226,19 @@ function handleAtomicProduce(
   return produceToTopicsAtomically(data, call)
 }
 
-// The document generators are imported on first use, because loading them and their examples slows down a start.
-async function renderOpenApi(documented: readonly Route[]): Promise<string> {
-  return (await import('./openapi.ts')).generateOpenApiDocument(documented)
-}
-
-async function renderClientOpenApi(): Promise<string> {
-  return (await import('./document/client-document.ts')).generateClientOpenApiDocument(await renderOpenApi(routes))
-}
-
-async function renderAsyncApi(): Promise<string> {
-  return (await import('./document/asyncapi.ts')).generateAsyncApiDocument()
-}
-
-/** Returns a function that serves a document. The document is generated on the first request and then cached. */
-function lazyDocumentResponse(render: () => Promise<string>): () => Promise<Response> {
+/** Returns a function that serves an API document. The document is loaded on the first request and then cached. */
+function lazyDocumentResponse(name: ServedDocumentName): () => Promise<Response> {
   let cached: Promise<Uint8Array> | null = null
   return async () => {
-    cached ??= render().then((text) => new TextEncoder().encode(text))
+    cached ??= import('./document/served-documents.ts').then(({ servedDocuments }) =>
+      new TextEncoder().encode(servedDocuments[name]),
+    )
     return markCompressible(bodyResponse(await cached, 'application/json'))
   }
 }
 
-function documentHandler(render: () => Promise<string>): Route['handle'] {
-  const respond = lazyDocumentResponse(render)
+function documentHandler(name: ServedDocumentName): Route['handle'] {
+  const respond = lazyDocumentResponse(name)
   return (_edge, _address, { queryText }) => {
     const query = QueryParams.parse(queryText, [])
     return query instanceof Problem ? problemResponse(query) : respond()
@@ -257,10 +247,8 @@ function documentHandler(render: () => Promise<string>): Route['handle'] {
 
 /** Serves the OpenAPI document. `streams=false` omits the event stream routes, which some tools cannot process. */
 function openApiHandler(): Route['handle'] {
-  const fullDocument = lazyDocumentResponse(() => renderOpenApi(routes))
-  const withoutStreams = lazyDocumentResponse(() =>
-    renderOpenApi(routes.filter((route) => route.handle !== handleEventStream)),
-  )
+  const fullDocument = lazyDocumentResponse('openApi')
+  const withoutStreams = lazyDocumentResponse('openApiWithoutStreams')
   return (_edge, _address, { queryText }) => {
     const query = QueryParams.parse(queryText, ['streams'])
     const streams = query instanceof Problem ? query : query.oneOf('streams', ['true', 'false'], 'true')

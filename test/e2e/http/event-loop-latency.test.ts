@@ -124,3 +124,11 @@ async function waitingReads(): Promise<number> {
   const page = await (await fetch(`${broker.url}/metrics`)).text()
   return Number(/^naru_fetch_waiting (\d+)/m.exec(page)?.[1])
 }
+
+test('the first request for each API document does not delay other requests', async () => {
+  const paths = ['/openapi.json', '/openapi.json?streams=false', '/openapi-client.json', '/asyncapi.json']
+  const responses = Promise.all(paths.map((path) => fetch(`${broker.url}${path}`)))
+  const latencyMs = await maxHealthLatencyDuring(responses)
+  for (const response of await responses) expect(await response.json()).toHaveProperty('info.title')
+  expectWithinTimeLimit(latencyMs, idleMs + EXTRA_LATENCY_MS_MAX / 2)
+})

@@ -1,0 +1,43 @@
+// Bun macros that embed the API documents from `openapi/`. They run at build time, because generating a document would
+// block the event loop for about 200 ms. `scripts/openapi.ts` writes the files, and CI fails if they are out of date.
+
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { generateClientOpenApiDocument } from './client-document.ts'
+
+const FOLDER = join(import.meta.dir, '../../../../openapi')
+const EVENT_STREAM_OPERATIONS = new Set(['stream', 'streamTopics'])
+
+interface OpenApiDocument {
+  paths: Record<string, { get?: { operationId: string } }>
+  components: { schemas: Record<string, unknown> }
+}
+
+export function readOpenApiDocument(): string {
+  return readFileSync(join(FOLDER, 'openapi.json'), 'utf8')
+}
+
+export function readAsyncApiDocument(): string {
+  return readFileSync(join(FOLDER, 'asyncapi.json'), 'utf8')
+}
+
+export function buildClientOpenApiDocument(): string {
+  return generateClientOpenApiDocument(readOpenApiDocument())
+}
+
+/** Returns the OpenAPI document without the event stream routes, and without the schemas that only they use. */
+export function buildOpenApiDocumentWithoutStreams(): string {
+  const document = JSON.parse(readOpenApiDocument()) as OpenApiDocument
+  const { paths, components } = document
+  document.paths = Object.fromEntries(
+    Object.entries(paths).filter(([, { get }]) => !EVENT_STREAM_OPERATIONS.has(get?.operationId ?? '')),
+  )
+  const used = new Set(listSchemaReferences(document.paths))
+  for (const name of used) for (const nested of listSchemaReferences(components.schemas[name])) used.add(nested)
+  components.schemas = Object.fromEntries(Object.entries(components.schemas).filter(([name]) => used.has(name)))
+  return `${JSON.stringify(document, null, '\t')}\n`
+}
+
+function listSchemaReferences(part: unknown): string[] {
+  return [...JSON.stringify(part).matchAll(/"#\/components\/schemas\/([^"]+)"/g)].map(([, name]) => name)
+}
