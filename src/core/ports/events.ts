@@ -490,8 +490,8 @@ export const LOG_EVENT_CATALOGUE = {
     'topic queue partition count',
   ),
   'push-endpoint-down': warn(
-    'Several push requests of a queue have failed in a row. The broker sends only probes until the endpoint ' +
-      'recovers. Check the endpoint, and that --push-allow allows it on every broker.',
+    "Several consecutive requests to a queue's push URL have failed. The broker sends only probes until the endpoint " +
+      'recovers. Check the endpoint. Make sure that --push-allow allows it on every broker.',
     'topic queue origin why',
   ),
   'push-endpoint-up': info('The push endpoint of a queue has recovered, and delivery resumes.', 'topic queue origin'),

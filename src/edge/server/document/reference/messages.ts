@@ -216,8 +216,8 @@ export function brokerMessageDocs(): MessageDocsByName {
     position: {
       summary: 'Report the position of a subscription',
       description:
-        'Sent periodically as a keep-alive. The cursor can advance without records, for example past records that a' +
-        ' tag filter excludes.',
+        'Sent periodically as a keep-alive. The cursor can advance without records, for example when it skips ' +
+        'records that a tag filter excludes.',
       example: { op: 'position', sub: 'orders', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
     },
     assigned: {
