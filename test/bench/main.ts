@@ -81,7 +81,7 @@ const ABSOLUTE_BENCHMARKS: Record<string, (short: boolean, startup: StartupBench
   'archive-rates': benchArchiveThroughput,
   crowd: benchStalledClients,
 }
-const HELP = `scripts/bench [--short] [--only NAME[,NAME]] [--seconds S] [--rounds N] [--data DIR] [--beside FILE] [--strict]
+const HELP = `scripts/bench [OPTIONS]
 
   --cluster    compare three brokers with a standalone broker (leader on core 0, followers and load on core 1)
   --short      use 3 rounds of 0.25 s and skip the benchmarks without a baseline; takes under a minute
@@ -89,6 +89,7 @@ const HELP = `scripts/bench [--short] [--only NAME[,NAME]] [--seconds S] [--roun
                with --cluster: ${Object.keys(CLUSTER_BENCHMARKS).join(' ')}
   --seconds    duration of each measurement slice (default 2)
   --rounds     number of slices per variant; the median is reported (default 5)
+  --warmup     seconds of load per variant before the first slice (default 1.5, or 15 with --cluster)
   --data       parent of the data folders, on the disk to measure (default: the system's temporary folder)
   --beside     a second executable to measure alternately with the first and compare in each row
   --strict     exit with code 1 if a target is missed
@@ -112,6 +113,7 @@ const { values: options } = parseArgs({
     only: { type: 'string' },
     seconds: { type: 'string' },
     rounds: { type: 'string' },
+    warmup: { type: 'string' },
     data: { type: 'string' },
     beside: { type: 'string' },
     strict: { type: 'boolean', default: false },
@@ -129,7 +131,7 @@ const pace: BenchTiming = {
   seconds,
   // The cluster needs a longer warm-up: a replicated request runs more code, in three processes, and the runtime
   // compiles that code only after thousands of calls.
-  warmSeconds: options.short ? 0.6 : options.cluster ? 15 : 1.5,
+  warmSeconds: Number(options.warmup ?? (options.short ? 0.6 : options.cluster ? 15 : 1.5)),
   rounds: Number(options.rounds ?? (options.short ? 3 : 5)),
 }
 const chosen = options.only?.split(',')
