@@ -99,14 +99,8 @@ export async function compareConsumers(run: ComparisonRun): Promise<void> {
 export async function compareLatency(run: ComparisonRun): Promise<void> {
   const systems = run.select('kafka', 'nats', 'redis')
   await run.warmUp(systems, async (system, seconds) => {
-    // The synced run makes the server compile its sync path before the measurement.
-    for (const [durability, ratePerS] of [
-      ['unsynced', 5 * LATENCY_RATE_PER_S],
-      ['synced', LATENCY_RATE_PER_S],
-    ] as const) {
-      await using topic = await run.createTopic(system, 1, durability)
-      await topic.run('latency', { ratePerS, seconds: seconds / 2, warmupSeconds: 0 })
-    }
+    await using topic = await run.createTopic(system, 1, 'unsynced')
+    await topic.run('latency', { ratePerS: 5 * LATENCY_RATE_PER_S, seconds: seconds / 3, warmupSeconds: 0 })
   })
   const metrics = ['p50', 'p99'].map((percentile): Metric => ({
     section: 'Latency',
