@@ -245,3 +245,11 @@ test('topic alter rejects --replication-factor 0 and leaves the settings unchang
   expect(code).toBe(1)
   expect((await broker.call<{ config: object }>('GET', '/v1/topics/factor')).config).toEqual(before.config)
 })
+
+test('topic create passes --replication-factor to the broker', async () => {
+  const { out, code } = await runShell('$naru topic create one-replica --replication-factor 1 --json $S')
+  expect([code, JSON.parse(out).replicationFactor]).toEqual([0, 1])
+  const rejected = await runShell('$naru topic create no-replicas --replication-factor 0 $S')
+  expect(rejected.err).toContain('replicationFactor')
+  expect(rejected.code).toBe(1)
+})

@@ -18,6 +18,12 @@ interface TopicOptions {
   yes?: boolean
 }
 
+interface CreateOptions {
+  partitions?: number
+  replicationFactor?: number
+  config: Record<string, unknown>
+}
+
 interface AlterOptions {
   config?: Record<string, unknown>
   replicationFactor?: number
@@ -31,11 +37,12 @@ export function addTopicCommand(program: Command): void {
 
   sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
     .option('--partitions <count>', 'number of partitions', parseNonNegativeIntegerOption)
+    .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
     .option('--config <key=value...>', 'topic settings, such as retentionMs=86400000', parseSetting, {})
     .addHelpText('after', '\nExample:\n  naru topic create orders --partitions 4 --config retentionMs=604800000')
-    .action(async (name: string, options: TopicOptions & { partitions?: number; config: Record<string, unknown> }) => {
-      const { partitions, config } = options
-      const body = { ...(partitions === undefined ? null : { partitions }), config }
+    .action(async (name: string, options: TopicOptions & CreateOptions) => {
+      const { partitions, replicationFactor, config } = options
+      const body = { partitions, replicationFactor, config }
       await printTopic(options, await new ApiClient(options).call<TopicView>('PUT', path(name), body))
     })
 
