@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
@@ -171,8 +171,10 @@ test('backup verify and restore report a flipped bit in any backup file, and not
   }
   const manifest = join(copy, 'naru-backup.manifest')
   const dataFiles = listFiles(copy).filter((file) => file !== manifest)
-  expect(dataFiles.length).toBe(6)
-  expect(listFiles(complete).map((file) => statSync(file).mode & 0o777)).toEqual(Array(7).fill(0o600))
+  // Count topics instead of files. A random topic id decides whether the delayed record and the schedule share a
+  // partition of `__schedules`.
+  expect(new Set(dataFiles.map((file) => dirname(dirname(file)))).size).toBe(5)
+  expect(new Set(listFiles(complete).map((file) => statSync(file).mode & 0o777))).toEqual(new Set([0o600]))
   dataFiles.forEach(flip)
   await expectReported(dataFiles)
   flip(manifest)
