@@ -12,7 +12,7 @@ import {
   ForwardingSigner,
   generateApiKey,
 } from '../../src/edge/auth/index.ts'
-import { KEEPALIVE_FRAME, PeerMessageAssembler } from '../../src/edge/peer/frames.ts'
+import { KEEPALIVE_FRAME, PeerMessageAssembler } from '../../src/edge/peer/peer-message-assembler.ts'
 import {
   type ForwardingHeader,
   encodeForwardingHeader,

@@ -10,7 +10,7 @@ import type { StopSignal } from '../stop.ts'
 import { RetryAfterError } from './job-errors.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
-import { FailedRequest, QueueApiClient } from './queue-calls.ts'
+import { FailedRequest, QueueApiClient } from './queue-api-client.ts'
 
 /** How long the `leaseMs` setting of the queue is cached. */
 const SETTINGS_CACHE_MS = 30_000

@@ -22,7 +22,7 @@ import {
   type Work,
   type WorkerOptions,
 } from './options.ts'
-import { createQueueBackoff, FailedRequest } from './queue-calls.ts'
+import { createQueueBackoff, FailedRequest } from './queue-api-client.ts'
 import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
 
 /** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */

@@ -13,7 +13,7 @@ import type { ArchivedObjectMetadata } from './machine/records.ts'
 import type { TopicConfig } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { PartitionReadResult, CoordinatorRefusal } from '../contracts/index.ts'
-import type { ArchivedObjectReader } from './part-reader.ts'
+import type { ArchivedObjectReader } from './archived-object-reader.ts'
 import type { ArchiveTier, Replica } from '../replicas/index.ts'
 
 /** The properties of the local log that its archive depends on. */

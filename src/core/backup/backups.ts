@@ -10,7 +10,7 @@ import {
   BackupSource,
   type BackupSourceContext,
 } from './backup-source.ts'
-import { BackupOffsetCapturer } from './cut-taker.ts'
+import { BackupOffsetCapturer } from './backup-offset-capturer.ts'
 import type { ClusterBackupPoint } from './cut.ts'
 import type { BackupCommand, BackupCommandSender, BackupReply } from './peer-commands.ts'
 import { ReadPacer } from './read-pacer.ts'

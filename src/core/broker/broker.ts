@@ -32,7 +32,7 @@ import type { ReplicationStatus } from '../replication/index.ts'
 import type { ReplicaRepairManager } from '../repair/index.ts'
 import { type InitialSyncBlocker, InitialSyncTracker } from './initial-sync.ts'
 import { type BrokerOptions, type BrokerComponents, startBrokerComponents } from './start.ts'
-import { type BrokerStatus, collectBrokerStatus } from './status.ts'
+import { type BrokerStatus, collectBrokerStatus } from './broker-lifecycle.ts'
 import type { TransactionService } from '../transactions/index.ts'
 
 /** A local partition replica that contains batches with an invalid checksum. */

@@ -61,7 +61,7 @@ import { GroupRetryService } from '../redelivery/index.ts'
 import { createQueueTopicLookup, QueueService, QUEUE_PROTOCOL } from '../queues/index.ts'
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../schedules/index.ts'
 import { ReplicationManager } from '../replication/index.ts'
-import { BrokerLifecycle } from './status.ts'
+import { BrokerLifecycle } from './broker-lifecycle.ts'
 import { JumpResistantClock } from './jump-resistant-clock.ts'
 import { TopicCommandService } from './topic-commands.ts'
 import {

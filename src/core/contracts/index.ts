@@ -31,4 +31,4 @@ export {
 export type { TransactionHandle } from './transaction-handle.ts'
 export type { TransactionServiceRefusal } from './transactions-refusal.ts'
 export { ARCHIVE_READER_PACING, ReaderScheduler } from './reader-scheduler.ts'
-export { FetchWaitManager, FetchWaitList, type WakeReason } from './waiting.ts'
+export { FetchWaitManager, FetchWaitList, type WakeReason } from './fetch-wait-manager.ts'

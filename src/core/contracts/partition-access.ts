@@ -6,7 +6,7 @@ import type { TopicId, BorrowedBytesCallback } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
 import type { BorrowedLogReadResult } from '../log/index.ts'
 import type { AppendSuccess, AppendRefusal, CommitOutcome, CommitWaiter } from '../partition/index.ts'
-import type { FetchWaitList } from './waiting.ts'
+import type { FetchWaitList } from './fetch-wait-manager.ts'
 import type { FetchRefusal, RoutingRefusal, ProduceRefusal, ReplicaUnavailableRefusal } from './refusal.ts'
 
 /**

@@ -1,4 +1,4 @@
-export { CleanShutdownMarker } from './clean-stop.ts'
+export { CleanShutdownMarker } from './clean-shutdown-marker.ts'
 export type { QuorumReply, FeatureLevelUpgradeReply, VoterChangeRefusalReason } from './commands.ts'
 export type { FeatureUpgradePolicy } from './feature-levels.ts'
 export {

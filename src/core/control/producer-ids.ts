@@ -2,7 +2,7 @@
 // checks that the id in a produce request has been allocated.
 
 import type { ClusterImage } from '../cluster/index.ts'
-import type { CommandForwarder } from './forwarding.ts'
+import type { CommandForwarder } from './command-forwarder.ts'
 import type { MetadataReply } from './metadata.ts'
 
 const IDS_PER_BLOCK = 1_000

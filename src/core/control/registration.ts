@@ -16,7 +16,7 @@ import {
 } from '../cluster/index.ts'
 import type { Random } from '../ports/index.ts'
 import type { FeatureLevelManager } from './feature-levels.ts'
-import type { CommandForwarder } from './forwarding.ts'
+import type { CommandForwarder } from './command-forwarder.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 import type { VoterManager } from './voters.ts'

@@ -11,7 +11,7 @@ import type { Clock, Disk, EventLogger } from '../ports/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
-import { StateSnapshotStore, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
+import { StateSnapshotStore, snapshotRenewalIntervalMs } from './state-snapshot-store.ts'
 import { PartitionStateLog } from './partition-state-log.ts'
 
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from '../contracts/index.ts'

@@ -5,7 +5,11 @@
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { RecordCodec, StoredRecord } from '../machine/index.ts'
 import type { FollowerReplica } from '../replicas/index.ts'
-import { StateSnapshotStore, type StateSnapshotStoreContext, snapshotRenewalIntervalMs } from './machine-snapshots.ts'
+import {
+  StateSnapshotStore,
+  type StateSnapshotStoreContext,
+  snapshotRenewalIntervalMs,
+} from './state-snapshot-store.ts'
 import { readStateLog } from './partition-state-log.ts'
 
 const SNAPSHOT_CHECK_INTERVAL_MS = 5_000

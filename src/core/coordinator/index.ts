@@ -1,11 +1,11 @@
-export { BackupCommandBarrier } from './command-gate.ts'
+export { BackupCommandBarrier } from './backup-command-barrier.ts'
 export type { CoordinatorServiceLifecycle } from './coordinated-service.ts'
 export {
   type RemoteCoordinatorCall,
   PeerCommandRegistry,
   type PeerProtocol,
   type ReplySchemasByKind,
-} from './coordinator-commands.ts'
+} from './peer-command-registry.ts'
 export { RemoteCommandHandler, type RemoteCommandHandlerContext } from './remote-command-handler.ts'
 export { Coordinator, type CoordinatorRefusal, type NotCoordinatorRefusal } from './coordinator.ts'
 export { CoordinatorRegistry, type CoordinatorRegistryContext, type InternalTopicRouteResult } from './coordinators.ts'
@@ -16,4 +16,4 @@ export {
   type MinRequiredOffsets,
   type MinRequiredOffsetsRequest,
   queryMinRequiredOffsets,
-} from './required-offsets.ts'
+} from './min-offset-tracker.ts'

@@ -17,7 +17,7 @@ import type { Codec } from '../ports/index.ts'
 import type { BatchVisitor } from '../log/index.ts'
 import type { ReadableReplica, Replica } from '../replicas/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
-import type { StateSnapshotStore } from './machine-snapshots.ts'
+import type { StateSnapshotStore } from './state-snapshot-store.ts'
 
 export class PartitionStateLog implements StateLog {
   /** False once leadership is lost. The same replica object never leads again. */

@@ -2,7 +2,7 @@
 
 import { limits } from '../base/index.ts'
 import type { PeerCoordinatorCommandRequest, PeerDataTransport, CoordinatorCommandReply } from '../remote/index.ts'
-import type { PeerCommandRegistry } from './coordinator-commands.ts'
+import type { PeerCommandRegistry } from './peer-command-registry.ts'
 import type { CoordinatorRefusal } from '../contracts/index.ts'
 
 /** Maximum length of the `why` text in a reply. */

@@ -1,5 +1,5 @@
 export { isBatchExpired } from './expiry.ts'
-export { FetchService } from './fetch-path.ts'
+export { FetchService } from './fetch-service.ts'
 export { countLocalRecords, RecordCounter } from './record-counter.ts'
 export { resolveReplicaPosition } from './positions.ts'
 export {

@@ -57,7 +57,7 @@ import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './mem
 import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
 import { type AssignedFetchPositions, type GroupPollReply, openAssignedPositions } from './fetch-positions.ts'
-import { type TransactionResolver, PendingOffsetResolver } from './undecided.ts'
+import { type TransactionResolver, PendingOffsetResolver } from './pending-offset-resolver.ts'
 import type { GroupCommandSender, GroupPeerCommand, GroupPeerReplies } from './peer-commands.ts'
 
 /** The broker services and settings that the group service depends on. */

@@ -14,7 +14,7 @@ import { isBugInjected, type SerialExecutor } from '../base/index.ts'
 import type { Log } from '../log/index.ts'
 import type { EventLogger } from '../ports/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../record/index.ts'
-import type { ProducerSnapshotChunk } from './producers/state-parts.ts'
+import type { ProducerSnapshotChunk } from './producers/producer-snapshot-stream.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 
 /** The offset that a follower fetches next, and the leader epoch of the preceding record (-1 if there is none). */

@@ -1,7 +1,7 @@
 export type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 export type { FetchPosition, FollowerState, LeaderLogOffsets } from './follower-state.ts'
 export type { CommitOutcome, CommitWaiter } from './high-watermark.ts'
-export type { PartitionConfig } from './housekeeping.ts'
+export type { PartitionConfig } from './partition-maintenance.ts'
 export { type IdempotencyKeyState, IdempotencyKeyBudget } from './idempotency-keys.ts'
 export {
   singleReplicaAssignment,
@@ -10,11 +10,11 @@ export {
   type IsrChangeProposal,
   type ReplicaLagLimits,
   type IsrProposalOutcome,
-} from './in-sync-set.ts'
+} from './in-sync-replica-tracker.ts'
 export { Partition } from './partition.ts'
 export type { HighWatermarkWithEpoch, PartitionChange, PartitionOptions, PartitionStatus } from './partition-options.ts'
 export type { FetchPositionCheck } from './partition-reads.ts'
 export { PRODUCER_SNAPSHOT_BYTES_MAX } from './producers/producer-snapshot.ts'
-export type { ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/state-parts.ts'
+export type { ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/producer-snapshot-stream.ts'
 export { maskHiddenBatches } from './transactions/visible-batches.ts'
 export type { OpenTransaction } from './transactions/transactions.ts'

@@ -1,7 +1,7 @@
 // Types for opening a partition, receiving its change notifications and appending to it.
 
 import type { LogContext } from '../log/index.ts'
-import type { PartitionConfig } from './housekeeping.ts'
+import type { PartitionConfig } from './partition-maintenance.ts'
 import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 
 /** The kind of change reported to `PartitionOptions.onChange`. */

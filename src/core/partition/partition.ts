@@ -16,9 +16,9 @@ import { writeLeaderAssignedFields, batchBytesOf, lastOffsetDeltaOf, recordCount
 import type { AppendSuccess, AppendRefusal } from './append-outcome.ts'
 import { FollowerState, type LeaderLogOffsets } from './follower-state.ts'
 import { type CommitOutcome, type CommitWaiter, HighWatermark } from './high-watermark.ts'
-import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './housekeeping.ts'
+import { PartitionMaintenance, type PartitionConfig, type TrimOutcome } from './partition-maintenance.ts'
 import { IdempotencyKeyBudget } from './idempotency-keys.ts'
-import { type LeaderAssignment, type FollowerLogOffsets, InSyncReplicaTracker } from './in-sync-set.ts'
+import { type LeaderAssignment, type FollowerLogOffsets, InSyncReplicaTracker } from './in-sync-replica-tracker.ts'
 import { validateAppend } from './append-validation.ts'
 import type {
   HighWatermarkWithEpoch,

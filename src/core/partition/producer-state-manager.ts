@@ -13,7 +13,7 @@ import {
   type ProducerStateSnapshot,
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
-import { type ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/state-parts.ts'
+import { type ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/producer-snapshot-stream.ts'
 import { ProducerSnapshotStore } from './snapshot-store.ts'
 import { PartitionTransactions } from './transactions/transactions.ts'
 

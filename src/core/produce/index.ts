@@ -2,7 +2,7 @@ export { appendInSequence, appendResultToRefusal } from './batches.ts'
 export { BatchBuilderPool } from './builder-pool.ts'
 export { findRecordsByIdempotencyKey, IdempotencyKeyLocks } from './idempotency.ts'
 export { awaitCommittedAppend } from './committed-append.ts'
-export { ProduceService } from './produce-path.ts'
+export { ProduceService } from './produce-service.ts'
 export { validateRecordForTopic } from './record-refusal.ts'
 export type {
   AppendedBatch,

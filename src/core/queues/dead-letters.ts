@@ -7,7 +7,7 @@ import type { Timers } from '../timers/index.ts'
 import type { Clock, EventLogger } from '../ports/index.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
 import type { QueueId } from './machine/commands.ts'
-import type { QueueOperationsForDispatcher } from './queue-feed.ts'
+import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../redelivery/index.ts'
 
 export interface DeadLetterWriterContext extends RecordCopierContext {

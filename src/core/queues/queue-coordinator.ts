@@ -30,11 +30,11 @@ import type {
 } from './requests.ts'
 import { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters.ts'
-import type { AcknowledgedRecordTrimmer } from './done-trimmer.ts'
+import type { AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
 import { TrimmedRecordSweeper } from './trimmed-record-sweeper.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
-import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-feed.ts'
+import { type QueueOperationsForDispatcher, QueueDispatcher, type QueueDispatcherContext } from './queue-dispatcher.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
 export interface QueueCoordinatorContext extends QueueDispatcherContext, DeadLetterWriterContext, QueueMachineOptions {

@@ -50,7 +50,7 @@ import {
   type QueueSettleRequest,
   queueUpgradeRefusal,
 } from './requests.ts'
-import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './done-trimmer.ts'
+import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './acknowledged-record-trimmer.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { type DeadRecordRange, QueueCoordinator } from './queue-coordinator.ts'
 import { QueueDescriber } from './queue-describer.ts'

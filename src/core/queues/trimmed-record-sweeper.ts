@@ -12,7 +12,7 @@ import type { FetchSessionDependencies } from '../fetch/index.ts'
 import { fetchOffsetBounds } from '../groups/index.ts'
 import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
-import type { QueueOperationsForDispatcher } from './queue-feed.ts'
+import type { QueueOperationsForDispatcher } from './queue-dispatcher.ts'
 
 export interface TrimmedRecordSweeperContext {
   readonly fetchPath: FetchSessionDependencies

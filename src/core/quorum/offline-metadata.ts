@@ -6,7 +6,7 @@ import { lastIndexOf, type ReplicaId } from '../raft/index.ts'
 import { RecordReader } from '../record/index.ts'
 import { DiskRaftStore } from './disk-raft-store.ts'
 import { copyStoredRecord } from './raft-records.ts'
-import { removeRollbackFiles } from './rollback-files.ts'
+import { removeRollbackFiles } from './disk-rollback-evidence-store.ts'
 import { StartupRefusedError } from './startup-checks.ts'
 
 const READ_BYTES = 1 << 20

@@ -26,7 +26,7 @@ import {
 import { BatchBuilder, RecordReader } from '../record/index.ts'
 import { DiskRaftStore } from './disk-raft-store.ts'
 import { encodeRecordsBatch, copyStoredRecord } from './raft-records.ts'
-import { DiskRollbackEvidenceStore } from './rollback-files.ts'
+import { DiskRollbackEvidenceStore } from './disk-rollback-evidence-store.ts'
 import { unusableFolderError, StartupRefusedError } from './startup-checks.ts'
 
 /** The duration of one Raft tick. */

@@ -30,6 +30,6 @@ export { decodeRaftMessage, encodeRaftMessage } from './messages/message-codec.t
 export type { RaftMessage, RaftMessageBody, RaftMessageOf } from './messages/message.ts'
 export { voterSetDistance, type RaftMembership } from './membership.ts'
 export { defaultRaftOptions, type RaftOptions } from './replica/options.ts'
-export { majorityQuorumSize } from './replica/quorum.ts'
+export { majorityQuorumSize } from './replica/vote-tracker.ts'
 export { Raft } from './replica/raft.ts'
 export type { RaftReady, RaftSoftState, RaftWrite } from './ready.ts'

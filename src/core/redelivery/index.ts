@@ -1,4 +1,4 @@
 export { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from './record-copier.ts'
 export { type RecordSlice, RecordSlicer, type RecordSliceOptions } from './record-slicer.ts'
 export { readIntoRecordSlicer, readRecordsAtOffsets, readRecordsFrom, fetchRequestAtOffset } from './record-reading.ts'
-export { GroupRetryService, type RetryRefusal, retryTopicsOf } from './retries.ts'
+export { GroupRetryService, type RetryRefusal, retryTopicsOf } from './group-retry-service.ts'

@@ -1,4 +1,4 @@
-export { RemoteAppendStream, type RemoteAppendStreamContext } from './append-pipe.ts'
+export { RemoteAppendStream, type RemoteAppendStreamContext } from './remote-append-stream.ts'
 export { AppendSendWindows } from './append-windows.ts'
 export { LeaderLocator } from './locator.ts'
 export { isBoundedPeerString } from './message-fields.ts'
@@ -18,5 +18,5 @@ export type {
 export { PeerDataTransport, type PeerRequestServer } from './peer-data-transport.ts'
 export { type IdempotencyKeyRequest, RemoteIdempotencyKeys } from './remote-idempotency-keys.ts'
 export { RemoteFetch } from './remote-fetch.ts'
-export { RemoteFetchManager } from './remote-fetches.ts'
+export { RemoteFetchManager } from './remote-fetch-manager.ts'
 export { RemotePartitionAdmin } from './remote-partition-admin.ts'

@@ -8,7 +8,7 @@ import type { RepairSourceReplica } from '../log/index.ts'
 import type { Clock, Counter, EventLogger, Meter, PeerNetwork } from '../ports/index.ts'
 import type { LocalPartition, ReplicaRepairState } from '../replicas/index.ts'
 import { CORRUPT_RANGES_MAX, type RepairRequest, type ReplicaVerifyResponse } from './repair-codec.ts'
-import { NO_PAYLOAD, RepairTransport, type RepairReply, REPAIR_UNAVAILABLE_REPLY } from './repair-peers.ts'
+import { NO_PAYLOAD, RepairTransport, type RepairReply, REPAIR_UNAVAILABLE_REPLY } from './repair-transport.ts'
 
 /** A corrupt replica stays in the ISR for this long, so that a quick repair causes no failover. */
 const ISR_GRACE_MS = 2_000

@@ -12,7 +12,7 @@ import type { CoordinatorRegistry, NotCoordinatorRefusal } from '../coordinator/
 import type { TopicRouter } from '../replicas/index.ts'
 import type { ScheduleServiceRefusal } from './requests.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
-import { validateCronRecord, fireCron, buildCronRecords } from './cron-clock.ts'
+import { validateCronRecord, fireCron, buildCronRecords } from './cron-trigger.ts'
 import { nextCronOccurrence, nextCronOccurrences as nextTimesOf } from './cron-rules.ts'
 import { ScheduleCoordinator } from './schedule-coordinator.ts'
 

@@ -3,9 +3,9 @@
 
 import { type TopicId, yieldToEventLoop } from '../base/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
-import { CronTrigger } from './cron-clock.ts'
+import { CronTrigger } from './cron-trigger.ts'
 import type { ScheduledDeliveryContext, ScheduledDeliveryDependencies } from './delivery-host.ts'
-import type { ScheduledRecordReader } from './stored-records.ts'
+import type { ScheduledRecordReader } from './scheduled-record-reader.ts'
 import { ScheduledTopicDelivery } from './topic-delivery.ts'
 
 const START_RETRY_INTERVAL_MS = 100

@@ -10,7 +10,7 @@ import type { RemoteAppendStreamContext } from '../remote/index.ts'
 import type { ProduceService } from '../produce/index.ts'
 import type { TopicRouter } from '../replicas/index.ts'
 import type { ScheduleMetrics } from './schedule-metrics.ts'
-import type { ScheduledRecordReader } from './stored-records.ts'
+import type { ScheduledRecordReader } from './scheduled-record-reader.ts'
 
 export interface ScheduledDeliveryContext {
   readonly clock: Clock

@@ -19,6 +19,6 @@ export {
   decodeScheduledRecordMetadata,
   ScheduledRecordWriter,
 } from './machine/scheduled-record.ts'
-export { DelayedProduceSession } from './schedule-session.ts'
+export { DelayedProduceSession } from './delayed-produce-session.ts'
 export { ScheduleService } from './schedules.ts'
 export { SCHEDULE_PROTOCOL } from './peer-commands.ts'

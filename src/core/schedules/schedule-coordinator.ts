@@ -18,7 +18,7 @@ import {
 import type { Replica } from '../replicas/index.ts'
 import type { ScheduledDeliveryContext } from './delivery-host.ts'
 import { ScheduledDeliveries } from './deliveries.ts'
-import { ScheduledRecordReader } from './stored-records.ts'
+import { ScheduledRecordReader } from './scheduled-record-reader.ts'
 
 /** Dependencies shared by all schedule coordinators of a broker. */
 export interface ScheduleCoordinatorContext extends ScheduledDeliveryContext {

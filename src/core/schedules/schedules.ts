@@ -41,7 +41,7 @@ import type {
 } from './requests.ts'
 import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
-import { DelayedProduceSession } from './schedule-session.ts'
+import { DelayedProduceSession } from './delayed-produce-session.ts'
 import { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
 

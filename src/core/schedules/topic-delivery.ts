@@ -7,7 +7,7 @@ import { decodeScheduledRecord, decodeScheduledRecordMetadata } from './machine/
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import type { ScheduledDeliveryDependencies } from './delivery-host.ts'
-import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './target-delivery.ts'
+import { ScheduledPartitionDelivery, type PartitionDeliveryListener } from './scheduled-partition-delivery.ts'
 
 /** Maximum number of records taken from the timing wheel at a time. */
 const DUE_RECORDS_PER_STEP = 1_000

@@ -8,6 +8,6 @@ export {
   DeferredTransactionHandle,
   type SingleRequestTransactionOutcome,
   runSingleRequestTransaction,
-} from './one-shot.ts'
+} from './deferred-transaction-handle.ts'
 export { TransactionService } from './transactions.ts'
 export { TRANSACTION_PROTOCOL } from './peer-commands.ts'

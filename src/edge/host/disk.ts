@@ -13,7 +13,7 @@ import {
   maxOpenFilesForDescriptorLimit,
   type EvictableFile,
   FileDescriptorCache,
-} from './open-files.ts'
+} from './file-descriptor-cache.ts'
 import { measureVolume, VOLUME_SYSTEM_ENTRIES, type VolumeSpace } from './volume.ts'
 
 /**

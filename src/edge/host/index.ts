@@ -20,7 +20,7 @@ export {
   maxOpenFilesForDescriptorLimit,
   type FileDescriptorCache,
   maxPartitionsForOpenFiles,
-} from './open-files.ts'
+} from './file-descriptor-cache.ts'
 export { cryptoRandom } from './random.ts'
 export { isWorldAccessible, readSecretFile, type SecretFileResult } from './secret-file.ts'
 export { type OutputPipeStatus, inspectOutputPipe } from './output-pipe.ts'

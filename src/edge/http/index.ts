@@ -13,7 +13,7 @@ export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memo
 export { BodyMemoryBudget, BodyMemoryReservation } from './body/body-memory-budget.ts'
 export { RequestBodyReader, parseContentLength, type UploadLimits } from './body/body.ts'
 export { parseContentEncoding } from './body/content-encoding.ts'
-export type { RequestBodyStream } from './body/decoded-upload.ts'
+export type { RequestBodyStream } from './body/decompressed-request-body.ts'
 export { Deadline, DeadlineList } from './body/deadlines.ts'
 export { RecordLineNumberMap } from './body/line-numbers.ts'
 export {

@@ -10,7 +10,7 @@ import { PartitionStateCounter } from './partition-counts.ts'
 import { registerReplicationMetrics } from './replication-metrics.ts'
 import type { MetricsRegistry } from './registry.ts'
 import { registerScheduleMetrics } from './coordinators/schedule-metrics.ts'
-import { registerTopicMetrics } from './topic-metrics.ts'
+import { registerTopicMetrics } from './busiest-topic-selector.ts'
 import { registerTransactionMetrics } from './coordinators/transaction-metrics.ts'
 
 const DISK_STATES = ['ok', 'low', 'refusing'] as const

@@ -3,7 +3,7 @@
 // recorded, so that this broker does not form a second cluster.
 
 import { type PeerDialDeps, generateNonce } from './dial.ts'
-import { PendingHandshakes } from './pending-sockets.ts'
+import { PendingHandshakes } from './pending-handshakes.ts'
 import { PeerCloseCode, type PeerCloseReason } from './close-reason.ts'
 import { PeerSocket, type RawPeerSocket, type PeerSocketOwner } from './socket.ts'
 import { AcceptorHandshake } from './trust/handshake.ts'

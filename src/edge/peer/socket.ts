@@ -4,7 +4,7 @@
 
 import { totalByteLength } from '../../core/base/index.ts'
 import type { PeerMessageSubject } from '../../core/ports/index.ts'
-import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './frames.ts'
+import { KEEPALIVE_FRAME, PeerMessageAssembler, encodePeerFrames } from './peer-message-assembler.ts'
 import type { PeerHandshake, HandshakeStep } from './trust/handshake.ts'
 import type { FrameCipher } from './trust/frame-cipher.ts'
 import { PeerCloseCode, escapeUnprintable, truncateCloseReason, type PeerCloseReason } from './close-reason.ts'

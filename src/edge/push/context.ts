@@ -3,14 +3,14 @@
 import type { Broker } from '../../core/broker/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../auth/index.ts'
 import type { CoordinatorRouter } from './coordinator/coordinator-router.ts'
-import type { GroupCoordinatorClient } from './coordinator/routed-groups.ts'
-import type { QueueCoordinatorClient } from './coordinator/routed-queues.ts'
+import type { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
+import type { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
 import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
 import type { PushMemberRegistry } from './member/member-registry.ts'
 import type { PushHeartbeatTimer } from './heartbeat-timer.ts'
 import type { SocketFlushScheduler } from './flush-scheduler.ts'
-import type { SlowConsumerTracker } from './slow-readers.ts'
+import type { SlowConsumerTracker } from './slow-consumer-tracker.ts'
 
 export interface PushContext {
   readonly broker: Broker

@@ -14,7 +14,7 @@ import {
   encodeRetryEvent,
 } from './messages.ts'
 import { PushQuotaThrottle } from './quota-throttle.ts'
-import type { SlowConsumerConnection } from './slow-readers.ts'
+import type { SlowConsumerConnection } from './slow-consumer-tracker.ts'
 import type { PushContext } from './context.ts'
 
 export class PushEventStream implements SubscriptionSink, SlowConsumerConnection {

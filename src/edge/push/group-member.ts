@@ -24,7 +24,7 @@ import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'
 import { ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 import { FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
-import type { GroupCoordinatorClient } from './coordinator/routed-groups.ts'
+import type { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 import type { PushContext } from './context.ts'
 import { type AssignedPartitionOffset, AssignedPartitions, type MemberPartition } from './member/assigned-partitions.ts'
 

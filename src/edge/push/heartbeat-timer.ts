@@ -2,7 +2,7 @@
 // are spread over buckets so that each tick handles only one bucket. Each tick also checks the slow readers.
 
 import type { Clock } from '../../core/ports/index.ts'
-import type { SlowConsumerTracker } from './slow-readers.ts'
+import type { SlowConsumerTracker } from './slow-consumer-tracker.ts'
 
 /** A subscription whose `beat` method is called once per heartbeat interval. */
 export interface HeartbeatTarget {

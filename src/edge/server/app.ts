@@ -30,13 +30,18 @@ import {
   type HttpMethod,
   type RouteLabel,
 } from '../http/index.ts'
-import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './door/admission-control.ts'
-import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './door/authorise.ts'
-import type { HostOriginGuard } from './door/host-origin-guard.ts'
-import { corsPreflightResponse, allowCorsCredentialsForProduce, addCorsHeaders, isCorsPreflight } from './door/cors.ts'
-import { keepEventSourceOpen } from './door/event-source.ts'
-import type { PeerRequestSender } from './pass-on/forwarded-request.ts'
-import { RequestForwarder } from './pass-on/request-forwarder.ts'
+import { type AdmissionDeps, AdmissionController, isLongRunningRequest } from './admission/admission-control.ts'
+import { type AuthRequestInfo, extractTicketParam, removeTicketParam } from './admission/authorize.ts'
+import type { HostOriginGuard } from './admission/host-origin-guard.ts'
+import {
+  corsPreflightResponse,
+  allowCorsCredentialsForProduce,
+  addCorsHeaders,
+  isCorsPreflight,
+} from './admission/cors.ts'
+import { keepEventSourceOpen } from './admission/event-source.ts'
+import type { PeerRequestSender } from './forwarding/forwarded-request.ts'
+import { RequestForwarder } from './forwarding/request-forwarder.ts'
 import type { RouteContext, RouteMatch, Route } from './route.ts'
 import { urlPathStartIndex, Router } from './router.ts'
 import { REQUEST_ID_HEADER, type RequestLog } from './request-log.ts'

@@ -6,13 +6,13 @@ export { mergeCloudEventAttributes, readCloudEventBody } from './bodies/cloud-ev
 export { parseJsonFile } from './bodies/json-file.ts'
 export { type JsonValueBodyOptions, readJsonValueBody } from './bodies/json-value-body.ts'
 export type { JsonPointerPath, KeyAndTagJsonPointers } from './bodies/json-value-reader.ts'
-export { transcodeToUtf8ByBom, findEncoding, Utf8Transcoder } from './bodies/text-encoding.ts'
+export { transcodeToUtf8ByBom, findEncoding, Utf8Transcoder } from './bodies/utf8-transcoder.ts'
 export { type ChunkDecoder, decodeChunks, DecodingError } from './decoding/chunk-decoder.ts'
 export { compressChunks, CONTENT_CODINGS, createDecompressor } from './decoding/compression.ts'
 export { createCsvDecoder } from './decoding/csv.ts'
 export { CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX, type CsvDelimiterName } from './decoding/csv-layout.ts'
-export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-body.ts'
-export { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './bodies/record-parameters.ts'
+export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-line-parser.ts'
+export { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './bodies/produce-record-template.ts'
 export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'
 export { RecordSizeCheckSink } from './bodies/size-check.ts'
 export { scanMultiTopicBody, readMultiTopicRecords } from './bodies/topics-body.ts'
@@ -80,7 +80,7 @@ export {
   ReadTicketSchema,
   WhoAmISchema,
   type WhoAmIView,
-} from './shapes/access.ts'
+} from './schemas/access.ts'
 export {
   BrokerListSchema,
   type BrokerListView,
@@ -96,8 +96,8 @@ export {
   type FeatureLevelUpgradeView,
   VotersSchema,
   type VotersView,
-} from './shapes/operations.ts'
-export { ProblemSchema } from './shapes/problem-schema.ts'
+} from './schemas/operations.ts'
+export { ProblemSchema } from './schemas/problem-schema.ts'
 export {
   FetchResponseSchema,
   DelayedRecordSchema,
@@ -114,8 +114,8 @@ export {
   SearchResponseLineSchema,
   TimestampSchema,
   ProduceRecordWithTopicSchema,
-} from './shapes/records.ts'
-export { validateWithSchema, parseJsonWithSchema } from './shapes/schema-validation.ts'
+} from './schemas/records.ts'
+export { validateWithSchema, parseJsonWithSchema } from './schemas/schema-validation.ts'
 export {
   CursorTextSchema,
   durationTextSchema,
@@ -129,7 +129,7 @@ export {
   TimeTextSchema,
   TopicNameListSchema,
   UntilPositionSchema,
-} from './shapes/text-patterns.ts'
+} from './schemas/text-patterns.ts'
 export {
   PartitionNumberSchema,
   RetirePartitionRequestSchema,
@@ -149,7 +149,7 @@ export {
   type TopicView,
   TrimResponseSchema,
   type TrimResponseView,
-} from './shapes/topics.ts'
+} from './schemas/topics.ts'
 export {
   parseOwnedTransactionId,
   formatFullTransactionId,

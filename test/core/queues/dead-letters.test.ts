@@ -3,7 +3,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { DeadLetterWriter, type DeadLetterWriterContext } from '../../../src/core/queues/dead-letters.ts'
-import type { QueueOperationsForDispatcher } from '../../../src/core/queues/queue-feed.ts'
+import type { QueueOperationsForDispatcher } from '../../../src/core/queues/queue-dispatcher.ts'
 import { RecordCopier } from '../../../src/core/redelivery/record-copier.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { QueueId } from '../../../src/core/queues/index.ts'

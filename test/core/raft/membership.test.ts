@@ -2,7 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { isReplicaId, nodeIdOf, type ReplicaId, replicaIdOf } from '../../../src/core/raft/index.ts'
 import { applyMembershipChange, voterSetDistance, MembershipHistory } from '../../../src/core/raft/membership.ts'
-import { majorityQuorumSize } from '../../../src/core/raft/replica/quorum.ts'
+import { majorityQuorumSize } from '../../../src/core/raft/replica/vote-tracker.ts'
 
 const ids = (...nodes: number[]): ReplicaId[] => nodes.map((node) => replicaIdOf(node, 'a'))
 

@@ -5,7 +5,7 @@ import {
   majorityQuorumSize,
   highestValueReachedByMajority,
   type ElectionResult,
-} from '../../../src/core/raft/replica/quorum.ts'
+} from '../../../src/core/raft/replica/vote-tracker.ts'
 
 /** Reference implementation that tries every value and counts the voters that have reached it. */
 function referenceMajorityIndex(values: readonly number[]): number {

@@ -2,7 +2,7 @@
 // wait.
 
 import { expect, test } from 'bun:test'
-import { FetchWaitManager, FetchWaitList } from '../../../src/core/contracts/waiting.ts'
+import { FetchWaitManager, FetchWaitList } from '../../../src/core/contracts/fetch-wait-manager.ts'
 import { RemoteFetchHandler } from '../../../src/core/broker/peer-handlers/remote-fetch-handler.ts'
 import type { Replica } from '../../../src/core/replicas/replica.ts'
 import type { TopicId } from '../../../src/core/base/index.ts'

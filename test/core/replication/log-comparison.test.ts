@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../src/core/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../src/core/replication/log-comparison.ts'
 import { type ClusterImage, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
-import { InSyncReplicaTracker } from '../../../src/core/partition/in-sync-set.ts'
+import { InSyncReplicaTracker } from '../../../src/core/partition/in-sync-replica-tracker.ts'
 
 interface ComparisonScenario {
   /** For each follower, its log end offset and, if its log is not a prefix of the leader's, its last epoch. */

@@ -2,7 +2,7 @@
 // this replica does not have.
 
 import { expect, test } from 'bun:test'
-import { FetchService } from '../../../src/core/fetch/fetch-path.ts'
+import { FetchService } from '../../../src/core/fetch/fetch-service.ts'
 import { resolveReplicaPosition } from '../../../src/core/fetch/positions.ts'
 import type { FetchRequest, FetchStart } from '../../../src/core/contracts/index.ts'
 import type { TopicRoutingTable } from '../../../src/core/replicas/index.ts'

@@ -10,8 +10,8 @@ import {
   encodeReplicaMessage,
   type ReplicaMessage,
 } from '../../../src/core/replication/fetch-codec.ts'
-import { FollowerFetchSession } from '../../../src/core/replication/follower-feed.ts'
-import { ReplicaFetcher } from '../../../src/core/replication/leader-link.ts'
+import { FollowerFetchSession } from '../../../src/core/replication/follower-fetch-session.ts'
+import { ReplicaFetcher } from '../../../src/core/replication/replica-fetcher.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import type { LeaderAssignment, PartitionConfig } from '../../../src/core/partition/index.ts'
 import { SimClock } from '../../sim/clock.ts'

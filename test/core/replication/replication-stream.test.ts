@@ -8,8 +8,8 @@ import type {
   ReplicaFetchEntry,
   ReplicaMessage,
 } from '../../../src/core/replication/fetch-codec.ts'
-import { FollowerFetchSession } from '../../../src/core/replication/follower-feed.ts'
-import { ReplicaFetcher } from '../../../src/core/replication/leader-link.ts'
+import { FollowerFetchSession } from '../../../src/core/replication/follower-fetch-session.ts'
+import { ReplicaFetcher } from '../../../src/core/replication/replica-fetcher.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { SimWorld } from '../../sim/world.ts'
 import { ReplicaHost, ReplicationRig } from './replication-rig.ts'

@@ -6,8 +6,8 @@ import type {
   ScheduledDeliveryContext,
   ScheduledDeliveryDependencies,
 } from '../../../src/core/schedules/delivery-host.ts'
-import type { ScheduledRecordReader } from '../../../src/core/schedules/stored-records.ts'
-import { ScheduledPartitionDelivery } from '../../../src/core/schedules/target-delivery.ts'
+import type { ScheduledRecordReader } from '../../../src/core/schedules/scheduled-record-reader.ts'
+import { ScheduledPartitionDelivery } from '../../../src/core/schedules/scheduled-partition-delivery.ts'
 import { ScheduledTopicDelivery } from '../../../src/core/schedules/topic-delivery.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { BatchBuilder, RecordFieldSpans } from '../../../src/core/record/index.ts'

@@ -2,7 +2,7 @@
 // accept.
 
 import { expect, test } from 'bun:test'
-import type { RemoteAppendStreamContext } from '../../../src/core/remote/append-pipe.ts'
+import type { RemoteAppendStreamContext } from '../../../src/core/remote/remote-append-stream.ts'
 import { TransactionMarkerWriter } from '../../../src/core/transactions/marker-writer.ts'
 import type { TopicRouter } from '../../../src/core/replicas/topic-router.ts'
 import { createTransactionMarker } from '../../../src/core/record/index.ts'

@@ -2,7 +2,7 @@
 // buckets.
 
 import { expect, test } from 'bun:test'
-import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-series.ts'
+import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-stats-sampler.ts'
 import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/time-series-ring.ts'
 
 test('a ring buffer retains the latest samples and reports NaN for missed intervals', () => {

@@ -2,7 +2,7 @@
 // stable between checks.
 
 import { expect, test } from 'bun:test'
-import { BusiestTopicSelector } from '../../../src/edge/metrics/topic-metrics.ts'
+import { BusiestTopicSelector } from '../../../src/edge/metrics/busiest-topic-selector.ts'
 
 function selectBusiestTopics(
   bytes: Readonly<Record<string, number>>,

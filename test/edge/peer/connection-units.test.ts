@@ -15,7 +15,7 @@ import {
   PeerMessageAssembler,
   PEER_FRAME_BYTES_MAX,
   encodePeerFrames,
-} from '../../../src/edge/peer/frames.ts'
+} from '../../../src/edge/peer/peer-message-assembler.ts'
 import {
   AcceptorHandshake,
   DialerHandshake,
@@ -23,7 +23,7 @@ import {
   type HandshakeStep,
 } from '../../../src/edge/peer/trust/handshake.ts'
 import type { PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
-import { PendingHandshakes } from '../../../src/edge/peer/pending-sockets.ts'
+import { PendingHandshakes } from '../../../src/edge/peer/pending-handshakes.ts'
 import type { PeerCloseReason } from '../../../src/edge/peer/close-reason.ts'
 import { type CompletedHandshake, PeerSocket, type RawPeerSocket } from '../../../src/edge/peer/socket.ts'
 import { SimClock } from '../../sim/clock.ts'

@@ -6,7 +6,7 @@ import { createHmac } from 'node:crypto'
 import { systemClock, cryptoRandom } from '../../../src/edge/host/index.ts'
 import { DialerHandshake } from '../../../src/edge/peer/trust/handshake.ts'
 import type { RequestedPeerChannel, PeerIdentity } from '../../../src/edge/peer/trust/hello.ts'
-import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/frames.ts'
+import { PEER_FRAME_BYTES_MAX } from '../../../src/edge/peer/peer-message-assembler.ts'
 import { exchangePeerIdentities, PEER_PATH } from '../../../src/edge/peer/index.ts'
 import { TEST_CLUSTER_ID, type PeerNode, TEST_CLUSTER_SECRET, waitForCondition, withPeerNodes } from './peer-rig.ts'
 

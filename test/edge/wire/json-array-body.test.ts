@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { readJsonValueBody } from '../../../src/edge/wire/bodies/json-value-body.ts'
-import { ProduceRecordTemplate } from '../../../src/edge/wire/bodies/record-parameters.ts'
+import { ProduceRecordTemplate } from '../../../src/edge/wire/bodies/produce-record-template.ts'
 
 const options = {
   parameters: ProduceRecordTemplate.of({}) as ProduceRecordTemplate,

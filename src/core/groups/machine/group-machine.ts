@@ -5,7 +5,7 @@
 import { isValidResourceName, limits, unreachable } from '../../base/index.ts'
 import { type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import { decideAssignmentPlan, decideAssignmentPlanTimeout, decideRefreshGroup } from './rebalancing.ts'
-import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/draft.ts'
+import { GROUP_CHANGE_SET_BYTES_MAX } from './assign/group-change-set.ts'
 import type { CommittedOffset, GroupCommand, GroupReply, PartitionWithPendingOffset } from './commands.ts'
 import {
   decideClaimOffsets,

@@ -46,10 +46,10 @@ import {
 import type { LogContext } from '../log-context.ts'
 import type { SealedSegment } from '../segment-set.ts'
 import { Segment } from '../segment.ts'
-import { BufferedBatchReader } from './batch-windows.ts'
-import { CompactedSegmentWriter } from './compacted-file.ts'
+import { BufferedBatchReader } from './buffered-batch-reader.ts'
+import { CompactedSegmentWriter } from './compacted-segment-writer.ts'
 import { type CleanerCheckpointFields, NO_DELETE_HORIZON } from './cleaner-checkpoint.ts'
-import { KeyOffsetMap } from './latest-offsets.ts'
+import { KeyOffsetMap } from './key-offset-map.ts'
 import { compactionTempFilePath } from './segment-swap.ts'
 
 /** The log operations that a compaction run needs. */

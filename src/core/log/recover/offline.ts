@@ -7,7 +7,7 @@ import { RecoveryCheckpoint } from '../recovery-checkpoint.ts'
 import { LeaderEpochCache } from '../epochs.ts'
 import { emptyLogEndPosition } from '../log-point.ts'
 import { SegmentSet } from '../segment-set.ts'
-import { TruncationMarkerFile } from './truncation-flag.ts'
+import { TruncationMarkerFile } from './truncation-marker-file.ts'
 import type { RecoveredLogState } from './recovery.ts'
 
 export function createOfflineLogState(

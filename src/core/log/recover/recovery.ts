@@ -38,7 +38,7 @@ import {
   walkBatches,
   type BatchWalkResult,
 } from '../batch-walk.ts'
-import { TruncationMarkerFile } from './truncation-flag.ts'
+import { TruncationMarkerFile } from './truncation-marker-file.ts'
 import { finishTruncation } from './truncation.ts'
 import { rebuildEpochs } from './epoch-rebuild.ts'
 

@@ -9,7 +9,7 @@
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, ResumeKeyCommand } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
+import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
 import { DEAD_RECORDS_RETAINED_MAX } from './settings.ts'

@@ -13,7 +13,7 @@ import type {
 } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
 import { LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
-import { UnacknowledgedRecordChangeSet } from './unacknowledged-draft.ts'
+import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'

@@ -5,7 +5,7 @@ import type { Random } from '../../ports/index.ts'
 import type { Timers } from '../../timers/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
-import type { QueueOperationsForDispatcher } from '../queue-feed.ts'
+import type { QueueOperationsForDispatcher } from '../queue-dispatcher.ts'
 
 /**
  * How long acknowledgements are collected before they are committed together, because each commit costs a disk sync.

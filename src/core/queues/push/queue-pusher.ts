@@ -11,7 +11,7 @@ import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
 import { pushOrigin } from '../machine/push-settings.ts'
 import type { QueueSettingsRecord } from '../machine/records.ts'
 import { redeliveryBackoffMs, type QueueSettings } from '../machine/settings.ts'
-import type { QueueOperationsForDispatcher } from '../queue-feed.ts'
+import type { QueueOperationsForDispatcher } from '../queue-dispatcher.ts'
 import type { QueueDelivery, QueueReceiveRequest, QueueServiceRefusal } from '../requests.ts'
 import {
   classifyPushResult,

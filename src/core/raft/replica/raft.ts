@@ -9,7 +9,7 @@
 // it loses contact with a majority or is removed from the voters.
 //
 // The design follows Ongaro's thesis, with pre-vote, check-quorum, single-server membership changes and ReadIndex.
-// ready.ts defines the driver's contract, and leadership.ts contains the leader's state. Non-voters (observers) receive
+// ready.ts defines the driver's contract, and raft-leader-state.ts contains the leader's state. Non-voters (observers) receive
 // the same appends, capped at the commit index. A replica that may not campaign requests the log instead.
 
 import { assert, isBugInjected, unreachable } from '../../base/index.ts'
@@ -26,13 +26,13 @@ import {
   type ProposedEntry,
   type ProposeRefusal,
   type TransferRefusal,
-} from './leadership.ts'
+} from './raft-leader-state.ts'
 import type { MembershipChange } from '../membership.ts'
 import { checkRaftOptions, type RaftOptions } from './options.ts'
 import type { FollowerProgress } from './progress.ts'
-import { VoteTracker, type ElectionResult } from './quorum.ts'
+import { VoteTracker, type ElectionResult } from './vote-tracker.ts'
 import type { RaftReady, RaftRole, RaftSoftState } from '../ready.ts'
-import { type RollbackEvidence, DataRollbackDetector } from './rollback-guard.ts'
+import { type RollbackEvidence, DataRollbackDetector } from './data-rollback-detector.ts'
 
 /** Returned by a replica that is not the leader. `leader` is the current leader, if it is known. */
 export interface NotLeaderRefusal {

@@ -23,7 +23,7 @@ import { type JournalDependencies, openJournal } from './opening.ts'
 import type { JournalRegionIndex, WriteAheadJournal } from './journal.ts'
 import { JournaledFileState, JournaledFile } from './journaled-file.ts'
 import { folderOf, PathMap } from '../path-map.ts'
-import { PendingJournaledDeletions } from './removed-paths.ts'
+import { PendingJournaledDeletions } from './pending-journaled-deletions.ts'
 
 export interface JournalSettings {
   /**

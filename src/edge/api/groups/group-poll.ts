@@ -27,7 +27,7 @@ import {
   negotiateFetchFormat,
   parseReadUncommitted,
   FetchResponseBuilder,
-  FetchWaiter,
+  LongPoll,
   authorizeFetchSession,
   REMOTE_FETCH_TIMEOUT_MS,
   estimateFetchResponseBytes,
@@ -172,7 +172,7 @@ async function awaitPollResponse(
   poll: MemberPoll,
   call: HttpRequestContext,
 ): Promise<Response> {
-  const waiter = new FetchWaiter(path, poll.session, fetchRequest, call, () => poll.isChanged)
+  const waiter = new LongPoll(path, poll.session, fetchRequest, call, () => poll.isChanged)
   const share = path.responseMemory.reserve(call)
   try {
     for (;;) {
@@ -198,7 +198,7 @@ async function tryBuildPollResponse(
   path: DataPathDeps,
   fetchRequest: MemberFetch,
   poll: MemberPoll,
-  waiter: FetchWaiter,
+  waiter: LongPoll,
   share: ResponseMemoryReservation,
 ): Promise<Response | null> {
   const { session } = poll

@@ -2,7 +2,7 @@
 
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { formatBytes, formatRecordCount, print, printJson } from '../output.ts'
-import { BackupRun } from './create.ts'
+import { BackupRun } from './backup-run.ts'
 import { RestoreRun } from './restore.ts'
 import { BackupStorage, type StorageOptions } from './storage.ts'
 import { type BackupSummary, DEFAULT_TIMEOUT_MS, summarizeBackup } from './transfer.ts'

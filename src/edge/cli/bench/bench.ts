@@ -23,7 +23,7 @@ import {
   createQueueReceiver,
   type ReceiveValuesFunction,
 } from './delivery-tracker.ts'
-import { LatencyHistogram } from './latencies.ts'
+import { LatencyHistogram } from './latency-histogram.ts'
 import {
   type BenchReport,
   readBenchReport,

@@ -4,7 +4,7 @@
 
 import type { ApiClient } from '../api-client.ts'
 import { padWithRandomHex } from './filler.ts'
-import { LatencyHistogram } from './latencies.ts'
+import { LatencyHistogram } from './latency-histogram.ts'
 
 /** Sends one request for records and returns their values. */
 export type ReceiveValuesFunction = () => Promise<unknown[]>

@@ -1,7 +1,7 @@
 // The result of a `naru bench` run and its text format, which can include a comparison with an earlier run.
 
 import { formatBytes, CommandError, formatTable } from '../output.ts'
-import type { LatencyHistogram } from './latencies.ts'
+import type { LatencyHistogram } from './latency-histogram.ts'
 
 /** Latencies in milliseconds by statistic, such as `p99`. The values are null if there were no samples. */
 type LatencySummary = Readonly<Record<string, number | null>>

@@ -9,7 +9,7 @@ import { type ChunkDecoder, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
 import type { BodyMemoryReservation } from './body-memory-budget.ts'
 import { parseContentEncoding } from './content-encoding.ts'
-import { DecompressedRequestBody, type RequestBodyStream } from './decoded-upload.ts'
+import { DecompressedRequestBody, type RequestBodyStream } from './decompressed-request-body.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 
 export interface UploadLimits {

@@ -4,7 +4,7 @@
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
-import { BROKER_SERIES_NAMES, BrokerStatsSampler } from './broker-series.ts'
+import { BROKER_SERIES_NAMES, BrokerStatsSampler } from './broker-stats-sampler.ts'
 import { MultiResolutionTimeSeries, type TimeSeriesRange } from './time-series-ring.ts'
 
 const SAMPLE_INTERVAL_MS = 2_000

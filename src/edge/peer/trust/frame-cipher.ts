@@ -14,7 +14,7 @@ import {
   hkdfSync,
   type KeyObject,
 } from 'node:crypto'
-import { PEER_FRAME_BYTES_MAX } from '../frames.ts'
+import { PEER_FRAME_BYTES_MAX } from '../peer-message-assembler.ts'
 
 const CIPHER = 'aes-256-gcm'
 const KEY_BYTES = 32

@@ -25,7 +25,7 @@ import {
 } from '../../api/queues/index.ts'
 import type { ReceiveOp, QueueSettleOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
-import type { QueueCoordinatorClient } from '../coordinator/routed-queues.ts'
+import type { QueueCoordinatorClient } from '../coordinator/queue-coordinator-client.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 
 /** The socket operations that a queue receiver uses. */

@@ -38,9 +38,9 @@ import {
 } from '../messages.ts'
 import type { PushContext } from '../context.ts'
 import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiver.ts'
-import { SocketSendQueue, type RawClientSocket } from './outbox.ts'
-import type { SlowConsumerConnection } from '../slow-readers.ts'
-import { SocketAuthContext } from './socket-caller.ts'
+import { SocketSendQueue, type RawClientSocket } from './socket-send-queue.ts'
+import type { SlowConsumerConnection } from '../slow-consumer-tracker.ts'
+import { SocketAuthContext } from './socket-auth-context.ts'
 import { authorizeClientOp } from './op-authorization.ts'
 import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
 import {

@@ -22,7 +22,7 @@ import {
 import { decodeUtf8Span, parseJsonStringSpan } from '../json/json-text.ts'
 import { type BodyValidationError, createBodyError, jsonPointerSegment } from '../problems/body-error.ts'
 import { readJsonValueBody } from './json-value-body.ts'
-import { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './record-parameters.ts'
+import { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const QUOTE = 0x22

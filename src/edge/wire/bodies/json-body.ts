@@ -9,7 +9,7 @@ import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
 import type { RecordSink } from './record-sink.ts'
-import { transcodeToUtf8ByBom } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 
 const QUOTE = 0x22
 const COMMA = 0x2c

@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer'
 import { skipJsonSpace, skipJsonValue } from '../../../core/record/index.ts'
 import { decodeUtf8Span } from '../json/json-text.ts'
-import { transcodeToUtf8ByBom } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 
 /** Parses the content of a file, which may start with a byte order mark. Throws a `SyntaxError` if it is invalid. */
 export function parseJsonFile(content: Uint8Array): unknown {

@@ -7,9 +7,9 @@ import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { type BodyValidationError, createBodyError, jsonSyntaxError } from '../problems/body-error.ts'
 import { type JsonPointerPath, JsonValueReader, type KeyAndTagJsonPointers } from './json-value-reader.ts'
-import type { ProduceRecordTemplate } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
-import { transcodeToUtf8ByBom } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 
 const COMMA = 0x2c
 const OPEN_ARRAY = 0x5b

@@ -14,7 +14,7 @@ import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
-import type { ProduceRecordTemplate } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 import { TagListCache } from './tag-list-cache.ts'
 

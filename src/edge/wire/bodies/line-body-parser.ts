@@ -10,7 +10,7 @@ import { limits } from '../../../core/base/index.ts'
 import { createInt32ViewForJsonScan } from '../../../core/record/index.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
-import { mayStartByteOrderMark, Utf8Transcoder } from './text-encoding.ts'
+import { mayStartByteOrderMark, Utf8Transcoder } from './utf8-transcoder.ts'
 
 const LINE_FEED = 0x0a
 const CARRIAGE_RETURN = 0x0d

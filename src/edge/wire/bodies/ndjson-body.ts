@@ -7,7 +7,7 @@ import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../p
 import { LineBodyParser } from './line-body-parser.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
 import { JsonValueReader, type KeyAndTagJsonPointers } from './json-value-reader.ts'
-import type { ProduceRecordTemplate } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 
 const CARRIAGE_RETURN = 0x0d

@@ -13,7 +13,7 @@ import { parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
-import { transcodeToUtf8ByBom } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 
 const COMMA = 0x2c
 const COLON = 0x3a

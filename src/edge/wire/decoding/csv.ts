@@ -3,7 +3,7 @@
 
 import type Papa from 'papaparse'
 import { limits } from '../../../core/base/index.ts'
-import { Utf8Transcoder } from '../bodies/text-encoding.ts'
+import { Utf8Transcoder } from '../bodies/utf8-transcoder.ts'
 import type { ChunkDecoder, DecodingError } from './chunk-decoder.ts'
 import {
   countLineFeeds,

@@ -3,7 +3,7 @@
 import { z } from '@hono/zod-openapi'
 import type { TopicStats } from '../../../core/replicas/index.ts'
 import { partitionHealth, type TopicImage } from '../../../core/cluster/index.ts'
-import { TopicNameSchema } from '../shapes/topics.ts'
+import { TopicNameSchema } from '../schemas/topics.ts'
 
 /** Topic health values, ordered from worst to best. */
 const HEALTH = ['offline', 'damaged', 'under-min-isr', 'under-replicated', 'ok'] as const

@@ -3,7 +3,7 @@
 
 import { limits } from '../../../base/index.ts'
 import type { StateMachineDecision } from '../../../machine/index.ts'
-import { type GroupChangeSetOptions, GroupChangeSet } from '../assign/draft.ts'
+import { type GroupChangeSetOptions, GroupChangeSet } from '../assign/group-change-set.ts'
 import { buildAssignmentPlanRequest, type MemberSubscription } from '../assign/plan.ts'
 import type { ConsumerGroupState, GroupMemberState } from '../state/group.ts'
 import { groupLeaderOf, buildMemberView } from '../state/build-views.ts'

@@ -2,7 +2,7 @@
 // static member take over an assignment.
 
 import { limits } from '../../../base/index.ts'
-import type { GroupChangeSet } from '../assign/draft.ts'
+import type { GroupChangeSet } from '../assign/group-change-set.ts'
 import { isSameList } from '../partition-set.ts'
 import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState } from '../state/group.ts'

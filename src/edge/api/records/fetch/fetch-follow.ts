@@ -18,7 +18,7 @@ import {
 import type { ParsedFetchRequest } from './fetch-call.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { fetchPositionHeaders, refusalIfAllPartitionsFailed } from './fetch-position.ts'
-import { authorizeFetchSession } from './fetch-waiter.ts'
+import { authorizeFetchSession } from './long-poll.ts'
 import { LineResponseStream } from './line-stream.ts'
 
 const CHUNK_BYTES_MAX = 256 * 1024

@@ -28,7 +28,7 @@ import {
   parseUntilParam,
 } from './fetch-call.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
-import { authorizeFetchSession } from './fetch-waiter.ts'
+import { authorizeFetchSession } from './long-poll.ts'
 import { refusalIfAllPartitionsFailed } from './fetch-position.ts'
 import { LineResponseStream } from './line-stream.ts'
 

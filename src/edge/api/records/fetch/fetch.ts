@@ -15,7 +15,7 @@ import {
 import { type ParsedFetchRequest, parseFetchRequest } from './fetch-call.ts'
 import { streamFollowResponse } from './fetch-follow.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
-import { FetchWaiter } from './fetch-waiter.ts'
+import { LongPoll } from './long-poll.ts'
 import { fetchPositionHeaders, formatFetchPositionJson, refusalIfAllPartitionsFailed } from './fetch-position.ts'
 
 /**
@@ -36,7 +36,7 @@ export async function fetchRecords(
   const session = await openSession(path, fetchCall)
   if (session instanceof Problem) return problemResponse(session)
   if (fetchCall.follow) return streamFollowResponse(path, fetchCall, session, call)
-  const waiter = new FetchWaiter(path, session, fetchCall, call)
+  const waiter = new LongPoll(path, session, fetchCall, call)
   const share = path.responseMemory.reserve(call)
   try {
     for (;;) {
@@ -87,7 +87,7 @@ async function tryBuildFetchResponse(
   path: DataPathDeps,
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
-  waiter: FetchWaiter,
+  waiter: LongPoll,
   share: ResponseMemoryReservation,
 ): Promise<Response | null> {
   const out = share.buffer()
@@ -130,7 +130,7 @@ export async function fetchBatches(
   if (fetchCall instanceof Problem) return problemResponse(fetchCall)
   const session = await openSession(path, fetchCall)
   if (session instanceof Problem) return problemResponse(session)
-  const waiter = new FetchWaiter(path, session, fetchCall, call)
+  const waiter = new LongPoll(path, session, fetchCall, call)
   const share = path.responseMemory.reserve(call)
   try {
     await waiter.wait()

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { FetchWaitManager, FetchWaitList } from '../../../src/core/contracts/waiting.ts'
+import { FetchWaitManager, FetchWaitList } from '../../../src/core/contracts/fetch-wait-manager.ts'
 import { Timers } from '../../../src/core/timers/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { KeyOffsetMap } from '../../../src/core/log/compact/latest-offsets.ts'
+import { KeyOffsetMap } from '../../../src/core/log/compact/key-offset-map.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 
 /** Generates keys near the maximum length that is stored without hashing, with bytes that resemble padding. */

@@ -17,7 +17,7 @@ import {
   FORWARDED_HEADER,
   FORWARDED_HEADER_VALUE_TOPIC_CREATED,
 } from '../../http/index.ts'
-import { removeTicketParam } from '../door/authorise.ts'
+import { removeTicketParam } from '../admission/authorize.ts'
 import type { Route } from '../route.ts'
 import {
   type CoordinatorLookup,

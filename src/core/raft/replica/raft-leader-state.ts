@@ -12,8 +12,8 @@ import type { RaftMessageBody, RaftMessageOf } from '../messages/message.ts'
 import { applyMembershipChange, type MembershipChange, type VoterChangeRefusal } from '../membership.ts'
 import type { RaftOptions } from './options.ts'
 import { FollowerProgress } from './progress.ts'
-import { majorityQuorumSize, highestValueReachedByMajority } from './quorum.ts'
-import { ReadIndexQueue } from './read-rounds.ts'
+import { majorityQuorumSize, highestValueReachedByMajority } from './vote-tracker.ts'
+import { ReadIndexQueue } from './read-index-queue.ts'
 
 export interface RaftLeaderContext {
   readonly id: ReplicaId

@@ -11,7 +11,7 @@ import {
   producerSnapshotChecksum,
 } from '../../../src/core/partition/producers/producer-snapshot.ts'
 import { ProducerState } from '../../../src/core/partition/producers/producer-state.ts'
-import { ProducerSnapshotStream } from '../../../src/core/partition/producers/state-parts.ts'
+import { ProducerSnapshotStream } from '../../../src/core/partition/producers/producer-snapshot-stream.ts'
 import { bunCodec } from '../../../src/edge/host/codec.ts'
 import { createIdempotencyEntry } from './partition-bench.ts'
 

@@ -20,7 +20,7 @@ import {
   authorizeAfterRefresh,
   extractCredential,
   type AuthRequestInfo,
-} from './authorise.ts'
+} from './authorize.ts'
 
 export interface AdmissionDeps {
   readonly gate: RequestAuthenticator

@@ -15,9 +15,9 @@ import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
 import { LineBodyParser } from './line-body-parser.ts'
-import type { ProduceRecordTemplate } from './record-parameters.ts'
+import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
-import { transcodeToUtf8ByBom } from './text-encoding.ts'
+import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
 
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b

@@ -2,7 +2,7 @@
 // disconnected first.
 
 import { expect, test } from 'bun:test'
-import { type SlowConsumerConnection, SlowConsumerTracker } from '../../../src/edge/push/slow-readers.ts'
+import { type SlowConsumerConnection, SlowConsumerTracker } from '../../../src/edge/push/slow-consumer-tracker.ts'
 
 class FakeSlowReader implements SlowConsumerConnection {
   isGone = false

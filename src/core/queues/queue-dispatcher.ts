@@ -14,7 +14,11 @@ import type { LeasedPartitionRecords, QueueDelivery, QueueServiceRefusal, QueueR
 import { findResumableDeferredKeys, readDeferredKey } from './deferred-keys.ts'
 import type { DeliveryRateLimiter } from './delivery-rate-limiter.ts'
 import { generateLeaseId } from './lease-name.ts'
-import { type LeaseCandidates, QueueRecordPrefetcher, type QueueRecordPrefetcherContext } from './queue-source.ts'
+import {
+  type LeaseCandidates,
+  QueueRecordPrefetcher,
+  type QueueRecordPrefetcherContext,
+} from './queue-record-prefetcher.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { DiskRollbackEvidenceStore } from '../../../src/core/quorum/rollback-files.ts'
+import { DiskRollbackEvidenceStore } from '../../../src/core/quorum/disk-rollback-evidence-store.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { SimClock } from '../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../sim/disk.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { ReadIndexQueue } from '../../../src/core/raft/replica/read-rounds.ts'
+import { ReadIndexQueue } from '../../../src/core/raft/replica/read-index-queue.ts'
 
 describe('pending Raft reads', () => {
   test('Raft reads that arrive together share one round of leadership confirmation', () => {

@@ -3,7 +3,7 @@
 import { describe, expect, test } from 'bun:test'
 import { concatBytes } from '../../../src/core/base/index.ts'
 import type { ClusterCommand } from '../../../src/core/cluster/index.ts'
-import { CommandForwarder } from '../../../src/core/control/forwarding.ts'
+import { CommandForwarder } from '../../../src/core/control/command-forwarder.ts'
 import type { ControllerCommandResult } from '../../../src/core/control/metadata.ts'
 import { Timers } from '../../../src/core/timers/timers.ts'
 import { type PeerListener, InvalidPeerMessageError, type PeerNetwork } from '../../../src/core/ports/index.ts'

@@ -2,7 +2,7 @@
 // is closed.
 
 import { beforeEach, expect, test } from 'bun:test'
-import { PartitionLimitEnforcer } from '../../../src/core/replicas/partition-quota.ts'
+import { PartitionLimitEnforcer } from '../../../src/core/replicas/partition-limit-enforcer.ts'
 import type { ClusterImage, TopicDefaults } from '../../../src/core/cluster/index.ts'
 
 const noTopics = { topicNamed: () => null } as unknown as ClusterImage

@@ -22,7 +22,7 @@ import {
   type ReplicaMessage,
   type UnknownSessionResponse,
 } from './fetch-codec.ts'
-import { REPLICA_FETCH_WAIT_MS } from './follower-feed.ts'
+import { REPLICA_FETCH_WAIT_MS } from './follower-fetch-session.ts'
 
 export interface ReplicaFetcherContext {
   readonly timers: Timers

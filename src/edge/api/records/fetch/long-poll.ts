@@ -11,7 +11,7 @@ import {
 } from '../../../http/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
-export class FetchWaiter {
+export class LongPoll {
   /** True once the wait has timed out, the client has disconnected or the broker is shutting down. */
   hasEnded: boolean
   readonly #path: Pick<DataPathDeps, 'broker' | 'authenticator'>

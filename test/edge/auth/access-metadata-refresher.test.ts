@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { AccessMetadataRefresher } from '../../../src/edge/auth/latest-access.ts'
+import { AccessMetadataRefresher } from '../../../src/edge/auth/access-metadata-refresher.ts'
 import { SimClock } from '../../sim/clock.ts'
 
 test('concurrent access checks share one metadata refresh, and a later check waits for the next refresh', async () => {
