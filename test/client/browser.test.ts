@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { startChromium } from '../support/chromium.ts'
 import { suiteRequiring } from '../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { ensureClientBuilt } from './built-client.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
@@ -32,7 +31,7 @@ beforeAll(async () => {
   const origin = `http://127.0.0.1:${server.port}`
   broker = await BrokerProcess.start({ data: scratch.folder, flags: ['--allow-origins', origin] })
   browser = await startChromium()
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser.close()
@@ -76,5 +75,4 @@ test.each([
     expect(shared).toEqual(transport === 'events' ? [] : numbers)
     await page.close()
   },
-  TEST_TIMEOUT_MS,
 )

@@ -10,7 +10,6 @@ import {
   type Transport,
 } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const PARTITIONS = 4
 const PRODUCERS = 6
@@ -78,64 +77,56 @@ function expectInOrder(records: readonly ConsumedRecord[]): void {
   }
 }
 
-test(
-  'on every transport, each consumer reads all records from concurrent producers once and in order',
-  async () => {
-    await fixture.broker.call('PUT', '/v1/topics/all', { partitions: PARTITIONS })
-    // Each transport has one consumer that starts at `earliest` and one at `latest`. The two are equivalent while the
-    // topic is empty.
-    const consumers = TRANSPORTS.flatMap((transport) =>
-      ['earliest', 'latest'].map((from) => {
-        return new Consumer({ brokers: fixture.url, topics: 'all', from, transports: [transport] })
+test('on every transport, each consumer reads all records from concurrent producers once and in order', async () => {
+  await fixture.broker.call('PUT', '/v1/topics/all', { partitions: PARTITIONS })
+  // Each transport has one consumer that starts at `earliest` and one at `latest`. The two are equivalent while the
+  // topic is empty.
+  const consumers = TRANSPORTS.flatMap((transport) =>
+    ['earliest', 'latest'].map((from) => {
+      return new Consumer({ brokers: fixture.url, topics: 'all', from, transports: [transport] })
+    }),
+  )
+  await Promise.all(consumers.map((consumer) => consumer.open()))
+  const reading = consumers.map(readAllRecords)
+  const places = await produceConcurrently('all')
+  expect(places.size).toBe(TOTAL)
+  for (const records of await Promise.all(reading)) {
+    expectInOrder(records)
+    expect(new Map(records.map((record) => [`${record.partition}/${record.offset}`, formatValue(record)]))).toEqual(
+      places,
+    )
+  }
+  const stored = await fixture.stored('all')
+  expect(new Map(stored.map(({ partition, offset, value }) => [`${partition}/${offset}`, value]))).toEqual(
+    new Map(
+      [...places].map(([place, text]) => {
+        const [producer, n] = text.split(' ').map(Number)
+        return [place, { producer, n }]
       }),
-    )
-    await Promise.all(consumers.map((consumer) => consumer.open()))
-    const reading = consumers.map(readAllRecords)
-    const places = await produceConcurrently('all')
-    expect(places.size).toBe(TOTAL)
-    for (const records of await Promise.all(reading)) {
-      expectInOrder(records)
-      expect(new Map(records.map((record) => [`${record.partition}/${record.offset}`, formatValue(record)]))).toEqual(
-        places,
-      )
-    }
-    const stored = await fixture.stored('all')
-    expect(new Map(stored.map(({ partition, offset, value }) => [`${partition}/${offset}`, value]))).toEqual(
-      new Map(
-        [...places].map(([place, text]) => {
-          const [producer, n] = text.split(' ').map(Number)
-          return [place, { producer, n }]
-        }),
-      ),
-    )
-  },
-  TEST_TIMEOUT_MS,
-)
+    ),
+  )
+})
 
-test(
-  'group members together receive each record exactly once while producers are running',
-  async () => {
-    await fixture.broker.call('PUT', '/v1/topics/shared', { partitions: PARTITIONS })
-    const taken: string[] = []
-    let whenAll!: () => void
-    const all = new Promise<void>((resolve) => (whenAll = resolve))
-    const members = (['websocket', 'poll', 'websocket', 'poll'] as const).map((transport) => {
-      return new Consumer({ brokers: fixture.url, topics: 'shared', group: 'sharers', transports: [transport] })
-    })
-    await Promise.all(members.map((member) => member.open()))
-    const running = members.map((member) =>
-      member.run(async ({ records }) => {
-        taken.push(...records.map(formatValue))
-        if (taken.length >= TOTAL) whenAll()
-      }),
-    )
-    const places = await produceConcurrently('shared')
-    await all
-    for (const member of members) await member.close()
-    await Promise.all(running)
-    expect(taken.toSorted()).toEqual([...places.values()].sort())
-    const { partitions } = await fixture.broker.call<{ partitions: { lag: number }[] }>('GET', '/v1/groups/sharers')
-    expect(partitions.map(({ lag }) => lag)).toEqual(Array.from({ length: PARTITIONS }, () => 0))
-  },
-  TEST_TIMEOUT_MS,
-)
+test('group members together receive each record exactly once while producers are running', async () => {
+  await fixture.broker.call('PUT', '/v1/topics/shared', { partitions: PARTITIONS })
+  const taken: string[] = []
+  let whenAll!: () => void
+  const all = new Promise<void>((resolve) => (whenAll = resolve))
+  const members = (['websocket', 'poll', 'websocket', 'poll'] as const).map((transport) => {
+    return new Consumer({ brokers: fixture.url, topics: 'shared', group: 'sharers', transports: [transport] })
+  })
+  await Promise.all(members.map((member) => member.open()))
+  const running = members.map((member) =>
+    member.run(async ({ records }) => {
+      taken.push(...records.map(formatValue))
+      if (taken.length >= TOTAL) whenAll()
+    }),
+  )
+  const places = await produceConcurrently('shared')
+  await all
+  for (const member of members) await member.close()
+  await Promise.all(running)
+  expect(taken.toSorted()).toEqual([...places.values()].sort())
+  const { partitions } = await fixture.broker.call<{ partitions: { lag: number }[] }>('GET', '/v1/groups/sharers')
+  expect(partitions.map(({ lag }) => lag)).toEqual(Array.from({ length: PARTITIONS }, () => 0))
+})

@@ -12,7 +12,6 @@ import {
 } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy } from './faulty-proxy.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
 
@@ -124,26 +123,22 @@ describe.each(TRANSPORTS.map((transport) => [transport]))('consumer over %s', (t
     expect(await consumeNumbers(createConsumer(topic, { transports, tags: ['a,b', 'c'] }), 3)).toEqual([0, 3, 4])
   })
 
-  test(
-    'delivers each record once and in order across broker kills and restarts',
-    async () => {
-      const topic = await newTopic(2)
-      const consumer = createConsumer(topic, { transports })
-      const reading = consumeNumbers(consumer, 600)
-      for (let round = 0; round < 3; round++) {
-        await produceNumbers(topic, round * 200, round * 200 + 200)
-        await fixture.broker.kill()
-        await fixture.start()
-      }
-      const numbers = await reading
-      expect(sorted(numbers)).toEqual(range(600))
-      for (const key of range(5)) {
-        const ofKey = numbers.filter((n) => n % 5 === key)
-        expect(ofKey).toEqual(sorted(ofKey))
-      }
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('delivers each record once and in order across broker kills and restarts', async () => {
+    const topic = await newTopic(2)
+    const consumer = createConsumer(topic, { transports })
+    const reading = consumeNumbers(consumer, 600)
+    for (let round = 0; round < 3; round++) {
+      await produceNumbers(topic, round * 200, round * 200 + 200)
+      await fixture.broker.kill()
+      await fixture.start()
+    }
+    const numbers = await reading
+    expect(sorted(numbers)).toEqual(range(600))
+    for (const key of range(5)) {
+      const ofKey = numbers.filter((n) => n % 5 === key)
+      expect(ofKey).toEqual(sorted(ofKey))
+    }
+  })
 
   test('a second consumer resumes from the cursor of the first without gaps or duplicates', async () => {
     const topic = await newTopic(2)
@@ -247,25 +242,21 @@ test('fetches a record that exceeds the WebSocket frame limit over HTTP, then re
   expect(consumer.connections).toBeGreaterThan(1)
 })
 
-test(
-  'the consumer falls back to server-sent events if WebSocket is blocked, and to polling if server-sent events are blocked too',
-  async () => {
-    const topic = await newTopic()
-    await produceNumbers(topic, 0, 10)
-    const proxy = new FaultyProxy(() => fixture.url)
-    const refusal = () => ({ kind: 'refuse' as const, response: new Response('blocked', { status: 502 }) })
-    proxy.fault = ({ url }) => (url.includes('/ws') ? refusal() : null)
-    const overEvents = createConsumer(topic, { brokers: proxy.url })
-    expect(await consumeNumbers(overEvents, 10)).toEqual(range(10))
-    expect(overEvents.transport).toBe('events')
-    proxy.fault = ({ url }) => (url.includes('/ws') || url.includes('/stream') ? refusal() : null)
-    const asking = createConsumer(topic, { brokers: proxy.url })
-    expect(await consumeNumbers(asking, 10)).toEqual(range(10))
-    expect(asking.transport).toBe('poll')
-    await proxy.end()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the consumer falls back to server-sent events if WebSocket is blocked, and to polling if server-sent events are blocked too', async () => {
+  const topic = await newTopic()
+  await produceNumbers(topic, 0, 10)
+  const proxy = new FaultyProxy(() => fixture.url)
+  const refusal = () => ({ kind: 'refuse' as const, response: new Response('blocked', { status: 502 }) })
+  proxy.fault = ({ url }) => (url.includes('/ws') ? refusal() : null)
+  const overEvents = createConsumer(topic, { brokers: proxy.url })
+  expect(await consumeNumbers(overEvents, 10)).toEqual(range(10))
+  expect(overEvents.transport).toBe('events')
+  proxy.fault = ({ url }) => (url.includes('/ws') || url.includes('/stream') ? refusal() : null)
+  const asking = createConsumer(topic, { brokers: proxy.url })
+  expect(await consumeNumbers(asking, 10)).toEqual(range(10))
+  expect(asking.transport).toBe('poll')
+  await proxy.end()
+})
 
 test('the consumer receives each record once if the broker process is suspended and resumed', async () => {
   const topic = await newTopic()

@@ -5,7 +5,6 @@ import { expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -81,38 +80,33 @@ test.each([['websocket'], ['poll']] as [Transport][])(
       expect(members).toEqual([])
       await producer.close()
     }),
-  TEST_TIMEOUT_MS,
 )
 
-test(
-  'a producer sends batches directly to the leader of each partition',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
-      await waitForReplication(cluster, 't')
-      // Once all replicas are in sync, leadership moves to the first replica of each partition and stays there.
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
-        return partitions.every(({ leader, replicas }) => leader === replicas[0])
-      })
-      const first = new FaultyProxy(() => cluster.urlOf(1))
-      const batches: string[] = []
-      first.fault = (request) => {
-        if (isBatchesRequest(request)) batches.push(new URL(request.url).pathname)
-        return null
-      }
-      const producer = new Producer({ brokers: first.url, lingerMs: 0 })
-      for (let n = 0; n < 60; n++) await producer.send('t', { partition: n % PARTITIONS, value: n })
-      // The topic metadata lists all leaders, so the bootstrap broker receives only batches that were rejected just
-      // after a leadership change. Without the metadata, it would receive the first batch of every partition and all
-      // batches for the partitions that it leads.
-      expect(batches.length).toBeLessThan(15)
-      await producer.close()
-      const { partitions } = await cluster
-        .broker(1)
-        .call<{ partitions: { leader: number; leaderUrl: string }[] }>('GET', '/v1/topics/t')
-      for (const { leader, leaderUrl } of partitions) expect(leaderUrl).toBe(cluster.urlOf(leader))
-      await first.end()
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('a producer sends batches directly to the leader of each partition', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
+    await waitForReplication(cluster, 't')
+    // Once all replicas are in sync, leadership moves to the first replica of each partition and stays there.
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
+      return partitions.every(({ leader, replicas }) => leader === replicas[0])
+    })
+    const first = new FaultyProxy(() => cluster.urlOf(1))
+    const batches: string[] = []
+    first.fault = (request) => {
+      if (isBatchesRequest(request)) batches.push(new URL(request.url).pathname)
+      return null
+    }
+    const producer = new Producer({ brokers: first.url, lingerMs: 0 })
+    for (let n = 0; n < 60; n++) await producer.send('t', { partition: n % PARTITIONS, value: n })
+    // The topic metadata lists all leaders, so the bootstrap broker receives only batches that were rejected just
+    // after a leadership change. Without the metadata, it would receive the first batch of every partition and all
+    // batches for the partitions that it leads.
+    expect(batches.length).toBeLessThan(15)
+    await producer.close()
+    const { partitions } = await cluster
+      .broker(1)
+      .call<{ partitions: { leader: number; leaderUrl: string }[] }>('GET', '/v1/topics/t')
+    for (const { leader, leaderUrl } of partitions) expect(leaderUrl).toBe(cluster.urlOf(leader))
+    await first.end()
+  }))

@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { Producer } from '../../src/client/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { readDocExample } from '../support/doc-examples.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { SimRandom } from '../sim/random.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 
@@ -28,7 +27,7 @@ beforeAll(async () => {
   fixture = await BrokerFixture.start()
   const code = new Bun.Transpiler({ loader: 'ts' }).transformSync(readDocExample('each-once'))
   writeFileSync(join(project.folder, 'billing.js'), code.replace('http://localhost:7070', fixture.url))
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   for (const service of services) service.end()
@@ -89,34 +88,30 @@ async function billCount(): Promise<number> {
   return (await fixture.stored('bills')).length
 }
 
-test(
-  'a pipeline that turns orders into bills writes exactly one bill per order, although its consumers and the broker are killed repeatedly',
-  async () => {
-    await fixture.broker.call('PUT', '/v1/topics/orders', { partitions: 4 })
-    const producer = new Producer({ brokers: fixture.url })
-    let orders = 0
-    services.push(new SupervisedService('one'), new SupervisedService('two'))
-    for (let kill = 0; kill < KILLS; kill++) {
-      const before = await billCount().catch(() => 0)
-      for (const until_ = orders + ORDERS_PER_KILL; orders < until_; orders++) {
-        await producer.add('orders', { key: `customer-${orders % 50}`, value: { number: orders, price: 5, count: 2 } })
-      }
-      // Wait for some progress, so that the kill interrupts processing.
-      await pollUntilTrue(Date.now() + 10_000, async () => (await billCount()) > before)
-      await Bun.sleep(random.int(0, 20))
-      await services[random.int(0, 1)].kill()
-      if (kill !== KILLS / 2) continue
-      await fixture.broker.kill()
-      await fixture.start()
+test('a pipeline that turns orders into bills writes exactly one bill per order, although its consumers and the broker are killed repeatedly', async () => {
+  await fixture.broker.call('PUT', '/v1/topics/orders', { partitions: 4 })
+  const producer = new Producer({ brokers: fixture.url })
+  let orders = 0
+  services.push(new SupervisedService('one'), new SupervisedService('two'))
+  for (let kill = 0; kill < KILLS; kill++) {
+    const before = await billCount().catch(() => 0)
+    for (const until_ = orders + ORDERS_PER_KILL; orders < until_; orders++) {
+      await producer.add('orders', { key: `customer-${orders % 50}`, value: { number: orders, price: 5, count: 2 } })
     }
-    await producer.flush()
-    await pollUntilTrue(Date.now() + 20_000, async () => (await lag()) === 0)
-    for (const service of services) service.end()
-    await Promise.all(services.map(({ over }) => over))
-    const bills = (await fixture.stored('bills')).map(({ value }) => value as { order: number; total: number })
-    expect(bills.map(({ order }) => order).sort((a, b) => a - b)).toEqual(Array.from({ length: orders }, (_, n) => n))
-    expect(bills.every(({ total }) => total === 10)).toBe(true)
-    await producer.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+    // Wait for some progress, so that the kill interrupts processing.
+    await pollUntilTrue(Date.now() + 10_000, async () => (await billCount()) > before)
+    await Bun.sleep(random.int(0, 20))
+    await services[random.int(0, 1)].kill()
+    if (kill !== KILLS / 2) continue
+    await fixture.broker.kill()
+    await fixture.start()
+  }
+  await producer.flush()
+  await pollUntilTrue(Date.now() + 20_000, async () => (await lag()) === 0)
+  for (const service of services) service.end()
+  await Promise.all(services.map(({ over }) => over))
+  const bills = (await fixture.stored('bills')).map(({ value }) => value as { order: number; total: number })
+  expect(bills.map(({ order }) => order).sort((a, b) => a - b)).toEqual(Array.from({ length: orders }, (_, n) => n))
+  expect(bills.every(({ total }) => total === 10)).toBe(true)
+  await producer.close()
+})

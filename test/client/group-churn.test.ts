@@ -6,7 +6,6 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { SimRandom } from '../sim/random.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 
@@ -119,5 +118,4 @@ test.each([
     expect(crowd.dealtWith.size).toBe(produced)
     if (!isCut) expect([...crowd.dealtWith].filter(([, count]) => count !== 1)).toEqual([])
   },
-  TEST_TIMEOUT_MS,
 )

@@ -12,7 +12,6 @@ import {
 } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 
 const WAIT_TIMEOUT_MS = 10_000
@@ -123,30 +122,26 @@ async function waitForRecords(count: number, ...workers: RecordingConsumer[]): P
 describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %s', (transport) => {
   const transports = [transport]
 
-  test(
-    'rebalances when a member joins or leaves, and processes no record twice',
-    async () => {
-      const given = await newTopic(4)
-      await produceNumbers(given.topic, 0, 200)
-      const ann = new RecordingConsumer(given, { transports })
-      await waitForRecords(200, ann)
-      expect(ann.told).toEqual(['assigned 0 1 2 3'])
-      const bob = new RecordingConsumer(given, { transports })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 2 && ann.held.size === 2)
-      await produceNumbers(given.topic, 200, 400)
-      await waitForRecords(400, ann, bob)
-      expect(bob.numbers.length).toBeGreaterThan(0)
-      await ann.close()
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 4)
-      await produceNumbers(given.topic, 400, 600)
-      await waitForRecords(600, ann, bob)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
-      await bob.close()
-      expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(600))
-      expect((await fetchGroupPartitions(given.group)).map(({ member }) => member)).toEqual([null, null, null, null])
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('rebalances when a member joins or leaves, and processes no record twice', async () => {
+    const given = await newTopic(4)
+    await produceNumbers(given.topic, 0, 200)
+    const ann = new RecordingConsumer(given, { transports })
+    await waitForRecords(200, ann)
+    expect(ann.told).toEqual(['assigned 0 1 2 3'])
+    const bob = new RecordingConsumer(given, { transports })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 2 && ann.held.size === 2)
+    await produceNumbers(given.topic, 200, 400)
+    await waitForRecords(400, ann, bob)
+    expect(bob.numbers.length).toBeGreaterThan(0)
+    await ann.close()
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => bob.held.size === 4)
+    await produceNumbers(given.topic, 400, 600)
+    await waitForRecords(600, ann, bob)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
+    await bob.close()
+    expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(600))
+    expect((await fetchGroupPartitions(given.group)).map(({ member }) => member)).toEqual([null, null, null, null])
+  })
 
   test('close() waits for the current record to be processed and commits it, but does not commit prefetched records', async () => {
     const given = await newTopic(1)
@@ -177,33 +172,29 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     expect(bob.numbers).toEqual([4, 5, 6, 7, 8, 9])
   })
 
-  test(
-    'if a partition is revoked in the middle of a batch, the consumer commits the processed records and the new owner reads the rest',
-    async () => {
-      const given = await newTopic(2)
-      await produceNumbers(given.topic, 0, 200)
-      const gate = Promise.withResolvers<void>()
-      let worked = 0
-      const ann = new RecordingConsumer(given, { transports }, async () => {
-        if (++worked === 20) await gate.promise
-      })
-      await waitForRecords(19, ann)
-      const bob = new RecordingConsumer(given, { transports })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { members } = await fixture.broker.call<{ members: unknown[] }>('GET', `/v1/groups/${given.group}`)
-        return members.length === 2
-      })
-      await Bun.sleep(100)
-      expect(bob.numbers).toEqual([])
-      gate.resolve()
-      await waitForRecords(200, ann, bob)
-      await Promise.all([ann.close(), bob.close()])
-      expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(200))
-      // A WebSocket member learns of the revocation immediately. A polling member learns of it at its next poll.
-      if (transport === 'websocket') expect(bob.numbers.length).toBeGreaterThan(50)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('if a partition is revoked in the middle of a batch, the consumer commits the processed records and the new owner reads the rest', async () => {
+    const given = await newTopic(2)
+    await produceNumbers(given.topic, 0, 200)
+    const gate = Promise.withResolvers<void>()
+    let worked = 0
+    const ann = new RecordingConsumer(given, { transports }, async () => {
+      if (++worked === 20) await gate.promise
+    })
+    await waitForRecords(19, ann)
+    const bob = new RecordingConsumer(given, { transports })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { members } = await fixture.broker.call<{ members: unknown[] }>('GET', `/v1/groups/${given.group}`)
+      return members.length === 2
+    })
+    await Bun.sleep(100)
+    expect(bob.numbers).toEqual([])
+    gate.resolve()
+    await waitForRecords(200, ann, bob)
+    await Promise.all([ann.close(), bob.close()])
+    expect(sorted([...ann.numbers, ...bob.numbers])).toEqual(range(200))
+    // A WebSocket member learns of the revocation immediately. A polling member learns of it at its next poll.
+    if (transport === 'websocket') expect(bob.numbers.length).toBeGreaterThan(50)
+  })
 
   test('with at-most-once delivery, does not redeliver records after a member fails', async () => {
     const given = await newTopic(1)
@@ -221,58 +212,50 @@ describe.each([['websocket'], ['poll']] as [Transport][])('consumer group over %
     expect(ann.numbers.filter((n) => bob.numbers.includes(n))).toEqual([])
   })
 
-  test(
-    'delivers each record at least once and keeps committed offsets across broker kills and restarts',
-    async () => {
-      const given = await newTopic(2)
-      const ann = new RecordingConsumer(given, { transports })
-      const bob = new RecordingConsumer(given, { transports })
-      for (let round = 0; round < 3; round++) {
-        await produceNumbers(given.topic, round * 100, round * 100 + 100)
-        await waitForRecords((round + 1) * 100, ann, bob)
-        if (round === 1)
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
-        await fixture.broker.kill()
-        await fixture.start()
-      }
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
-      await Promise.all([ann.close(), bob.close()])
-      const all = [...ann.numbers, ...bob.numbers]
-      expect(sorted(new Set(all))).toEqual(range(300))
-      // All offsets were committed after the second round, so no record from that round was redelivered.
-      expect(all.filter((n) => n < 200).length).toBeLessThanOrEqual(300)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('delivers each record at least once and keeps committed offsets across broker kills and restarts', async () => {
+    const given = await newTopic(2)
+    const ann = new RecordingConsumer(given, { transports })
+    const bob = new RecordingConsumer(given, { transports })
+    for (let round = 0; round < 3; round++) {
+      await produceNumbers(given.topic, round * 100, round * 100 + 100)
+      await waitForRecords((round + 1) * 100, ann, bob)
+      if (round === 1)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
+      await fixture.broker.kill()
+      await fixture.start()
+    }
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchGroupLag(given.group)) === 0)
+    await Promise.all([ann.close(), bob.close()])
+    const all = [...ann.numbers, ...bob.numbers]
+    expect(sorted(new Set(all))).toEqual(range(300))
+    // All offsets were committed after the second round, so no record from that round was redelivered.
+    expect(all.filter((n) => n < 200).length).toBeLessThanOrEqual(300)
+  })
 
-  test(
-    'a member that is removed from the group rejoins and resumes at the committed offset',
-    async () => {
-      const given = await newTopic(1)
-      await produceNumbers(given.topic, 0, 10)
-      const member = `slow-${transport}`
-      const errors: unknown[] = []
-      let isFirst = true
-      const ann = new RecordingConsumer(
-        given,
-        { transports, member, onInterrupted: (error) => void errors.push(error) },
-        async (n) => {
-          if (n !== 5 || !isFirst) return
-          isFirst = false
-          await fixture.broker.call('DELETE', `/v1/groups/${given.group}/members/${member}`)
-          // Wait until the consumer has noticed its removal before this record finishes.
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => errors.length > 0 || transport === 'poll')
-        },
-      )
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ann.numbers.includes(9))
-      await produceNumbers(given.topic, 10, 20)
-      await waitForRecords(20, ann)
-      await ann.close()
-      expect(errors[0]).toMatchObject({ code: 'fenced' })
-      expect(ann.told.slice(0, 3)).toEqual(['assigned 0', 'lost 0', 'assigned 0'])
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('a member that is removed from the group rejoins and resumes at the committed offset', async () => {
+    const given = await newTopic(1)
+    await produceNumbers(given.topic, 0, 10)
+    const member = `slow-${transport}`
+    const errors: unknown[] = []
+    let isFirst = true
+    const ann = new RecordingConsumer(
+      given,
+      { transports, member, onInterrupted: (error) => void errors.push(error) },
+      async (n) => {
+        if (n !== 5 || !isFirst) return
+        isFirst = false
+        await fixture.broker.call('DELETE', `/v1/groups/${given.group}/members/${member}`)
+        // Wait until the consumer has noticed its removal before this record finishes.
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => errors.length > 0 || transport === 'poll')
+      },
+    )
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ann.numbers.includes(9))
+    await produceNumbers(given.topic, 10, 20)
+    await waitForRecords(20, ann)
+    await ann.close()
+    expect(errors[0]).toMatchObject({ code: 'fenced' })
+    expect(ann.told.slice(0, 3)).toEqual(['assigned 0', 'lost 0', 'assigned 0'])
+  })
 
   test('rejects a member with group-differs if its delivery mode conflicts with that of the group', async () => {
     const given = await newTopic(1)

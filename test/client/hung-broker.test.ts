@@ -5,7 +5,6 @@ import { expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer, Worker } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 /**
@@ -55,61 +54,53 @@ async function createQueue(cluster: ClusterProcesses): Promise<{ queue: string; 
   return { queue, coordinator, other: cluster.up.find((id) => id !== coordinator)! }
 }
 
-test(
-  'a waiting worker receives records from another broker if the coordinator hangs',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      const { coordinator, other } = await createQueue(cluster)
-      const brokers = cluster.up.map((id) => cluster.urlOf(id))
-      const done: unknown[] = []
-      const worker = new Worker({ brokers, topic: 't', queue: 'q' })
-      const running = worker.run(({ value }) => void done.push(value))
-      await cluster.broker(other).call('POST', '/v1/topics/t/records', { value: 'before' })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.length === 1)
-      await whileHanging(cluster, coordinator, async () => {
-        const deadline = Date.now() + FAILOVER_TIMEOUT_MS
-        await produceWithRetries(cluster.urlOf(other), 'after')
-        await pollUntilTrue(deadline, async () => done.length === 2)
-      })
-      await worker.close()
-      await running
-      expect(done).toEqual(['before', 'after'])
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('a waiting worker receives records from another broker if the coordinator hangs', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const { coordinator, other } = await createQueue(cluster)
+    const brokers = cluster.up.map((id) => cluster.urlOf(id))
+    const done: unknown[] = []
+    const worker = new Worker({ brokers, topic: 't', queue: 'q' })
+    const running = worker.run(({ value }) => void done.push(value))
+    await cluster.broker(other).call('POST', '/v1/topics/t/records', { value: 'before' })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.length === 1)
+    await whileHanging(cluster, coordinator, async () => {
+      const deadline = Date.now() + FAILOVER_TIMEOUT_MS
+      await produceWithRetries(cluster.urlOf(other), 'after')
+      await pollUntilTrue(deadline, async () => done.length === 2)
+    })
+    await worker.close()
+    await running
+    expect(done).toEqual(['before', 'after'])
+  }))
 
-test(
-  'a worker acknowledges a finished record through another broker if the coordinator hangs',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      const { queue, coordinator, other } = await createQueue(cluster)
-      const brokers = cluster.up.map((id) => cluster.urlOf(id))
-      const begun = Promise.withResolvers<void>()
-      const finish = Promise.withResolvers<void>()
-      const failed: unknown[] = []
-      const worker = new Worker({ brokers, topic: 't', queue: 'q', onFailed: (error) => failed.push(error) })
-      const running = worker.run(() => {
-        begun.resolve()
-        return finish.promise
+test('a worker acknowledges a finished record through another broker if the coordinator hangs', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const { queue, coordinator, other } = await createQueue(cluster)
+    const brokers = cluster.up.map((id) => cluster.urlOf(id))
+    const begun = Promise.withResolvers<void>()
+    const finish = Promise.withResolvers<void>()
+    const failed: unknown[] = []
+    const worker = new Worker({ brokers, topic: 't', queue: 'q', onFailed: (error) => failed.push(error) })
+    const running = worker.run(() => {
+      begun.resolve()
+      return finish.promise
+    })
+    await cluster.broker(other).call('POST', '/v1/topics/t/records', { value: 'job' })
+    await begun.promise
+    await whileHanging(cluster, coordinator, async () => {
+      finish.resolve()
+      await pollUntilTrue(Date.now() + FAILOVER_TIMEOUT_MS, async () => {
+        const answer = await fetch(cluster.urlOf(other) + queue)
+        if (!answer.ok) return false
+        const { backlog, leased } = (await answer.json()) as { backlog: number | null; leased: number }
+        return backlog === 0 && leased === 0
       })
-      await cluster.broker(other).call('POST', '/v1/topics/t/records', { value: 'job' })
-      await begun.promise
-      await whileHanging(cluster, coordinator, async () => {
-        finish.resolve()
-        await pollUntilTrue(Date.now() + FAILOVER_TIMEOUT_MS, async () => {
-          const answer = await fetch(cluster.urlOf(other) + queue)
-          if (!answer.ok) return false
-          const { backlog, leased } = (await answer.json()) as { backlog: number | null; leased: number }
-          return backlog === 0 && leased === 0
-        })
-      })
-      await worker.close()
-      await running
-      expect(failed).toEqual([])
-      expect(await cluster.broker(other).call('GET', queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
-    }),
-  TEST_TIMEOUT_MS,
-)
+    })
+    await worker.close()
+    await running
+    expect(failed).toEqual([])
+    expect(await cluster.broker(other).call('GET', queue)).toMatchObject({ backlog: 0, leased: 0, dead: 0 })
+  }))
 
 const READERS: Readonly<Record<string, Partial<ConsumerOptions>>> = {
   socket: { transports: ['websocket'] },
@@ -119,41 +110,37 @@ const READERS: Readonly<Record<string, Partial<ConsumerOptions>>> = {
   'member that polls': { group: 'g2', transports: ['poll'] },
 }
 
-test(
-  'consumers on every transport, group members and producers fail over if their broker hangs',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
-      const brokers = cluster.up.map((id) => cluster.urlOf(id))
-      const seen: string[] = []
-      const consumers = Object.entries(READERS).map(([name, options]) => {
-        const consumer = new Consumer({ brokers, topics: 't', ...options })
-        const take = (values: unknown[]): void => void seen.push(...values.map((value) => `${name}: ${String(value)}`))
-        return { consumer, running: consumer.run(({ records }) => take(records.map(({ value }) => value))) }
-      })
-      const allOf = (value: string): string[] => Object.keys(READERS).map((name) => `${name}: ${value}`)
-      const haveSeen = async (value: string): Promise<boolean> => allOf(value).every((line) => seen.includes(line))
-      const producer = new Producer({ brokers })
-      await producer.send('t', { value: 'before' })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => haveSeen('before'))
-      await waitForReplication(cluster, 't', '__groups')
-      const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
-      await whileHanging(cluster, partitions[0].leader!, async () => {
-        const deadline = Date.now() + FAILOVER_TIMEOUT_MS
-        const sent = producer.send('t', { value: 'after' })
-        await pollUntilTrue(deadline, () => haveSeen('after'))
-        await sent
-      })
-      for (const { consumer } of consumers) consumer.close()
-      await Promise.all(consumers.map(({ running }) => running))
-      await producer.close()
-      // Group members may receive uncommitted records again, so they are excluded from the duplicate check.
-      const isOnce = (line: string): boolean => !line.startsWith('member')
-      const expected = [...allOf('before'), ...allOf('after')].filter(isOnce)
-      expect(seen.filter(isOnce).toSorted()).toEqual(expected.toSorted())
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('consumers on every transport, group members and producers fail over if their broker hangs', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
+    const brokers = cluster.up.map((id) => cluster.urlOf(id))
+    const seen: string[] = []
+    const consumers = Object.entries(READERS).map(([name, options]) => {
+      const consumer = new Consumer({ brokers, topics: 't', ...options })
+      const take = (values: unknown[]): void => void seen.push(...values.map((value) => `${name}: ${String(value)}`))
+      return { consumer, running: consumer.run(({ records }) => take(records.map(({ value }) => value))) }
+    })
+    const allOf = (value: string): string[] => Object.keys(READERS).map((name) => `${name}: ${value}`)
+    const haveSeen = async (value: string): Promise<boolean> => allOf(value).every((line) => seen.includes(line))
+    const producer = new Producer({ brokers })
+    await producer.send('t', { value: 'before' })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => haveSeen('before'))
+    await waitForReplication(cluster, 't', '__groups')
+    const { partitions } = await cluster.broker(1).call<Topic>('GET', '/v1/topics/t')
+    await whileHanging(cluster, partitions[0].leader!, async () => {
+      const deadline = Date.now() + FAILOVER_TIMEOUT_MS
+      const sent = producer.send('t', { value: 'after' })
+      await pollUntilTrue(deadline, () => haveSeen('after'))
+      await sent
+    })
+    for (const { consumer } of consumers) consumer.close()
+    await Promise.all(consumers.map(({ running }) => running))
+    await producer.close()
+    // Group members may receive uncommitted records again, so they are excluded from the duplicate check.
+    const isOnce = (line: string): boolean => !line.startsWith('member')
+    const expected = [...allOf('before'), ...allOf('after')].filter(isOnce)
+    expect(seen.filter(isOnce).toSorted()).toEqual(expected.toSorted())
+  }))
 
 /** Produces a value, retrying until it is acknowledged. An idempotency key prevents duplicates. */
 async function produceWithRetries(url: string, value: string): Promise<void> {

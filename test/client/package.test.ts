@@ -8,7 +8,6 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { DOCUMENTATION_PAGES, readDocExample, readDocExampleOutput } from '../support/doc-examples.ts'
 import { testRequiring } from '../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { ensureClientBuilt } from './built-client.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
 
@@ -24,7 +23,7 @@ beforeAll(async () => {
   symlinkSync(join(ROOT, 'node_modules/zod'), join(project.folder, 'node_modules/zod'))
   writeFileSync(join(project.folder, 'package.json'), '{"type":"module"}')
   broker = await BrokerProcess.start({ data: data.folder })
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await broker.stop()
@@ -50,87 +49,71 @@ for (const [index, runtime] of CLIENT_RUNTIMES.entries())
       expect(stdout.toString()).toBe(readDocExampleOutput('client-example'))
       expect(exitCode).toBe(0)
     },
-    TEST_TIMEOUT_MS,
   )
 
-test(
-  'the group consumer of the client guide receives a record',
-  async () => {
-    writeFileSync(join(project.folder, 'billing.js'), readRunnableExample('group-client'))
-    await broker.call('POST', '/v1/topics/orders/records', { records: [{ key: 'ann', value: { item: 'tea' } }] })
-    const billing = Bun.spawn(['node', 'billing.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
-    const { value } = await billing.stdout.getReader().read()
-    billing.kill()
-    await billing.exited
-    expect(new TextDecoder().decode(value)).toBe('ann tea\n')
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the group consumer of the client guide receives a record', async () => {
+  writeFileSync(join(project.folder, 'billing.js'), readRunnableExample('group-client'))
+  await broker.call('POST', '/v1/topics/orders/records', { records: [{ key: 'ann', value: { item: 'tea' } }] })
+  const billing = Bun.spawn(['node', 'billing.js'], { cwd: project.folder, stdout: 'pipe', stderr: 'inherit' })
+  const { value } = await billing.stdout.getReader().read()
+  billing.kill()
+  await billing.exited
+  expect(new TextDecoder().decode(value)).toBe('ann tea\n')
+})
 
-test(
-  'the email example of the worker guide prints the documented output',
-  async () => {
-    const start = (name: string): Bun.Subprocess<'ignore', 'pipe', 'inherit'> => {
-      writeFileSync(join(project.folder, `${name}.js`), readRunnableExample(name))
-      return Bun.spawn(['node', `${name}.js`], {
-        cwd: project.folder,
-        stdout: 'pipe',
-        stderr: 'inherit',
-        timeout: 50_000,
-      })
-    }
-    const sortLines = (text: string): string[] => text.split('\n').toSorted()
-    expect(await start('email-setup').exited).toBe(0)
-    const worker = start('email-worker')
-    await pollUntilTrue(Date.now() + 45_000, async () => {
-      const queue = await broker.call<{ completed: number; dead: number }>('GET', '/v1/topics/mail/queues/send')
-      return queue.completed === 2 && queue.dead === 1
+test('the email example of the worker guide prints the documented output', async () => {
+  const start = (name: string): Bun.Subprocess<'ignore', 'pipe', 'inherit'> => {
+    writeFileSync(join(project.folder, `${name}.js`), readRunnableExample(name))
+    return Bun.spawn(['node', `${name}.js`], {
+      cwd: project.folder,
+      stdout: 'pipe',
+      stderr: 'inherit',
+      timeout: 50_000,
     })
-    worker.kill('SIGTERM')
-    expect(await worker.exited).toBe(0)
-    expect(sortLines(await worker.stdout.text())).toEqual(sortLines(readDocExampleOutput('email-worker')))
-    expect(await start('email-retry').stdout.text()).toBe(readDocExampleOutput('email-retry'))
-  },
-  TEST_TIMEOUT_MS,
-)
+  }
+  const sortLines = (text: string): string[] => text.split('\n').toSorted()
+  expect(await start('email-setup').exited).toBe(0)
+  const worker = start('email-worker')
+  await pollUntilTrue(Date.now() + 45_000, async () => {
+    const queue = await broker.call<{ completed: number; dead: number }>('GET', '/v1/topics/mail/queues/send')
+    return queue.completed === 2 && queue.dead === 1
+  })
+  worker.kill('SIGTERM')
+  expect(await worker.exited).toBe(0)
+  expect(sortLines(await worker.stdout.text())).toEqual(sortLines(readDocExampleOutput('email-worker')))
+  expect(await start('email-retry').stdout.text()).toBe(readDocExampleOutput('email-retry'))
+})
 
-test(
-  'every TypeScript example, and every JavaScript example that uses the client, compiles in strict mode',
-  async () => {
-    const folder = join(project.folder, 'examples')
-    mkdirSync(folder)
-    const pages = [
-      ...DOCUMENTATION_PAGES,
-      ['client/README.md', readFileSync(join(ROOT, 'src/client/README.md'), 'utf8')],
-    ]
-    let count = 0
-    for (const [page, text] of pages) {
-      for (const { 1: language, 2: code, index } of text.matchAll(
-        /^ *```(ts|typescript|js|javascript)\n([^]*?)^ *```/gm,
-      )) {
-        if (language.startsWith('j') && !code.includes('naru-client')) continue
-        const line = text.slice(0, index).split('\n').length
-        writeFileSync(join(folder, `${page.replaceAll('/', '-')}-line-${line}.mts`), code)
-        count++
-      }
+test('every TypeScript example, and every JavaScript example that uses the client, compiles in strict mode', async () => {
+  const folder = join(project.folder, 'examples')
+  mkdirSync(folder)
+  const pages = [...DOCUMENTATION_PAGES, ['client/README.md', readFileSync(join(ROOT, 'src/client/README.md'), 'utf8')]]
+  let count = 0
+  for (const [page, text] of pages) {
+    for (const { 1: language, 2: code, index } of text.matchAll(
+      /^ *```(ts|typescript|js|javascript)\n([^]*?)^ *```/gm,
+    )) {
+      if (language.startsWith('j') && !code.includes('naru-client')) continue
+      const line = text.slice(0, index).split('\n').length
+      writeFileSync(join(folder, `${page.replaceAll('/', '-')}-line-${line}.mts`), code)
+      count++
     }
-    expect(count).toBeGreaterThan(10)
-    const compilerOptions = {
-      strict: true,
-      noEmit: true,
-      skipLibCheck: true,
-      module: 'nodenext',
-      target: 'es2022',
-      types: ['node'],
-      typeRoots: [join(ROOT, 'node_modules/@types')],
-    }
-    writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions }))
-    const { stdout, exitCode } = await $`${join(ROOT, 'node_modules/.bin/tsc6')} -p .`.cwd(folder).quiet().nothrow()
-    expect(stdout.toString()).toBe('')
-    expect(exitCode).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+  }
+  expect(count).toBeGreaterThan(10)
+  const compilerOptions = {
+    strict: true,
+    noEmit: true,
+    skipLibCheck: true,
+    module: 'nodenext',
+    target: 'es2022',
+    types: ['node'],
+    typeRoots: [join(ROOT, 'node_modules/@types')],
+  }
+  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions }))
+  const { stdout, exitCode } = await $`${join(ROOT, 'node_modules/.bin/tsc6')} -p .`.cwd(folder).quiet().nothrow()
+  expect(stdout.toString()).toBe('')
+  expect(exitCode).toBe(0)
+})
 
 /** Common module resolution modes: current Node, bundlers, and the legacy mode that predates `exports`. */
 const MODULE_RESOLUTIONS = {
@@ -178,5 +161,4 @@ test.each(Object.keys(MODULE_RESOLUTIONS) as (keyof typeof MODULE_RESOLUTIONS)[]
       expect.stringMatching(/^wrong\.ts\(3,\d+\): error TS2322/),
     ])
   },
-  TEST_TIMEOUT_MS,
 )

@@ -7,7 +7,6 @@ import { hashSlotOfKey, HashSlotToPartitionTable } from '../../src/core/record/i
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { BrokerFixture, type StoredRecord } from './broker-fixture.ts'
 import { diskLowResponse, FaultyProxy, isBatchesRequest, shuttingDownResponse } from './faulty-proxy.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 let fixture: BrokerFixture
 let proxy: FaultyProxy
@@ -348,45 +347,37 @@ describe('producer under request failures', () => {
 })
 
 describe('producer under broker failures', () => {
-  test(
-    'stores each acknowledged record once and in order across repeated broker kills',
-    async () => {
-      const topic = await newTopic(3)
-      await withProducer({ brokers: fixture.url, batchBytes: 1_000 }, async (producer) => {
-        const sending = sendNumbers(producer, topic, 3_000, 10)
-        for (let round = 0; round < 3; round++) {
-          await Bun.sleep(60)
-          await fixture.broker.kill()
-          await fixture.start()
-        }
-        expect(await sending).toEqual(range(3_000))
-        expect(producer.metrics.retries).toBeGreaterThan(0)
-      })
-      const stored = await fixture.stored(topic)
-      expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(3_000))
-      expectKeysInOrder(stored)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('stores each acknowledged record once and in order across repeated broker kills', async () => {
+    const topic = await newTopic(3)
+    await withProducer({ brokers: fixture.url, batchBytes: 1_000 }, async (producer) => {
+      const sending = sendNumbers(producer, topic, 3_000, 10)
+      for (let round = 0; round < 3; round++) {
+        await Bun.sleep(60)
+        await fixture.broker.kill()
+        await fixture.start()
+      }
+      expect(await sending).toEqual(range(3_000))
+      expect(producer.metrics.retries).toBeGreaterThan(0)
+    })
+    const stored = await fixture.stored(topic)
+    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(3_000))
+    expectKeysInOrder(stored)
+  })
 
-  test(
-    'stores each record once and in order if the broker is suspended for longer than the request timeout',
-    async () => {
-      const topic = await newTopic()
-      await withProducer({ brokers: fixture.url, requestTimeoutMs: 150, batchBytes: 500 }, async (producer) => {
-        const sending = sendNumbers(producer, topic, 300, 10)
-        await Bun.sleep(10)
-        process.kill(fixture.broker.pid, 'SIGSTOP')
-        await Bun.sleep(600)
-        process.kill(fixture.broker.pid, 'SIGCONT')
-        expect(await sending).toEqual(range(300))
-      })
-      const stored = await fixture.stored(topic)
-      expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(300))
-      expectKeysInOrder(stored)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('stores each record once and in order if the broker is suspended for longer than the request timeout', async () => {
+    const topic = await newTopic()
+    await withProducer({ brokers: fixture.url, requestTimeoutMs: 150, batchBytes: 500 }, async (producer) => {
+      const sending = sendNumbers(producer, topic, 300, 10)
+      await Bun.sleep(10)
+      process.kill(fixture.broker.pid, 'SIGSTOP')
+      await Bun.sleep(600)
+      process.kill(fixture.broker.pid, 'SIGCONT')
+      expect(await sending).toEqual(range(300))
+    })
+    const stored = await fixture.stored(topic)
+    expect(numbersOf(stored).sort((a, b) => a - b)).toEqual(range(300))
+    expectKeysInOrder(stored)
+  })
 })
 
 test('when a partition stops accepting writes before its removal, the producer fails the in-flight batch and sends later records to other partitions', async () => {

@@ -8,7 +8,6 @@ import { ensureClientBuilt } from './built-client.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
 import { testRequiring } from '../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const WORKER = join(import.meta.dir, 'ending-worker.js')
 const PACKAGE = join(import.meta.dir, '../../dist/client/index.js')
@@ -21,7 +20,7 @@ let topicCount = 0
 beforeAll(async () => {
   await ensureClientBuilt()
   fixture = await BrokerFixture.start()
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(() => fixture.end())
 
@@ -57,7 +56,6 @@ for (const runtime of CLIENT_RUNTIMES)
       for (const way of ways) expect([way, await runWorker(runtime, way, topic)]).toEqual([way, 1])
       await fixture.broker.call('DELETE', `/v1/groups/${topic}-poll`)
     },
-    TEST_TIMEOUT_MS,
   )
 
 for (const runtime of CLIENT_RUNTIMES)
@@ -66,7 +64,6 @@ for (const runtime of CLIENT_RUNTIMES)
     async () => {
       expect(await runWorker(runtime, 'produce-wide', await newTopic(24))).toEqual({ kept: 480, warnings: [] })
     },
-    TEST_TIMEOUT_MS,
   )
 
 const GROUP_TRANSPORTS: readonly Transport[] = ['websocket', 'poll']

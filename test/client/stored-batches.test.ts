@@ -12,7 +12,6 @@ import {
 } from '../../src/client/index.ts'
 import { fillArchivedTopic, waitUntilArchived } from '../e2e/archive/archived-topic.ts'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 
 const archive = createScratchFolder('stored-batches')
@@ -101,7 +100,7 @@ beforeAll(async () => {
   await produce('mixed', 6_000)
   // Only a message with records reports `caughtUp`, so each partition ends with a record that matches every filter.
   for (const partition of [0, 1, 2]) await produce('mixed', 1, { partition, key: 'a', tags: ['red'] })
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   globalThis.WebSocket = NativeWebSocket

@@ -4,7 +4,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, NaruError, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { type ProxyFault, FaultyProxy } from './faulty-proxy.ts'
 
@@ -182,129 +181,105 @@ async function expectEachOnce(to: string, count: number): Promise<void> {
   expect(numbers).toEqual(Array.from({ length: count }, (_, n) => 2 * n))
 }
 
-test(
-  'consumer.transact writes exactly one output per input record despite lost responses and a group rebalance',
-  async () => {
-    const [from, to] = await createInputAndOutput(200, 4)
-    const unlucky = createFaultyProducer((nth) => (nth % 2 === 0 ? { kind: 'lose-answer' } : null))
-    const first = startDoubler(from, to, unlucky)
-    const second = startDoubler(from, to, unlucky)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await valuesIn(to)).length > 50)
-    first.consumer.close()
-    await first.done
-    await waitForZeroLag(from)
-    second.consumer.close()
-    await second.done
-    await expectEachOnce(to, 200)
-    await unlucky.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('consumer.transact writes exactly one output per input record despite lost responses and a group rebalance', async () => {
+  const [from, to] = await createInputAndOutput(200, 4)
+  const unlucky = createFaultyProducer((nth) => (nth % 2 === 0 ? { kind: 'lose-answer' } : null))
+  const first = startDoubler(from, to, unlucky)
+  const second = startDoubler(from, to, unlucky)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await valuesIn(to)).length > 50)
+  first.consumer.close()
+  await first.done
+  await waitForZeroLag(from)
+  second.consumer.close()
+  await second.done
+  await expectEachOnce(to, 200)
+  await unlucky.close()
+})
 
-test(
-  "transact resumes from the group's committed offsets after a transaction with an unknown outcome",
-  async () => {
-    const [from, to] = await createInputAndOutput(60, 2)
-    const told: string[] = []
-    const unlucky = createFaultyProducer((nth) => (nth < 3 ? { kind: 'lose-answer' } : null), {
-      deliveryTimeoutMs: 150,
-    })
-    const onInterrupted = (error: unknown): void => void told.push(String(error))
-    const { consumer, done } = startDoubler(from, to, unlucky, { onInterrupted })
-    await waitForZeroLag(from)
-    consumer.close()
-    await done
-    await expectEachOnce(to, 60)
-    expect(told.join()).toContain('timed out after 150 ms')
-    await unlucky.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+test("transact resumes from the group's committed offsets after a transaction with an unknown outcome", async () => {
+  const [from, to] = await createInputAndOutput(60, 2)
+  const told: string[] = []
+  const unlucky = createFaultyProducer((nth) => (nth < 3 ? { kind: 'lose-answer' } : null), {
+    deliveryTimeoutMs: 150,
+  })
+  const onInterrupted = (error: unknown): void => void told.push(String(error))
+  const { consumer, done } = startDoubler(from, to, unlucky, { onInterrupted })
+  await waitForZeroLag(from)
+  consumer.close()
+  await done
+  await expectEachOnce(to, 60)
+  expect(told.join()).toContain('timed out after 150 ms')
+  await unlucky.close()
+})
 
-test(
-  'transact rereads its input if the transaction is rejected because the member was removed',
-  async () => {
-    const [from, to] = await createInputAndOutput(30, 1)
-    const kept = { isRemoved: false }
-    const { consumer, done } = startDoubler(from, to, producer, {}, async () => {
-      if (kept.isRemoved) return
-      kept.isRemoved = true
-      type Described = { members: { member: string }[] }
-      const { members } = await fixture.broker.call<Described>('GET', `/v1/groups/of-${from}`)
-      await fixture.broker.call('DELETE', `/v1/groups/of-${from}/members/${members[0].member}`)
-    })
-    await waitForZeroLag(from)
-    consumer.close()
-    await done
-    await expectEachOnce(to, 30)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('transact rereads its input if the transaction is rejected because the member was removed', async () => {
+  const [from, to] = await createInputAndOutput(30, 1)
+  const kept = { isRemoved: false }
+  const { consumer, done } = startDoubler(from, to, producer, {}, async () => {
+    if (kept.isRemoved) return
+    kept.isRemoved = true
+    type Described = { members: { member: string }[] }
+    const { members } = await fixture.broker.call<Described>('GET', `/v1/groups/of-${from}`)
+    await fixture.broker.call('DELETE', `/v1/groups/of-${from}/members/${members[0].member}`)
+  })
+  await waitForZeroLag(from)
+  consumer.close()
+  await done
+  await expectEachOnce(to, 30)
+})
 
-test(
-  'consumer.transact continues with the remaining input topics if one is deleted, and does not recreate the deleted topic',
-  async () => {
-    const [gone, to] = await createInputAndOutput(5, 1)
-    const [from] = await createInputAndOutput(5, 1)
-    let isDeleted = false
-    const { consumer, done } = startDoubler(from, to, producer, { topics: [gone, from] }, async () => {
-      if (isDeleted) return
-      isDeleted = true
-      await fixture.broker.call('DELETE', `/v1/topics/${gone}`)
-    })
-    await waitForZeroLag(from)
-    consumer.close()
-    await done
-    await expectEachOnce(to, 5)
-    expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('consumer.transact continues with the remaining input topics if one is deleted, and does not recreate the deleted topic', async () => {
+  const [gone, to] = await createInputAndOutput(5, 1)
+  const [from] = await createInputAndOutput(5, 1)
+  let isDeleted = false
+  const { consumer, done } = startDoubler(from, to, producer, { topics: [gone, from] }, async () => {
+    if (isDeleted) return
+    isDeleted = true
+    await fixture.broker.call('DELETE', `/v1/topics/${gone}`)
+  })
+  await waitForZeroLag(from)
+  consumer.close()
+  await done
+  await expectEachOnce(to, 5)
+  expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
+})
 
-test(
-  'a second transactional consumer with the same member name fences the first, and each input record is committed once',
-  async () => {
-    const [from, to] = await createInputAndOutput(20, 1)
-    let seen = 0
-    const replaced = Promise.withResolvers<void>()
-    const hold: ProxyFault = { kind: 'hold-request', until: replaced.promise }
-    const late = createFaultyProducer((nth) => (seen++, nth === 0 ? hold : null))
-    const member = 'worker'
-    const first = startDoubler(from, to, late, { member })
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen === 1)
-    const interruptions: unknown[] = []
-    const onInterrupted = (error: unknown): void => void interruptions.push(error)
-    const second = startDoubler(from, to, producer, { member, onInterrupted })
-    void second.consumer.opened.then(() => replaced.resolve())
-    expect(await expectNaruError(first.done)).toMatchObject({ code: 'fenced', problem: { replaced: true } })
-    await waitForZeroLag(from)
-    second.consumer.close()
-    await second.done
-    expect(interruptions).toEqual([])
-    await expectEachOnce(to, 20)
-    expect(late.metrics.recordsFailed).toBe(20)
-    await late.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a second transactional consumer with the same member name fences the first, and each input record is committed once', async () => {
+  const [from, to] = await createInputAndOutput(20, 1)
+  let seen = 0
+  const replaced = Promise.withResolvers<void>()
+  const hold: ProxyFault = { kind: 'hold-request', until: replaced.promise }
+  const late = createFaultyProducer((nth) => (seen++, nth === 0 ? hold : null))
+  const member = 'worker'
+  const first = startDoubler(from, to, late, { member })
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen === 1)
+  const interruptions: unknown[] = []
+  const onInterrupted = (error: unknown): void => void interruptions.push(error)
+  const second = startDoubler(from, to, producer, { member, onInterrupted })
+  void second.consumer.opened.then(() => replaced.resolve())
+  expect(await expectNaruError(first.done)).toMatchObject({ code: 'fenced', problem: { replaced: true } })
+  await waitForZeroLag(from)
+  second.consumer.close()
+  await second.done
+  expect(interruptions).toEqual([])
+  await expectEachOnce(to, 20)
+  expect(late.metrics.recordsFailed).toBe(20)
+  await late.close()
+})
 
-test(
-  'transact rejects and commits nothing from the batch if its callback throws',
-  async () => {
-    const [from, to] = await createInputAndOutput(10, 1)
-    const failing = startDoubler(from, to, producer, {}, (n) => {
-      if (n === 5) throw new Error('five')
-    })
-    expect(await failing.done.catch((error: unknown) => String(error))).toBe('Error: five')
-    expect(await valuesIn(to)).toEqual([])
-    const next = startDoubler(from, to, producer)
-    await waitForZeroLag(from)
-    next.consumer.close()
-    await next.done
-    await expectEachOnce(to, 10)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('transact rejects and commits nothing from the batch if its callback throws', async () => {
+  const [from, to] = await createInputAndOutput(10, 1)
+  const failing = startDoubler(from, to, producer, {}, (n) => {
+    if (n === 5) throw new Error('five')
+  })
+  expect(await failing.done.catch((error: unknown) => String(error))).toBe('Error: five')
+  expect(await valuesIn(to)).toEqual([])
+  const next = startDoubler(from, to, producer)
+  await waitForZeroLag(from)
+  next.consumer.close()
+  await next.done
+  await expectEachOnce(to, 10)
+})
 
 test('transact throws a TypeError for consumer options that are incompatible with exactly-once processing', async () => {
   const common = { brokers: fixture.url, topics: 'none' }

@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, Producer } from '../../src/client/index.ts'
 import { limits } from '../../src/core/base/index.ts'
 import { binaryPath } from '../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 
 const PARTITIONS = limits.PARTITIONS_PER_TOPIC_MAX
@@ -19,7 +18,7 @@ beforeAll(async () => {
   const producer = new Producer({ brokers: fixture.url })
   for (const n of VALUES) await producer.add('wide', { partition: n % PARTITIONS, key: 'k', value: n })
   await producer.close()
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(() => fixture.end())
 

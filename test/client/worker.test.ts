@@ -13,7 +13,6 @@ import {
 } from '../../src/client/index.ts'
 import { Problem } from '../../src/edge/wire/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
 
@@ -140,40 +139,36 @@ test('run rejects with unknown-queue if the queue does not exist', async () => {
   expect(await running.catch((error: unknown) => (error as NaruError).code)).toBe('unknown-queue')
 })
 
-test(
-  'a worker acknowledges a finished job and reports no failure, even if the broker was down for longer than the job lease',
-  async () => {
-    const proxy = new FaultyProxy(() => fixture.url)
-    const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
-    let acks = 0
-    let isAway = false
-    proxy.fault = ({ url }) => {
-      if (url.endsWith('/ack')) acks++
-      return isAway ? { kind: 'refuse', response: badGatewayResponse() } : null
-    }
-    const finish = Promise.withResolvers<void>()
-    const failed: unknown[] = []
-    const onFailed = (error: unknown): unknown => failed.push(error)
-    const worker = new Worker({ ...queue, brokers: proxy.url, leaseMs: 5_000, onFailed })
-    const running = worker.run(() => finish.promise)
-    // The broker persists a lease only after a short delay. A successful extension shows that the lease is persisted.
-    await waitFor(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
-    isAway = true
-    await fixture.broker.kill()
-    finish.resolve()
-    // With backoff, this many attempts take longer than the lease.
-    await waitFor(() => acks >= 11)
-    await fixture.start()
-    isAway = false
-    await waitFor(async () => (await fetchQueueCounts(queue)).leased === 0)
-    await worker.close()
-    await running
-    expect(failed).toEqual([])
-    expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, dead: 0 })
-    await proxy.end()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a worker acknowledges a finished job and reports no failure, even if the broker was down for longer than the job lease', async () => {
+  const proxy = new FaultyProxy(() => fixture.url)
+  const queue = await createQueueWithJobs(1, { attemptsMax: 1 })
+  let acks = 0
+  let isAway = false
+  proxy.fault = ({ url }) => {
+    if (url.endsWith('/ack')) acks++
+    return isAway ? { kind: 'refuse', response: badGatewayResponse() } : null
+  }
+  const finish = Promise.withResolvers<void>()
+  const failed: unknown[] = []
+  const onFailed = (error: unknown): unknown => failed.push(error)
+  const worker = new Worker({ ...queue, brokers: proxy.url, leaseMs: 5_000, onFailed })
+  const running = worker.run(() => finish.promise)
+  // The broker persists a lease only after a short delay. A successful extension shows that the lease is persisted.
+  await waitFor(() => proxy.done.has(`/v1/topics/${queue.topic}/queues/q/extend`))
+  isAway = true
+  await fixture.broker.kill()
+  finish.resolve()
+  // With backoff, this many attempts take longer than the lease.
+  await waitFor(() => acks >= 11)
+  await fixture.start()
+  isAway = false
+  await waitFor(async () => (await fetchQueueCounts(queue)).leased === 0)
+  await worker.close()
+  await running
+  expect(failed).toEqual([])
+  expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, dead: 0 })
+  await proxy.end()
+})
 
 const fetchDeadLetterReason = async ({ topic }: { topic: string }): Promise<string> => {
   const path = `/v1/topics/${topic}/queues/q/records?state=dead`

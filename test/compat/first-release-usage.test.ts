@@ -9,7 +9,6 @@ import { ClusterProcesses } from '../support/cluster.ts'
 import { COMMIT_BEFORE_FEATURE_LEVELS, COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
 import { isAvailable } from '../support/host.ts'
 import { testRequiring } from '../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const scratch = createScratchFolder('first-release')
 const releases: Record<string, string> = {}
@@ -72,7 +71,6 @@ testRequiring('git history').each([
       await cluster.end()
     }
   },
-  TEST_TIMEOUT_MS,
 )
 
 test.each(['Basic dTpw', 'Negotiate YQ==', 'Bearer opaque', 'Bearer a.b.c', ''])(

@@ -7,7 +7,6 @@ import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
 import { testRequiring } from '../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 
@@ -41,11 +40,9 @@ async function openAndCheck(size: string, end: string, ageMs: number): Promise<v
 test.each(SHAPES)(
   'the broker opens data directories written by release 0bb7eb0c with all contents intact (brokers: %s, shutdown: %s)',
   (size, end) => openAndCheck(size, end, HOUR_MS),
-  TEST_TIMEOUT_MS,
 )
 
 testRequiring('faketime').each(['one', 'three'])(
   'opens the data folders of release 0bb7eb0c two years after they were written (brokers: %s)',
   (size) => openAndCheck(size, 'killed', TWO_YEARS_MS),
-  TEST_TIMEOUT_MS,
 )

@@ -4,7 +4,6 @@
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath } from '../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { findBreaks } from './surface/breaks.ts'
 import { extractSurface } from './surface/extract.ts'
 import { readSnapshot, type Surface } from './surface/surface.ts'
@@ -29,7 +28,7 @@ let current: Surface
 beforeAll(async () => {
   const client = process.env['NARU_CLIENT'] ?? join(ROOT, 'dist/client')
   current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
-}, TEST_TIMEOUT_MS)
+})
 
 test.each(Object.keys(ACCEPTED))(
   'the public interfaces of release %s have no breaking change in this build',

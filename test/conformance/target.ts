@@ -28,7 +28,6 @@ import { startMonitoring } from '../../src/edge/node/monitoring.ts'
 import { PushServer } from '../../src/edge/push/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 export const BODY_TIMEOUT_MS = 500
 /** The default idle timeout of a streaming upload. It is long, so that uploads survive a pause on a busy host. */
@@ -316,7 +315,7 @@ function declare(
     let target: RunningTarget
     beforeAll(async () => {
       target = await start(uploadIdleMs)
-    }, TEST_TIMEOUT_MS)
+    })
     afterAll(() => target.stop())
     tests(() => target)
   })

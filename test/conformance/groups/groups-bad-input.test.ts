@@ -425,55 +425,43 @@ forEachTarget((target) => {
     })
   })
 
-  test(
-    'rejects a new member if the group has reached its member limit',
-    async () => {
-      const crowd = new GroupTestClient(target, uniqueGroupName())
-      // The members send no heartbeats, so their sessions must outlast the test.
-      const ask = { topics: ['nowhere'], sessionMs: TEST_TIMEOUT_MS }
-      for (let at = 0; at < MEMBERS_MAX; at += 100) {
-        await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
-      }
-      const one = await sendJson(target(), 'PUT', crowd.member('more'), ask)
-      expectProblem(one, 422, 'limit-reached')
-      expect(one.json).toMatchObject({ membersMax: MEMBERS_MAX })
-      expect(((await crowd.describe())['members'] as unknown[]).length).toBe(MEMBERS_MAX)
-      expectOk(
-        await sendRequest(target(), 'PUT', crowd.member('m7'), {
-          body: JSON.stringify(ask),
-          headers: JSON_CONTENT_TYPE,
-        }),
-      )
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('rejects a new member if the group has reached its member limit', async () => {
+    const crowd = new GroupTestClient(target, uniqueGroupName())
+    // The members send no heartbeats, so their sessions must outlast the test.
+    const ask = { topics: ['nowhere'], sessionMs: TEST_TIMEOUT_MS }
+    for (let at = 0; at < MEMBERS_MAX; at += 100) {
+      await Promise.all(Array.from({ length: 100 }, (_, i) => crowd.join(`m${at + i}`, ask)))
+    }
+    const one = await sendJson(target(), 'PUT', crowd.member('more'), ask)
+    expectProblem(one, 422, 'limit-reached')
+    expect(one.json).toMatchObject({ membersMax: MEMBERS_MAX })
+    expect(((await crowd.describe())['members'] as unknown[]).length).toBe(MEMBERS_MAX)
+    expectOk(
+      await sendRequest(target(), 'PUT', crowd.member('m7'), {
+        body: JSON.stringify(ask),
+        headers: JSON_CONTENT_TYPE,
+      }),
+    )
+  })
 
   // Skipped in a cluster, where groups are spread over several brokers.
-  test.skipIf(isClusterOnly)(
-    'rejects a new group if the broker has reached its group limit',
-    async () => {
-      const { groups } = (await sendGet(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
-      const left = GROUPS_MAX - groups.length
-      const make = (i: number): Promise<TestResponse> =>
-        sendJson(target(), 'PUT', `/v1/groups/many-${i}/offsets`, { offsets: [] })
-      for (let at = 0; at < left; at += 100) {
-        const made = await Promise.all(Array.from({ length: Math.min(100, left - at) }, (_, i) => make(at + i)))
-        expect(made.map(({ status }) => status).filter((status) => status !== 200)).toEqual([])
-      }
-      const refused = await make(left)
-      expectProblem(refused, 422, 'limit-reached')
-      expect(refused.json).toMatchObject({ groupsMax: GROUPS_MAX })
-      expectProblem(
-        await sendJson(target(), 'PUT', '/v1/groups/more/members/m', { topics: ['t'] }),
-        422,
-        'limit-reached',
-      )
-      // Deleting a group frees capacity for another.
-      expectOk(await sendRequest(target(), 'DELETE', '/v1/groups/many-0'))
-      expectOk(await make(left))
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test.skipIf(isClusterOnly)('rejects a new group if the broker has reached its group limit', async () => {
+    const { groups } = (await sendGet(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
+    const left = GROUPS_MAX - groups.length
+    const make = (i: number): Promise<TestResponse> =>
+      sendJson(target(), 'PUT', `/v1/groups/many-${i}/offsets`, { offsets: [] })
+    for (let at = 0; at < left; at += 100) {
+      const made = await Promise.all(Array.from({ length: Math.min(100, left - at) }, (_, i) => make(at + i)))
+      expect(made.map(({ status }) => status).filter((status) => status !== 200)).toEqual([])
+    }
+    const refused = await make(left)
+    expectProblem(refused, 422, 'limit-reached')
+    expect(refused.json).toMatchObject({ groupsMax: GROUPS_MAX })
+    expectProblem(await sendJson(target(), 'PUT', '/v1/groups/more/members/m', { topics: ['t'] }), 422, 'limit-reached')
+    // Deleting a group frees capacity for another.
+    expectOk(await sendRequest(target(), 'DELETE', '/v1/groups/many-0'))
+    expectOk(await make(left))
+  })
 })
 
 /** Returns the OpenAPI description of a response status for the given request. */

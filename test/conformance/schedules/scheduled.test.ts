@@ -13,7 +13,6 @@ import {
 } from '../client.ts'
 import { ValidatingSocketClient } from '../socket-client.ts'
 import { forEachTarget } from '../target.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 interface Scheduled {
   readonly id: string
@@ -62,32 +61,24 @@ forEachTarget((target) => {
     await Promise.all([1, 2, 3, 4, 5, 6].map(client))
   })
 
-  test(
-    'scheduled records that are due at the same time are all delivered, even if they have more distinct tags than one batch allows',
-    async () => {
-      const due = Array.from({ length: 200 }, (_, i) => (i % 3 === 0 ? { value: i } : { value: i, tags: [`tag-${i}`] }))
-      const topic = uniqueTopicName()
-      await createTopic(target(), topic, 1)
-      const path = `/v1/topics/${topic}/records?delay=0s`
-      expect((await sendJson(target(), 'POST', path, { records: due })).status).toBe(202)
-      const records = await delivered(topic, due.length)
-      expect(records.length).toBe(due.length)
-      expect(records).toMatchObject(due)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('scheduled records that are due at the same time are all delivered, even if they have more distinct tags than one batch allows', async () => {
+    const due = Array.from({ length: 200 }, (_, i) => (i % 3 === 0 ? { value: i } : { value: i, tags: [`tag-${i}`] }))
+    const topic = uniqueTopicName()
+    await createTopic(target(), topic, 1)
+    const path = `/v1/topics/${topic}/records?delay=0s`
+    expect((await sendJson(target(), 'POST', path, { records: due })).status).toBe(202)
+    const records = await delivered(topic, due.length)
+    expect(records.length).toBe(due.length)
+    expect(records).toMatchObject(due)
+  })
 
-  test(
-    'a scheduled record is delivered unchanged and blocks no other record if its tag starts with a byte order mark',
-    async () => {
-      const due = ['\uFEFFtag', '\uFEFF', 'tag'].map((tag) => ({ value: 1, tags: [tag] }))
-      const topic = uniqueTopicName()
-      await createTopic(target(), topic, 1)
-      await sendJson(target(), 'POST', `/v1/topics/${topic}/records?delay=0s`, { records: due })
-      expect(await delivered(topic, due.length)).toMatchObject(due)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('a scheduled record is delivered unchanged and blocks no other record if its tag starts with a byte order mark', async () => {
+    const due = ['\uFEFFtag', '\uFEFF', 'tag'].map((tag) => ({ value: 1, tags: [tag] }))
+    const topic = uniqueTopicName()
+    await createTopic(target(), topic, 1)
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records?delay=0s`, { records: due })
+    expect(await delivered(topic, due.length)).toMatchObject(due)
+  })
 
   test('delivers scheduled records once, in due-time order, never early and with all their fields', async () => {
     const topic = uniqueTopicName()

@@ -6,7 +6,6 @@ import { expect } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 import { S3_TEST_BUCKET, S3_VALIDATES_CREDENTIALS, S3Server } from './s3-server.ts'
 
@@ -63,62 +62,54 @@ afterAll(async () => {
 })
 
 if (!S3_VALIDATES_CREDENTIALS)
-  test(
-    'killing a broker during an archive PUT, GET or DELETE loses no record and leaves no orphaned object',
-    async () => {
-      await fillArchivedTopic(cluster.broker(1), 'gone', 0, 500)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await listRecordObjects()).length > 0, 100)
-      await cluster.broker(1).call('DELETE', '/v1/topics/gone')
-      await restartBroker(await killOnStorageRequest('DELETE', '/topics/'))
-      for (const method of ['PUT', 'GET']) {
-        // Block uploads until all records are acknowledged.
-        storage.fault = 'slow-down'
-        recordCount = await fillArchivedTopic(cluster.broker(1), 't', recordCount, 500)
-        const killed = killOnStorageRequest(method, '/topics/')
-        storage.fault = 'none'
-        await restartBroker(await killed)
-      }
-      await waitUntilArchived(cluster.broker(1), 't', recordCount - 250)
-      const { topicId } = await cluster.broker(1).call<{ topicId: string }>('GET', '/v1/topics/t')
-      const isTidy = async (): Promise<boolean> => {
-        const asked = { topic: 't', partition: 0 }
-        const { objects } = await cluster.broker(1).call<{ objects: number }>('POST', '/v1/archive/verify', asked)
-        const names = await listRecordObjects()
-        return names.length === objects && names.every((name) => name.includes(topicId))
-      }
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isTidy, 500)
-      for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('killing a broker during an archive PUT, GET or DELETE loses no record and leaves no orphaned object', async () => {
+    await fillArchivedTopic(cluster.broker(1), 'gone', 0, 500)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await listRecordObjects()).length > 0, 100)
+    await cluster.broker(1).call('DELETE', '/v1/topics/gone')
+    await restartBroker(await killOnStorageRequest('DELETE', '/topics/'))
+    for (const method of ['PUT', 'GET']) {
+      // Block uploads until all records are acknowledged.
+      storage.fault = 'slow-down'
+      recordCount = await fillArchivedTopic(cluster.broker(1), 't', recordCount, 500)
+      const killed = killOnStorageRequest(method, '/topics/')
+      storage.fault = 'none'
+      await restartBroker(await killed)
+    }
+    await waitUntilArchived(cluster.broker(1), 't', recordCount - 250)
+    const { topicId } = await cluster.broker(1).call<{ topicId: string }>('GET', '/v1/topics/t')
+    const isTidy = async (): Promise<boolean> => {
+      const asked = { topic: 't', partition: 0 }
+      const { objects } = await cluster.broker(1).call<{ objects: number }>('POST', '/v1/archive/verify', asked)
+      const names = await listRecordObjects()
+      return names.length === objects && names.every((name) => name.includes(topicId))
+    }
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isTidy, 500)
+    for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
+  })
 
 if (!S3_VALIDATES_CREDENTIALS)
-  test(
-    'a restore completes if the restoring broker is killed before or after it creates the topics',
-    async () => {
-      await cluster.end()
-      await startCluster()
-      const restore = (id: number): Promise<{ state: string }> =>
-        cluster.broker(id).call('POST', '/v1/archive/restore', { takeOver: true })
-      for (const prefix of ['starts', 'groups']) {
-        const killed = killOnStorageRequest('GET', `prefix=${prefix}`)
-        const isOver = killed.then(() => true)
-        while (
-          !(await Promise.race([
-            isOver,
-            restore(2).then(
-              () => false,
-              () => isOver,
-            ),
-          ]))
-        )
-          continue
-        await restartBroker(await killed)
-      }
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await restore(3)).state === 'done')
-      const values = await readRecordNumbers(cluster.broker(1), 't')
-      expect(values.length).toBeGreaterThanOrEqual(recordCount - 250)
-      expect(values).toEqual(range(values.length))
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('a restore completes if the restoring broker is killed before or after it creates the topics', async () => {
+    await cluster.end()
+    await startCluster()
+    const restore = (id: number): Promise<{ state: string }> =>
+      cluster.broker(id).call('POST', '/v1/archive/restore', { takeOver: true })
+    for (const prefix of ['starts', 'groups']) {
+      const killed = killOnStorageRequest('GET', `prefix=${prefix}`)
+      const isOver = killed.then(() => true)
+      while (
+        !(await Promise.race([
+          isOver,
+          restore(2).then(
+            () => false,
+            () => isOver,
+          ),
+        ]))
+      )
+        continue
+      await restartBroker(await killed)
+    }
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await restore(3)).state === 'done')
+    const values = await readRecordNumbers(cluster.broker(1), 't')
+    expect(values.length).toBeGreaterThanOrEqual(recordCount - 250)
+    expect(values).toEqual(range(values.length))
+  })

@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { Consumer, type Transport } from '../../../src/client/index.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 const WAIT_TIMEOUT_MS = 60_000
@@ -28,7 +27,7 @@ async function fetchLeaderId(): Promise<number> {
 beforeAll(async () => {
   mkdirSync(folder)
   cluster = await ClusterProcesses.start(3, ['--archive', `file://${folder}`])
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await cluster?.end()
@@ -65,45 +64,36 @@ test.each<Transport>(['websocket', 'events', 'poll'])(
     }
     expect(numbers).toEqual(range(recordCount))
   },
-  TEST_TIMEOUT_MS,
 )
 
-test(
-  'a consumer group reads all archived records, and fetches by offset, timestamp and relative offset find them',
-  async () => {
-    const broker = cluster.broker(3)
-    const consumer = new Consumer({ brokers: broker.url, topics: 't', group: 'g', from: 'earliest' })
-    const numbers: number[] = []
-    for await (const { value } of consumer) {
-      numbers.push((value as { n: number }).n)
-      if (numbers.length === recordCount) break
-    }
-    expect(numbers).toEqual(range(recordCount))
-    interface Page {
-      records: { value: { n: number }; appendedAt: number }[]
-    }
-    const at = async (from: string): Promise<Page['records'][number]> =>
-      (await broker.call<Page>('GET', `/v1/topics/t/partitions/0/records?limit=1&from=${from}`)).records[0]
-    expect((await at('700')).value.n).toBe(700)
-    const { appendedAt } = await at('700')
-    const found = await at(`@${new Date(appendedAt).toISOString()}`)
-    expect(found.appendedAt).toBe(appendedAt)
-    expect(found.value.n).toBeLessThanOrEqual(700)
-    expect((await at(`-${recordCount - 10}`)).value.n).toBe(10)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a consumer group reads all archived records, and fetches by offset, timestamp and relative offset find them', async () => {
+  const broker = cluster.broker(3)
+  const consumer = new Consumer({ brokers: broker.url, topics: 't', group: 'g', from: 'earliest' })
+  const numbers: number[] = []
+  for await (const { value } of consumer) {
+    numbers.push((value as { n: number }).n)
+    if (numbers.length === recordCount) break
+  }
+  expect(numbers).toEqual(range(recordCount))
+  interface Page {
+    records: { value: { n: number }; appendedAt: number }[]
+  }
+  const at = async (from: string): Promise<Page['records'][number]> =>
+    (await broker.call<Page>('GET', `/v1/topics/t/partitions/0/records?limit=1&from=${from}`)).records[0]
+  expect((await at('700')).value.n).toBe(700)
+  const { appendedAt } = await at('700')
+  const found = await at(`@${new Date(appendedAt).toISOString()}`)
+  expect(found.appendedAt).toBe(appendedAt)
+  expect(found.value.n).toBeLessThanOrEqual(700)
+  expect((await at(`-${recordCount - 10}`)).value.n).toBe(10)
+})
 
-test(
-  'leaders and followers return an ETag for archived ranges if archiveCaching is public',
-  async () => {
-    await cluster.broker(1).call('PATCH', '/v1/topics/t', { config: { archiveCaching: 'public' } })
-    for (const id of cluster.up) {
-      const read = (from: number): Promise<Response> =>
-        fetch(`${cluster.urlOf(id)}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`)
-      await pollUntilTrue(Date.now() + 10_000, async () => (await read(0)).headers.has('etag'))
-      expect((await read(recordCount - 1)).headers.get('cache-control')).toBe('no-store')
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('leaders and followers return an ETag for archived ranges if archiveCaching is public', async () => {
+  await cluster.broker(1).call('PATCH', '/v1/topics/t', { config: { archiveCaching: 'public' } })
+  for (const id of cluster.up) {
+    const read = (from: number): Promise<Response> =>
+      fetch(`${cluster.urlOf(id)}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`)
+    await pollUntilTrue(Date.now() + 10_000, async () => (await read(0)).headers.has('etag'))
+    expect((await read(recordCount - 1)).headers.get('cache-control')).toBe('no-store')
+  }
+})

@@ -4,7 +4,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { waitUntilArchived } from './archived-topic.ts'
 
 const CACHE_BYTES = 16 << 20
@@ -28,7 +27,7 @@ beforeAll(async () => {
     await fetch(`${broker.url}/v1/topics/${topic}/records?split=lines`, { method: 'POST', body })
   }
   for (const topic of TOPICS) await waitUntilArchived(broker, topic, 1)
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await broker?.kill()
@@ -52,12 +51,8 @@ async function readTopicValues(topic: string): Promise<string[]> {
   return values
 }
 
-test(
-  'concurrent readers receive the correct records if the archived data exceeds the cache size',
-  async () => {
-    const all = await Promise.all(TOPICS.map(readTopicValues))
-    expect(all.map((values, i) => Bun.deepEquals(values, valuesFor(TOPICS[i])))).toEqual(TOPICS.map(() => true))
-    expect(await cachedBytes()).toBeGreaterThan(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('concurrent readers receive the correct records if the archived data exceeds the cache size', async () => {
+  const all = await Promise.all(TOPICS.map(readTopicValues))
+  expect(all.map((values, i) => Bun.deepEquals(values, valuesFor(TOPICS[i])))).toEqual(TOPICS.map(() => true))
+  expect(await cachedBytes()).toBeGreaterThan(0)
+})

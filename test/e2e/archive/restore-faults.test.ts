@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 /** Returns an error response for a request, or null to serve it. `key` is empty for a listing. */
@@ -28,72 +27,60 @@ beforeAll(async () => {
       return pending.partitions === 0 && archivedEnd >= 1_250 && archived.has('seen')
     })
   })
-}, TEST_TIMEOUT_MS)
+})
 afterAll(() => scratch.remove())
 
-test(
-  'restore follows the continuation token of an empty listing page and retries a 503',
-  async () => {
-    let listings = 0
-    const throttle: Fault = (key) => (key === '' && ++listings <= 2 ? s3Error(503, 'SlowDown') : null)
-    await withBroker(new Map(archived), throttle, async (broker) => {
-      expect(await naru(broker, 'restore', '--take-over')).toMatchObject({ code: 0 })
-      expect(await readRecordNumbers(broker, 't')).toEqual(Array.from({ length: archivedEnd }, (_, n) => n))
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('restore follows the continuation token of an empty listing page and retries a 503', async () => {
+  let listings = 0
+  const throttle: Fault = (key) => (key === '' && ++listings <= 2 ? s3Error(503, 'SlowDown') : null)
+  await withBroker(new Map(archived), throttle, async (broker) => {
+    expect(await naru(broker, 'restore', '--take-over')).toMatchObject({ code: 0 })
+    expect(await readRecordNumbers(broker, 't')).toEqual(Array.from({ length: archivedEnd }, (_, n) => n))
+  })
+})
 
-test(
-  'a restore fails and names the object if it is in cold storage, and skips that object with --accept-data-loss',
-  async () => {
-    const objects = new Map(archived)
-    const [frozen, second] = recordKeys(objects)
-    const glacier: Fault = (key) => (key === frozen ? s3Error(403, 'InvalidObjectState') : null)
-    await withBroker(objects, glacier, async (broker) => {
-      const failed = await naru(broker, 'restore', '--take-over')
-      expect(failed.code).toBe(1)
-      for (const part of [frozen, 'InvalidObjectState', '--accept-data-loss']) expect(failed.output).toContain(part)
+test('a restore fails and names the object if it is in cold storage, and skips that object with --accept-data-loss', async () => {
+  const objects = new Map(archived)
+  const [frozen, second] = recordKeys(objects)
+  const glacier: Fault = (key) => (key === frozen ? s3Error(403, 'InvalidObjectState') : null)
+  await withBroker(objects, glacier, async (broker) => {
+    const failed = await naru(broker, 'restore', '--take-over')
+    expect(failed.code).toBe(1)
+    for (const part of [frozen, 'InvalidObjectState', '--accept-data-loss']) expect(failed.output).toContain(part)
 
-      const forced = await naru(broker, 'restore', '--take-over', '--accept-data-loss')
-      expect(forced).toMatchObject({ code: 0, output: expect.stringContaining(frozen) })
-      const first = Number(/\/(\d+)[^/]*$/.exec(second)![1])
-      expect(await readRecordNumbers(broker, 't')).toEqual(
-        Array.from({ length: archivedEnd - first }, (_, n) => first + n),
-      )
-      expect(objects.has(frozen)).toBe(true)
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+    const forced = await naru(broker, 'restore', '--take-over', '--accept-data-loss')
+    expect(forced).toMatchObject({ code: 0, output: expect.stringContaining(frozen) })
+    const first = Number(/\/(\d+)[^/]*$/.exec(second)![1])
+    expect(await readRecordNumbers(broker, 't')).toEqual(
+      Array.from({ length: archivedEnd - first }, (_, n) => first + n),
+    )
+    expect(objects.has(frozen)).toBe(true)
+  })
+})
 
-test(
-  'topic metadata and group offsets are archived before any segment is closed, and the archive status counts the unarchived records',
-  async () => {
-    const objects = new Map<string, Uint8Array>()
-    let topicId = ''
-    await withBroker(objects, null, async (broker) => {
-      await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-      ;({ topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/t'))
-      await broker.call('POST', '/v1/topics/t/records', { records: [{ value: 1 }, { value: 2 }, { value: 3 }] })
-      await broker.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 2 }] })
-      // Enable archiving last, so that the first metadata backup includes the group. The next one is 50 s later.
-      await broker.call('PATCH', '/v1/topics/t', { config: { archive: 'copy' } })
-      const hasGroup = (): boolean => [...objects.values()].some((bytes) => Buffer.from(bytes).includes('"group":"g"'))
-      await pollUntilTrue(Date.now() + 60_000, async () => objects.has('seen') && hasGroup())
-      const [{ unarchived }] = (await broker.call<ArchiveStatusView>('GET', '/v1/archive')).brokers
-      expect(unarchived!.records).toBe(3)
-      expect(unarchived!.oldestSeconds).toBeGreaterThanOrEqual(1)
-      expect((await naru(broker, 'archive', 'status')).output).toMatch(/UNARCHIVED +OLDEST\n.* 3 +\d+ ?s\n/)
-    })
-    await withBroker(objects, null, async (broker) => {
-      expect(await naru(broker, 'restore', '--take-over')).toMatchObject({ code: 0 })
-      expect(await broker.call('GET', '/v1/topics/t')).toMatchObject({ topicId })
-      expect(await broker.call('GET', '/v1/groups/g/offsets')).toMatchObject({ offsets: [{ nextOffset: 0 }] })
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('topic metadata and group offsets are archived before any segment is closed, and the archive status counts the unarchived records', async () => {
+  const objects = new Map<string, Uint8Array>()
+  let topicId = ''
+  await withBroker(objects, null, async (broker) => {
+    await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
+    ;({ topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/t'))
+    await broker.call('POST', '/v1/topics/t/records', { records: [{ value: 1 }, { value: 2 }, { value: 3 }] })
+    await broker.call('PUT', '/v1/groups/g/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 2 }] })
+    // Enable archiving last, so that the first metadata backup includes the group. The next one is 50 s later.
+    await broker.call('PATCH', '/v1/topics/t', { config: { archive: 'copy' } })
+    const hasGroup = (): boolean => [...objects.values()].some((bytes) => Buffer.from(bytes).includes('"group":"g"'))
+    await pollUntilTrue(Date.now() + 60_000, async () => objects.has('seen') && hasGroup())
+    const [{ unarchived }] = (await broker.call<ArchiveStatusView>('GET', '/v1/archive')).brokers
+    expect(unarchived!.records).toBe(3)
+    expect(unarchived!.oldestSeconds).toBeGreaterThanOrEqual(1)
+    expect((await naru(broker, 'archive', 'status')).output).toMatch(/UNARCHIVED +OLDEST\n.* 3 +\d+ ?s\n/)
+  })
+  await withBroker(objects, null, async (broker) => {
+    expect(await naru(broker, 'restore', '--take-over')).toMatchObject({ code: 0 })
+    expect(await broker.call('GET', '/v1/topics/t')).toMatchObject({ topicId })
+    expect(await broker.call('GET', '/v1/groups/g/offsets')).toMatchObject({ offsets: [{ nextOffset: 0 }] })
+  })
+})
 
 function recordKeys(objects: Map<string, Uint8Array>): string[] {
   return [...objects.keys()].filter((key) => key.startsWith('topics/')).sort()

@@ -7,7 +7,6 @@ import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { fakeClockEnvironment } from '../../support/fake-time.ts'
 import { suiteRequiring, testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 import {
   S3_TEST_BUCKET,
@@ -96,17 +95,13 @@ async function expectOnlyLocalRecordsAvailable(): Promise<void> {
   expect(latest.records.map(({ value }) => value.n)).toEqual([recordCount - 1])
 }
 
-test(
-  'records are uploaded to the bucket, deleted from disk and then served from the bucket',
-  async () => {
-    recordCount = await fillArchivedTopic(broker, 'history', 0, 2_000)
-    await waitUntilArchived(broker, 'history', 1_000)
-    expect((await storage.objects()).some((name) => name.startsWith('naru/topics/'))).toBe(true)
-    expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
-    await waitForArchiveState(broker, 'ok', '')
-  },
-  TEST_TIMEOUT_MS,
-)
+test('records are uploaded to the bucket, deleted from disk and then served from the bucket', async () => {
+  recordCount = await fillArchivedTopic(broker, 'history', 0, 2_000)
+  await waitUntilArchived(broker, 'history', 1_000)
+  expect((await storage.objects()).some((name) => name.startsWith('naru/topics/'))).toBe(true)
+  expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
+  await waitForArchiveState(broker, 'ok', '')
+})
 
 test.each<[S3ProxyFault, 'refused' | 'unavailable', string]>([
   ['slow-down', 'unavailable', 'SlowDown'],
@@ -127,59 +122,46 @@ test.each<[S3ProxyFault, 'refused' | 'unavailable', string]>([
     await waitForArchiveState(broker, 'ok', '')
     expect(broker.output).not.toContain(S3_TEST_CREDENTIALS.secretAccessKey)
   },
-  TEST_TIMEOUT_MS,
 )
 
-test(
-  'reports the archive as unavailable rather than corrupt if the storage ignores range requests',
-  async () => {
-    await broker.kill()
-    storage.fault = 'no-ranges'
-    broker = await start()
-    await expectOnlyLocalRecordsAvailable()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('reports the archive as unavailable rather than corrupt if the storage ignores range requests', async () => {
+  await broker.kill()
+  storage.fault = 'no-ranges'
+  broker = await start()
+  await expectOnlyLocalRecordsAvailable()
+})
 
-test(
-  'if the bucket is emptied, the broker reports it and fails archive reads instead of skipping records, until the objects are restored',
-  async () => {
-    await waitUntilArchived(broker, 'history', recordCount - 400)
-    await broker.kill()
-    const objects = new Map<string, Uint8Array>()
-    for (const name of await storage.objects()) {
-      objects.set(name, await storage.client.file(name).bytes())
-      await storage.client.delete(name)
-    }
-    broker = await start()
-    await expectOnlyLocalRecordsAvailable()
-    await waitForArchiveState(broker, 'emptied', '')
-    for (const [name, bytes] of objects) await storage.client.write(name, bytes)
-    expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
-    await waitForArchiveState(broker, 'ok', '')
-  },
-  TEST_TIMEOUT_MS,
-)
+test('if the bucket is emptied, the broker reports it and fails archive reads instead of skipping records, until the objects are restored', async () => {
+  await waitUntilArchived(broker, 'history', recordCount - 400)
+  await broker.kill()
+  const objects = new Map<string, Uint8Array>()
+  for (const name of await storage.objects()) {
+    objects.set(name, await storage.client.file(name).bytes())
+    await storage.client.delete(name)
+  }
+  broker = await start()
+  await expectOnlyLocalRecordsAvailable()
+  await waitForArchiveState(broker, 'emptied', '')
+  for (const [name, bytes] of objects) await storage.client.write(name, bytes)
+  expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
+  await waitForArchiveState(broker, 'ok', '')
+})
 
-test(
-  'reports a truncated archive object as corrupt and does not serve it',
-  async () => {
-    await broker.kill()
-    const [object] = (await storage.objects()).filter((name) => name.startsWith('naru/topics/')).sort()
-    const bytes = await storage.client.file(object).bytes()
-    await storage.client.write(object, bytes.subarray(0, bytes.length >> 1))
-    broker = await start()
-    const old = await fetch(`${broker.url}/v1/topics/history/records?from=earliest`)
-    expect(await old.json()).toMatchObject({ code: 'damaged', offset: 0 })
-    const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/history')
-    const verified = await broker.call('POST', '/v1/archive/verify', { topic: 'history', partition: 0 })
-    expect(verified).toMatchObject({ damaged: [object.replace('naru/', '')] })
-    expect(object).toContain(topicId)
-    await storage.client.write(object, bytes)
-    expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
-  },
-  TEST_TIMEOUT_MS,
-)
+test('reports a truncated archive object as corrupt and does not serve it', async () => {
+  await broker.kill()
+  const [object] = (await storage.objects()).filter((name) => name.startsWith('naru/topics/')).sort()
+  const bytes = await storage.client.file(object).bytes()
+  await storage.client.write(object, bytes.subarray(0, bytes.length >> 1))
+  broker = await start()
+  const old = await fetch(`${broker.url}/v1/topics/history/records?from=earliest`)
+  expect(await old.json()).toMatchObject({ code: 'damaged', offset: 0 })
+  const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/history')
+  const verified = await broker.call('POST', '/v1/archive/verify', { topic: 'history', partition: 0 })
+  expect(verified).toMatchObject({ damaged: [object.replace('naru/', '')] })
+  expect(object).toContain(topicId)
+  await storage.client.write(object, bytes)
+  expect(await readRecordNumbers(broker, 'history')).toEqual(range(recordCount))
+})
 
 /**
  * Starts a new broker with a faulty archive setup. Asserts that it serves produce and fetch requests and reports why it
@@ -201,23 +183,16 @@ async function expectArchiveRejectedAtStartup(
   }
 }
 
-test(
-  'keeps serving records and reports NoSuchBucket if the bucket does not exist',
-  () => expectArchiveRejectedAtStartup('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'),
-  TEST_TIMEOUT_MS,
-)
+test('keeps serving records and reports NoSuchBucket if the bucket does not exist', () =>
+  expectArchiveRejectedAtStartup('no-bucket', 's3://no-such-bucket', 'NoSuchBucket'))
 
 // The next two tests need a server that validates requests, which `scripts/nightly` selects.
 if (S3_VALIDATES_CREDENTIALS)
-  test(
-    'keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong',
-    async () => {
-      writeFileSync(keyFile, formatKeyFile('wrong'))
-      await expectArchiveRejectedAtStartup('wrong-key', `s3://${S3_TEST_BUCKET}/other`, 'SignatureDoesNotMatch')
-      writeFileSync(keyFile, formatKeyFile(S3_TEST_CREDENTIALS.secretAccessKey))
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('keeps serving records and reports SignatureDoesNotMatch if the S3 secret is wrong', async () => {
+    writeFileSync(keyFile, formatKeyFile('wrong'))
+    await expectArchiveRejectedAtStartup('wrong-key', `s3://${S3_TEST_BUCKET}/other`, 'SignatureDoesNotMatch')
+    writeFileSync(keyFile, formatKeyFile(S3_TEST_CREDENTIALS.secretAccessKey))
+  })
 
 if (S3_VALIDATES_CREDENTIALS)
   testRequiring('faketime')(
@@ -229,5 +204,4 @@ if (S3_VALIDATES_CREDENTIALS)
         'RequestTimeTooSkewed',
         fakeClockEnvironment(Date.now() + DAY_MS),
       ),
-    TEST_TIMEOUT_MS,
   )

@@ -4,7 +4,6 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { backupJson, readTopic, startProxy, type StoredRecord } from './support.ts'
 
 const PARTITIONS = [0, 1, 2]
@@ -79,41 +78,31 @@ beforeAll(async () => {
     expect(cuts).toBeGreaterThan(1)
     for (const topic of TOPICS) original.set(topic, await readTopic(broker(0), topic))
   })
-}, TEST_TIMEOUT_MS)
+})
 afterAll(() => scratch.remove())
 
-test(
-  'a backup of three brokers under load restores to one broker, and survives a crash of that broker',
-  async () => {
-    const data = join(scratch.folder, 'single')
-    let broker = await BrokerProcess.start({ data })
-    try {
-      await backupJson('restore', location, '--server', broker.url)
-      await broker.kill()
-      broker = await BrokerProcess.start({ data })
-      await expectConsistent(broker)
-    } finally {
-      await broker.kill()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a backup of three brokers under load restores to one broker, and survives a crash of that broker', async () => {
+  const data = join(scratch.folder, 'single')
+  let broker = await BrokerProcess.start({ data })
+  try {
+    await backupJson('restore', location, '--server', broker.url)
+    await broker.kill()
+    broker = await BrokerProcess.start({ data })
+    await expectConsistent(broker)
+  } finally {
+    await broker.kill()
+  }
+})
 
-test(
-  'a backup of three brokers under load restores to three brokers, and survives the loss of one',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      await backupJson('restore', location, '--server', cluster.urlOf(1))
-      const { partitions } = await cluster
-        .broker(2)
-        .call<{ partitions: { isr: number[] }[] }>('GET', '/v1/topics/debits')
-      expect(partitions.map(({ isr }) => isr.length)).toEqual([3, 3, 3])
-      await cluster.stop(3)
-      await expectConsistent(cluster.broker(2))
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a backup of three brokers under load restores to three brokers, and survives the loss of one', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    await backupJson('restore', location, '--server', cluster.urlOf(1))
+    const { partitions } = await cluster.broker(2).call<{ partitions: { isr: number[] }[] }>('GET', '/v1/topics/debits')
+    expect(partitions.map(({ isr }) => isr.length)).toEqual([3, 3, 3])
+    await cluster.stop(3)
+    await expectConsistent(cluster.broker(2))
+  })
+})
 
 async function expectConsistent(broker: BrokerProcess): Promise<void> {
   // Every restored record has its original offset, time and content.

@@ -55,7 +55,7 @@ beforeAll(async () => {
   const grants = [{ actions: ['operate'], cluster: true }]
   ;({ key: apiKey } = await source.call<{ key: string }>('POST', '/v1/keys', { name: 'operator', grants }))
   await backupJson('create', complete, '--server', source.url)
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await Promise.all(brokers.map((broker) => broker.kill()))
@@ -305,32 +305,28 @@ test('a backup prints one error line and exits with code 1 if its location is no
   }
 })
 
-test(
-  'a backup in S3 is incremental, survives throttling and restores all state',
-  async () => {
-    const [s3, target] = await Promise.all([S3Server.start(), startBroker('from-s3')])
-    try {
-      const keyFile = inScratch('s3.key')
-      const { accessKeyId, secretAccessKey } = S3_TEST_CREDENTIALS
-      writeFileSync(keyFile, `AWS_ACCESS_KEY_ID=${accessKeyId}\nAWS_SECRET_ACCESS_KEY=${secretAccessKey}\n`, {
-        mode: 0o600,
-      })
-      const where = [`s3://${S3_TEST_BUCKET}/nightly`, '--s3-endpoint', s3.endpoint, '--s3-key-file', keyFile]
-      s3.fault = 'forbidden'
-      const denied = await runBackup('create', ...where, '--server', source.url)
-      expect(denied).toMatchObject({ code: 1, stderr: expect.stringMatching(/^naru: .*InvalidAccessKeyId.*\n$/) })
-      s3.fault = 'slow-down'
-      const requests = s3.requests
-      const throttled = backupJson('create', ...where, '--server', source.url)
-      await pollUntilTrue(Date.now() + 30_000, async () => s3.requests > requests)
-      s3.fault = 'none'
-      await throttled
-      expect(await backupJson('create', ...where, '--server', source.url)).toMatchObject({ copiedBytes: 0 })
-      await backupJson('restore', ...where, '--server', target.url)
-      await expectSameState(target)
-    } finally {
-      await s3.stop()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a backup in S3 is incremental, survives throttling and restores all state', async () => {
+  const [s3, target] = await Promise.all([S3Server.start(), startBroker('from-s3')])
+  try {
+    const keyFile = inScratch('s3.key')
+    const { accessKeyId, secretAccessKey } = S3_TEST_CREDENTIALS
+    writeFileSync(keyFile, `AWS_ACCESS_KEY_ID=${accessKeyId}\nAWS_SECRET_ACCESS_KEY=${secretAccessKey}\n`, {
+      mode: 0o600,
+    })
+    const where = [`s3://${S3_TEST_BUCKET}/nightly`, '--s3-endpoint', s3.endpoint, '--s3-key-file', keyFile]
+    s3.fault = 'forbidden'
+    const denied = await runBackup('create', ...where, '--server', source.url)
+    expect(denied).toMatchObject({ code: 1, stderr: expect.stringMatching(/^naru: .*InvalidAccessKeyId.*\n$/) })
+    s3.fault = 'slow-down'
+    const requests = s3.requests
+    const throttled = backupJson('create', ...where, '--server', source.url)
+    await pollUntilTrue(Date.now() + 30_000, async () => s3.requests > requests)
+    s3.fault = 'none'
+    await throttled
+    expect(await backupJson('create', ...where, '--server', source.url)).toMatchObject({ copiedBytes: 0 })
+    await backupJson('restore', ...where, '--server', target.url)
+    await expectSameState(target)
+  } finally {
+    await s3.stop()
+  }
+})

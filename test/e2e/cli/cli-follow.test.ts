@@ -3,7 +3,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { folder, remove } = createScratchFolder('follow')
 const followers: FollowProcess[] = []
@@ -69,25 +68,21 @@ function numberedRecords(from: number, to: number): { value: number }[] {
   return Array.from({ length: to - from }, (_, i) => ({ value: from + i }))
 }
 
-test(
-  'consume --follow prints every record once and in order across broker crashes and restarts',
-  async () => {
-    await broker.call('PUT', '/v1/topics/lasting', {})
-    const follower = new FollowProcess(['lasting'])
-    for (let round = 0; round < 3; round++) {
-      await produce('lasting', numberedRecords(round * 1_000, round * 1_000 + 500))
-      await follower.printed(round * 1_000 + 1)
-      await produce('lasting', numberedRecords(round * 1_000 + 500, round * 1_000 + 1_000))
-      if (round === 1) await broker.stop()
-      else await broker.kill()
-      await restart()
-    }
-    await produce('lasting', numberedRecords(3_000, 3_001))
-    expect(await follower.printed(3_001)).toEqual(numberedRecords(0, 3_001).map(({ value }) => String(value)))
-    expect(follower.err.match(/lost the connection to .*; reconnecting/g)).toHaveLength(3)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('consume --follow prints every record once and in order across broker crashes and restarts', async () => {
+  await broker.call('PUT', '/v1/topics/lasting', {})
+  const follower = new FollowProcess(['lasting'])
+  for (let round = 0; round < 3; round++) {
+    await produce('lasting', numberedRecords(round * 1_000, round * 1_000 + 500))
+    await follower.printed(round * 1_000 + 1)
+    await produce('lasting', numberedRecords(round * 1_000 + 500, round * 1_000 + 1_000))
+    if (round === 1) await broker.stop()
+    else await broker.kill()
+    await restart()
+  }
+  await produce('lasting', numberedRecords(3_000, 3_001))
+  expect(await follower.printed(3_001)).toEqual(numberedRecords(0, 3_001).map(({ value }) => String(value)))
+  expect(follower.err.match(/lost the connection to .*; reconnecting/g)).toHaveLength(3)
+})
 
 test('consume --follow prints values and records byte for byte as the HTTP API returns them', async () => {
   await broker.call('PUT', '/v1/topics/exact', {})

@@ -6,7 +6,6 @@ import { createWriteStream, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import packageJson from '../../../package.json'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const { folder, remove } = createScratchFolder('cli')
@@ -222,40 +221,36 @@ describe('CLI with a broker', () => {
     })
   })
 
-  test(
-    'produce stores each line once and in order across a broker restart',
-    async () => {
-      const data = join(folder, 'outlived')
-      let own = await BrokerProcess.start({ data })
-      const child = Bun.spawn([binaryPath(), 'produce', 'lasting', '--server', own.url], {
-        stdin: 'pipe',
-        stderr: 'pipe',
-      })
-      const write = async (from: number, to: number): Promise<void> => {
-        for (let n = from; n < to; n++) void child.stdin.write(`${n}\n`)
-        await child.stdin.flush()
-      }
-      const kept = async (): Promise<{ value: string }[]> =>
-        (await own.call<{ records: { value: string }[] }>('GET', '/v1/topics/lasting/records?limit=100000')).records
-      try {
-        await write(0, 1_000)
-        await pollUntilTrue(Date.now() + 10_000, async () => (await kept()).length > 0)
-        const flags = ['--port', String(own.port)]
-        await own.kill()
-        await write(1_000, 2_000)
-        own = await BrokerProcess.start({ data, flags })
-        await write(2_000, 3_000)
-        await child.stdin.end()
-        expect(await child.exited).toBe(0)
-        expect(await child.stderr.text()).toBe('3000 records stored in lasting\n')
-        expect((await kept()).map(({ value }) => Number(value))).toEqual(Array.from({ length: 3_000 }, (_, n) => n))
-      } finally {
-        child.kill()
-        await own.kill()
-      }
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('produce stores each line once and in order across a broker restart', async () => {
+    const data = join(folder, 'outlived')
+    let own = await BrokerProcess.start({ data })
+    const child = Bun.spawn([binaryPath(), 'produce', 'lasting', '--server', own.url], {
+      stdin: 'pipe',
+      stderr: 'pipe',
+    })
+    const write = async (from: number, to: number): Promise<void> => {
+      for (let n = from; n < to; n++) void child.stdin.write(`${n}\n`)
+      await child.stdin.flush()
+    }
+    const kept = async (): Promise<{ value: string }[]> =>
+      (await own.call<{ records: { value: string }[] }>('GET', '/v1/topics/lasting/records?limit=100000')).records
+    try {
+      await write(0, 1_000)
+      await pollUntilTrue(Date.now() + 10_000, async () => (await kept()).length > 0)
+      const flags = ['--port', String(own.port)]
+      await own.kill()
+      await write(1_000, 2_000)
+      own = await BrokerProcess.start({ data, flags })
+      await write(2_000, 3_000)
+      await child.stdin.end()
+      expect(await child.exited).toBe(0)
+      expect(await child.stderr.text()).toBe('3000 records stored in lasting\n')
+      expect((await kept()).map(({ value }) => Number(value))).toEqual(Array.from({ length: 3_000 }, (_, n) => n))
+    } finally {
+      child.kill()
+      await own.kill()
+    }
+  })
 
   test('produce shows its progress on a terminal', async () => {
     const fifo = join(folder, 'lines')

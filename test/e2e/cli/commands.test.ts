@@ -4,7 +4,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { folder, remove } = createScratchFolder('commands')
 let broker: BrokerProcess
@@ -13,7 +12,7 @@ beforeAll(async () => {
   broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   const records = ['ann', 'bob', 'ann'].map((key, n) => ({ key, value: { n, item: n === 1 ? 'rope' : 'tea' } }))
   await broker.call('POST', '/v1/topics/orders/records', { records })
-}, TEST_TIMEOUT_MS)
+})
 afterAll(async () => {
   await broker.kill()
   remove()
@@ -140,54 +139,42 @@ test('key rotate prints a new secret and invalidates the old one if --overlap is
   expect([await statusOf(made.key), await statusOf(out.trim())]).toEqual([401, 200])
 })
 
-test(
-  'bench measures end-to-end and queue delivery, and --compare compares with an earlier run',
-  async () => {
-    const before = join(folder, 'before.json')
-    for (const kind of ['e2e', 'queue']) {
-      const { out, err, code } = await naru(`bench ${kind} --records 40 --batch 2 --clients 2 --duration 1m --json`)
-      expect([kind, err, code]).toEqual([kind, '', 0])
-      expect(JSON.parse(out)).toMatchObject({ kind, records: 40, lost: 0, doubled: 0 })
-      await Bun.write(before, out)
-    }
-    const { out } = await naru(`bench queue --records 10 --duration 1m --compare ${before}`)
-    expect(out).toMatch(/^records\/s +\d+ +\d+ +[\d.]+ ×$/m)
-    expect(await broker.call('GET', '/v1/topics?prefix=bench')).toMatchObject({ topics: [] })
-    const refused = await naru('bench produce --acks 7 --duration 100ms')
-    expect([refused.code, /NaN|Infinity/.test(refused.out)]).toEqual([1, false])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('bench measures end-to-end and queue delivery, and --compare compares with an earlier run', async () => {
+  const before = join(folder, 'before.json')
+  for (const kind of ['e2e', 'queue']) {
+    const { out, err, code } = await naru(`bench ${kind} --records 40 --batch 2 --clients 2 --duration 1m --json`)
+    expect([kind, err, code]).toEqual([kind, '', 0])
+    expect(JSON.parse(out)).toMatchObject({ kind, records: 40, lost: 0, doubled: 0 })
+    await Bun.write(before, out)
+  }
+  const { out } = await naru(`bench queue --records 10 --duration 1m --compare ${before}`)
+  expect(out).toMatch(/^records\/s +\d+ +\d+ +[\d.]+ ×$/m)
+  expect(await broker.call('GET', '/v1/topics?prefix=bench')).toMatchObject({ topics: [] })
+  const refused = await naru('bench produce --acks 7 --duration 100ms')
+  expect([refused.code, /NaN|Infinity/.test(refused.out)]).toEqual([1, false])
+})
 
-test(
-  'bench --rate does not wait for sends that are scheduled after --duration ends',
-  async () => {
-    // The first send of the last client is scheduled 99 seconds after the start.
-    const { out } = await naru('bench produce --rate 1 --clients 100 --duration 500ms --json')
-    expect((JSON.parse(out) as { seconds: number }).seconds).toBeLessThan(90)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('bench --rate does not wait for sends that are scheduled after --duration ends', async () => {
+  // The first send of the last client is scheduled 99 seconds after the start.
+  const { out } = await naru('bench produce --rate 1 --clients 100 --duration 500ms --json')
+  expect((JSON.parse(out) as { seconds: number }).seconds).toBeLessThan(90)
+})
 
-test(
-  'bench reports lost and duplicated records and exits with code 1',
-  async () => {
-    const kept: unknown[] = []
-    let produced = 0
-    using faulty = Bun.serve({
-      port: 0,
-      fetch: async (request) => {
-        if (request.method === 'POST') {
-          const { records } = (await request.json()) as { records: unknown[] }
-          kept.push(...[records, [], [...records, ...records]][produced++])
-        }
-        if (request.method !== 'GET') return Response.json({})
-        await Bun.sleep(20)
-        return Response.json({ cursor: 'c', records: kept.splice(0) })
-      },
-    })
-    const { out, code } = await naru('bench e2e --records 3 --clients 1 --duration 1m --json', faulty.url.href)
-    expect([code, JSON.parse(out)]).toMatchObject([1, { records: 2, lost: 1, doubled: 1 }])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('bench reports lost and duplicated records and exits with code 1', async () => {
+  const kept: unknown[] = []
+  let produced = 0
+  using faulty = Bun.serve({
+    port: 0,
+    fetch: async (request) => {
+      if (request.method === 'POST') {
+        const { records } = (await request.json()) as { records: unknown[] }
+        kept.push(...[records, [], [...records, ...records]][produced++])
+      }
+      if (request.method !== 'GET') return Response.json({})
+      await Bun.sleep(20)
+      return Response.json({ cursor: 'c', records: kept.splice(0) })
+    },
+  })
+  const { out, code } = await naru('bench e2e --records 3 --clients 1 --duration 1m --json', faulty.url.href)
+  expect([code, JSON.parse(out)]).toMatchObject([1, { records: 2, lost: 1, doubled: 1 }])
+})

@@ -4,7 +4,6 @@ import { afterAll, expect, test } from 'bun:test'
 import { mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { folder, remove } = createScratchFolder('demo')
 afterAll(remove)
@@ -21,36 +20,29 @@ function startDemo(name: string, flags: string[]) {
   return demo
 }
 
-test(
-  'demo --chaos kills a broker and loses no record, and Ctrl-C stops the brokers and removes their data',
-  async () => {
-    const demo = startDemo('chaos', ['--port', '0', '--chaos'])
-    try {
-      const afterRestart = /Restarted broker 2\n[^]*read back [1-9]\d*  lost 0  consumed [1-9]\d*  jobs done [1-9]/
-      await pollUntilTrue(
-        Date.now() + 90_000,
-        async () => afterRestart.test(demo.output) || demo.child.exitCode !== null,
+test('demo --chaos kills a broker and loses no record, and Ctrl-C stops the brokers and removes their data', async () => {
+  const demo = startDemo('chaos', ['--port', '0', '--chaos'])
+  try {
+    const afterRestart = /Restarted broker 2\n[^]*read back [1-9]\d*  lost 0  consumed [1-9]\d*  jobs done [1-9]/
+    await pollUntilTrue(Date.now() + 90_000, async () => afterRestart.test(demo.output) || demo.child.exitCode !== null)
+    expect(demo.output).toMatch(afterRestart)
+    expect(demo.output).not.toMatch(/lost [1-9]/)
+    const page = await fetch(/Console: +(\S+)/.exec(demo.output)![1], { headers: { accept: 'text/html' } })
+    expect([page.status, page.headers.get('content-type')]).toEqual([200, expect.stringContaining('text/html')])
+  } finally {
+    demo.child.kill('SIGINT')
+  }
+  expect(await demo.child.exited).toBe(130)
+  expect(readdirSync(demo.temporary)).toEqual([])
+  for (const url of /Brokers: +(.+)/.exec(demo.output)![1].split(', ')) {
+    const isDown = () =>
+      fetch(`${url}/healthz`).then(
+        () => false,
+        () => true,
       )
-      expect(demo.output).toMatch(afterRestart)
-      expect(demo.output).not.toMatch(/lost [1-9]/)
-      const page = await fetch(/Console: +(\S+)/.exec(demo.output)![1], { headers: { accept: 'text/html' } })
-      expect([page.status, page.headers.get('content-type')]).toEqual([200, expect.stringContaining('text/html')])
-    } finally {
-      demo.child.kill('SIGINT')
-    }
-    expect(await demo.child.exited).toBe(130)
-    expect(readdirSync(demo.temporary)).toEqual([])
-    for (const url of /Brokers: +(.+)/.exec(demo.output)![1].split(', ')) {
-      const isDown = () =>
-        fetch(`${url}/healthz`).then(
-          () => false,
-          () => true,
-        )
-      await pollUntilTrue(Date.now() + 20_000, isDown)
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+    await pollUntilTrue(Date.now() + 20_000, isDown)
+  }
+})
 
 test('demo reports an error if its port is in use and leaves no temporary files behind', async () => {
   using other = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response() })

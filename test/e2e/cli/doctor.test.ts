@@ -5,7 +5,6 @@ import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
 const { folder, remove } = createScratchFolder('doctor')
@@ -61,7 +60,6 @@ testRequiring('openssl')(
       await broker.kill()
     }
   },
-  TEST_TIMEOUT_MS,
 )
 
 testRequiring('openssl')(
@@ -81,34 +79,26 @@ testRequiring('openssl')(
       await broker.kill()
     }
   },
-  TEST_TIMEOUT_MS,
 )
 
-test(
-  'doctor warns about an unsynchronised clock, a broker with clock skew and an unreachable broker',
-  async () => {
-    const programs = join(folder, 'bin')
-    mkdirSync(programs)
-    writeFileSync(join(programs, 'timedatectl'), '#!/bin/sh\necho no\n', { mode: 0o755 })
-    const brokers: { id: number; address: string }[] = [{ id: 3, address: 'http://127.0.0.1:1' }]
-    const serve = (broker: number, aheadMs: number) =>
-      Bun.serve({
-        port: 0,
-        fetch: () =>
-          Response.json({ status: 'ok', findings: [], broker, brokers, now: new Date(Date.now() + aheadMs) }),
-      })
-    using first = serve(1, 0)
-    using second = serve(2, 3_600_000)
-    brokers.push({ id: 2, address: second.url.href })
-    expect(await runDoctor(['--server', first.url.href], { PATH: `${programs}:${process.env['PATH']}` })).toMatchObject(
-      {
-        'clock synchronised': 'warn: no',
-        'broker 1': expect.stringMatching(/^ok: responds in [\d.]+ ms$/),
-        'clock of broker 1': 'ok: in sync',
-        'clock of broker 2': expect.stringMatching(/^warn: 3[56]\d\d\.\d s ahead$/),
-        'broker 3': 'warn: unreachable',
-      },
-    )
-  },
-  TEST_TIMEOUT_MS,
-)
+test('doctor warns about an unsynchronised clock, a broker with clock skew and an unreachable broker', async () => {
+  const programs = join(folder, 'bin')
+  mkdirSync(programs)
+  writeFileSync(join(programs, 'timedatectl'), '#!/bin/sh\necho no\n', { mode: 0o755 })
+  const brokers: { id: number; address: string }[] = [{ id: 3, address: 'http://127.0.0.1:1' }]
+  const serve = (broker: number, aheadMs: number) =>
+    Bun.serve({
+      port: 0,
+      fetch: () => Response.json({ status: 'ok', findings: [], broker, brokers, now: new Date(Date.now() + aheadMs) }),
+    })
+  using first = serve(1, 0)
+  using second = serve(2, 3_600_000)
+  brokers.push({ id: 2, address: second.url.href })
+  expect(await runDoctor(['--server', first.url.href], { PATH: `${programs}:${process.env['PATH']}` })).toMatchObject({
+    'clock synchronised': 'warn: no',
+    'broker 1': expect.stringMatching(/^ok: responds in [\d.]+ ms$/),
+    'clock of broker 1': 'ok: in sync',
+    'clock of broker 2': expect.stringMatching(/^warn: 3[56]\d\d\.\d s ahead$/),
+    'broker 3': 'warn: unreachable',
+  })
+})

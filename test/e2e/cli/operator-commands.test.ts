@@ -4,7 +4,6 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { folder, remove } = createScratchFolder('operate')
 let broker: BrokerProcess
@@ -116,23 +115,19 @@ test('bench --keys cycles through the given number of record keys', async () => 
   expect(records.map(({ key }) => key.replace('key-', '')).join('')).toBe('01200120')
 })
 
-test(
-  'bench --compress compresses records, and bench deletes its topic on SIGINT',
-  async () => {
-    const env = { ...process.env, NARU_SERVER: broker.url }
-    const line = 'bench produce --clients 1 --duration 10m --rate 5 --batch 100 --size 1000 --compress zstd'
-    const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env })
-    type Listed = { topics: { stats: { records: number; bytes: number } }[] }
-    const benches = async () => (await broker.call<Listed>('GET', '/v1/topics?prefix=bench-&stats=true')).topics
-    await pollUntilTrue(Date.now() + 20_000, async () => (await benches())[0].stats.records >= 300, 50)
-    const [{ stats }] = await benches()
-    child.kill('SIGINT')
-    expect(await child.exited).toBe(130)
-    expect(await benches()).toEqual([])
-    expect(stats.bytes / stats.records).toBeWithin(350, 800)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('bench --compress compresses records, and bench deletes its topic on SIGINT', async () => {
+  const env = { ...process.env, NARU_SERVER: broker.url }
+  const line = 'bench produce --clients 1 --duration 10m --rate 5 --batch 100 --size 1000 --compress zstd'
+  const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env })
+  type Listed = { topics: { stats: { records: number; bytes: number } }[] }
+  const benches = async () => (await broker.call<Listed>('GET', '/v1/topics?prefix=bench-&stats=true')).topics
+  await pollUntilTrue(Date.now() + 20_000, async () => (await benches())[0].stats.records >= 300, 50)
+  const [{ stats }] = await benches()
+  child.kill('SIGINT')
+  expect(await child.exited).toBe(130)
+  expect(await benches()).toEqual([])
+  expect(stats.bytes / stats.records).toBeWithin(350, 800)
+})
 
 test('serve exits with code 78 if its port is in use', async () => {
   const { err, code } = await naru('serve', '--data', join(folder, 'second'), '--port', String(broker.port))

@@ -4,7 +4,6 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const ENTER_ALTERNATE_SCREEN = '\u001B[?1049h'
 const LEAVE_ALTERNATE_SCREEN = '\u001B[?1049l'
@@ -16,7 +15,7 @@ beforeAll(async () => {
   broker = await BrokerProcess.start({ data: join(folder, 'data'), readyMs: 60_000 })
   await broker.call('PUT', '/v1/topics/shipments', {})
   await broker.call('POST', '/v1/topics/old/records', { records: [{ value: 1 }, { value: 2 }] })
-}, TEST_TIMEOUT_MS)
+})
 afterAll(async () => {
   await broker.kill()
   remove()
@@ -69,75 +68,59 @@ class Terminal {
   }
 }
 
-test(
-  'top uses the alternate screen, changes its sort column on a key press and restores the terminal on exit',
-  async () => {
-    const top = new Terminal('"$naru" top')
-    expect(await top.shows(/TOPIC +IN\/S ▾[^]*shipments/)).toContain(ENTER_ALTERNATE_SCREEN)
-    top.type('s')
-    await top.shows(/OUT\/S ▾/)
-    top.type('q')
-    expect(await top.ends()).toBe(0)
-    expect(await top.shows(/OUT/)).toContain(LEAVE_ALTERNATE_SCREEN)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('top uses the alternate screen, changes its sort column on a key press and restores the terminal on exit', async () => {
+  const top = new Terminal('"$naru" top')
+  expect(await top.shows(/TOPIC +IN\/S ▾[^]*shipments/)).toContain(ENTER_ALTERNATE_SCREEN)
+  top.type('s')
+  await top.shows(/OUT\/S ▾/)
+  top.type('q')
+  expect(await top.ends()).toBe(0)
+  expect(await top.shows(/OUT/)).toContain(LEAVE_ALTERNATE_SCREEN)
+})
 
-test(
-  'topic delete on a terminal proceeds only if the user types the topic name',
-  async () => {
-    const topics = async (): Promise<string[]> =>
-      (await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics')).topics.map(({ topic }) => topic)
-    for (const [answer, left] of [
-      ['yes\n', ['old', 'shipments']],
-      ['old\n', ['shipments']],
-    ] as const) {
-      const asked = new Terminal('"$naru" topic delete old')
-      await asked.shows(/its 2 records \(\d+ B\)\? Type "old" to confirm:/)
-      asked.type(answer)
-      expect(await asked.ends()).toBe(left.length - 1)
-      expect(await topics()).toEqual([...left])
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('topic delete on a terminal proceeds only if the user types the topic name', async () => {
+  const topics = async (): Promise<string[]> =>
+    (await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics')).topics.map(({ topic }) => topic)
+  for (const [answer, left] of [
+    ['yes\n', ['old', 'shipments']],
+    ['old\n', ['shipments']],
+  ] as const) {
+    const asked = new Terminal('"$naru" topic delete old')
+    await asked.shows(/its 2 records \(\d+ B\)\? Type "old" to confirm:/)
+    asked.type(answer)
+    expect(await asked.ends()).toBe(left.length - 1)
+    expect(await topics()).toEqual([...left])
+  }
+})
 
-test(
-  'group reset on a terminal shows a dry run and commits the offsets only after confirmation',
-  async () => {
-    await broker.call('POST', '/v1/topics/shipments/records', { value: 1 })
-    const offsets = [{ topic: 'shipments', partition: 0, nextOffset: 1 }]
-    await broker.call('PUT', '/v1/groups/billing/offsets', { offsets })
-    const asked = new Terminal('"$naru" group reset billing --to earliest')
-    await asked.shows(/NEW OFFSET \(DRY RUN\)\s+shipments +0 +1 +0\s+Commit these offsets\?/)
-    expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 1 }] })
-    asked.type('billing\n')
-    expect(await asked.ends()).toBe(0)
-    expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 0 }] })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('group reset on a terminal shows a dry run and commits the offsets only after confirmation', async () => {
+  await broker.call('POST', '/v1/topics/shipments/records', { value: 1 })
+  const offsets = [{ topic: 'shipments', partition: 0, nextOffset: 1 }]
+  await broker.call('PUT', '/v1/groups/billing/offsets', { offsets })
+  const asked = new Terminal('"$naru" group reset billing --to earliest')
+  await asked.shows(/NEW OFFSET \(DRY RUN\)\s+shipments +0 +1 +0\s+Commit these offsets\?/)
+  expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 1 }] })
+  asked.type('billing\n')
+  expect(await asked.ends()).toBe(0)
+  expect(await broker.call('GET', '/v1/groups/billing')).toMatchObject({ partitions: [{ nextOffset: 0 }] })
+})
 
-test(
-  'a wide table is truncated at 80 columns and printed in full at 200 columns or with -o wide',
-  async () => {
-    const group = 'long-'.repeat(20)
-    await broker.call('PUT', `/v1/groups/${group}/offsets`, {
-      offsets: [{ topic: 'shipments', partition: 0, nextOffset: 1 }],
-    })
-    const listed = async (columns: number, more = ''): Promise<string[]> => {
-      const terminal = new Terminal(`stty cols ${columns}; "$naru" group list --prefix long ${more}`)
-      const lines = (await terminal.shows(/empty.*\r\n/)).trimEnd().split('\r\n')
-      await terminal.ends()
-      return lines
-    }
-    const narrow = await listed(80)
-    expect([narrow[0].length, narrow[1]]).toEqual([80, expect.stringMatching(/^[a-z-]{48}…  empty /)])
-    expect((await listed(200))[1]).toStartWith(`${group}  empty`)
-    expect((await listed(80, '-o wide'))[1]).toStartWith(`${group}  empty`)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a wide table is truncated at 80 columns and printed in full at 200 columns or with -o wide', async () => {
+  const group = 'long-'.repeat(20)
+  await broker.call('PUT', `/v1/groups/${group}/offsets`, {
+    offsets: [{ topic: 'shipments', partition: 0, nextOffset: 1 }],
+  })
+  const listed = async (columns: number, more = ''): Promise<string[]> => {
+    const terminal = new Terminal(`stty cols ${columns}; "$naru" group list --prefix long ${more}`)
+    const lines = (await terminal.shows(/empty.*\r\n/)).trimEnd().split('\r\n')
+    await terminal.ends()
+    return lines
+  }
+  const narrow = await listed(80)
+  expect([narrow[0].length, narrow[1]]).toEqual([80, expect.stringMatching(/^[a-z-]{48}…  empty /)])
+  expect((await listed(200))[1]).toStartWith(`${group}  empty`)
+  expect((await listed(80, '-o wide'))[1]).toStartWith(`${group}  empty`)
+})
 
 test('top switches to a single list, filters it by name and opens the selected row', async () => {
   await broker.call('PUT', '/v1/topics/queries-a', { partitions: 2 })
@@ -163,70 +146,58 @@ test('top switches to a single list, filters it by name and opens the selected r
   expect(await top.ends()).toBe(0)
 }, 300_000)
 
-test(
-  'top keeps running and recovers if the broker is temporarily unavailable',
-  async () => {
-    let isAway = false
-    using proxy = Bun.serve({
-      port: 0,
-      fetch: ({ url }) =>
-        isAway
-          ? Response.json({ detail: 'It is starting' }, { status: 503 })
-          : fetch(url.replace(/^.+?\/v1/, `${broker.url}/v1`), { proxy: '' }),
-    })
-    const top = new Terminal(`"$naru" top --server ${proxy.url.href}`)
-    await top.shows(/shipments/)
-    isAway = true
-    top.type('s')
-    await top.shows(/It is starting/)
-    isAway = false
-    top.type('s')
-    await top.shows(/It is starting[^]*shipments/)
-    top.type('q')
-    expect(await top.ends()).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('top keeps running and recovers if the broker is temporarily unavailable', async () => {
+  let isAway = false
+  using proxy = Bun.serve({
+    port: 0,
+    fetch: ({ url }) =>
+      isAway
+        ? Response.json({ detail: 'It is starting' }, { status: 503 })
+        : fetch(url.replace(/^.+?\/v1/, `${broker.url}/v1`), { proxy: '' }),
+  })
+  const top = new Terminal(`"$naru" top --server ${proxy.url.href}`)
+  await top.shows(/shipments/)
+  isAway = true
+  top.type('s')
+  await top.shows(/It is starting/)
+  isAway = false
+  top.type('s')
+  await top.shows(/It is starting[^]*shipments/)
+  top.type('q')
+  expect(await top.ends()).toBe(0)
+})
 
-test(
-  'cluster moves --wait shows a progress bar per partition, the remaining bytes, the rate and the time left',
-  async () => {
-    const MIB = 1 << 20
-    const left = [30 * MIB, 20 * MIB]
-    let isStuck = false
-    using moving = Bun.serve({
-      port: 0,
-      fetch: () => {
-        const bytesToGo = isStuck ? MIB : left.shift()
-        const move = { topic: 'orders', partition: 3, bytes: 40 * MIB, bytesToGo }
-        return Response.json({ reassignments: bytesToGo === undefined ? [] : [move] })
-      },
-    })
-    const waiting = new Terminal(`"$naru" cluster moves --wait 2m --server ${moving.url.href}`)
-    const shown = await waiting.shows(/no reassignments in progress/)
-    expect(shown).toContain('orders/3   [#####...............]  25 %     30 MiB\r\n1 moving, 30 MiB left\r')
-    expect(shown).toMatch(/\[#{10}\.{10}\] {2}50 % {5}20 MiB\r\n1 moving, 20 MiB left, [\d.]+ .iB\/s, \d+[sm] to go/)
-    expect(await waiting.ends()).toBe(0)
-    isStuck = true
-    const quiet = new Terminal(`"$naru" cluster moves --wait 1ms -q --server ${moving.url.href}`)
-    expect(await quiet.shows(/\n/)).toBe(
-      'naru: timed out waiting for the reassignment, which continues in the background. Run naru cluster moves to ' +
-        'see its progress.\r\n',
-    )
-    expect(await quiet.ends()).toBe(5)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('cluster moves --wait shows a progress bar per partition, the remaining bytes, the rate and the time left', async () => {
+  const MIB = 1 << 20
+  const left = [30 * MIB, 20 * MIB]
+  let isStuck = false
+  using moving = Bun.serve({
+    port: 0,
+    fetch: () => {
+      const bytesToGo = isStuck ? MIB : left.shift()
+      const move = { topic: 'orders', partition: 3, bytes: 40 * MIB, bytesToGo }
+      return Response.json({ reassignments: bytesToGo === undefined ? [] : [move] })
+    },
+  })
+  const waiting = new Terminal(`"$naru" cluster moves --wait 2m --server ${moving.url.href}`)
+  const shown = await waiting.shows(/no reassignments in progress/)
+  expect(shown).toContain('orders/3   [#####...............]  25 %     30 MiB\r\n1 moving, 30 MiB left\r')
+  expect(shown).toMatch(/\[#{10}\.{10}\] {2}50 % {5}20 MiB\r\n1 moving, 20 MiB left, [\d.]+ .iB\/s, \d+[sm] to go/)
+  expect(await waiting.ends()).toBe(0)
+  isStuck = true
+  const quiet = new Terminal(`"$naru" cluster moves --wait 1ms -q --server ${moving.url.href}`)
+  expect(await quiet.shows(/\n/)).toBe(
+    'naru: timed out waiting for the reassignment, which continues in the background. Run naru cluster moves to ' +
+      'see its progress.\r\n',
+  )
+  expect(await quiet.ends()).toBe(5)
+})
 
-test(
-  'produce shows the estimated time left if stdin is a file',
-  async () => {
-    const producing = new Terminal('seq 9 > "$HOME/nine"; "$naru" produce nine < "$HOME/nine"')
-    await producing.shows(/B\/s, 0s to go[^]*9 records stored/)
-    expect(await producing.ends()).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('produce shows the estimated time left if stdin is a file', async () => {
+  const producing = new Terminal('seq 9 > "$HOME/nine"; "$naru" produce nine < "$HOME/nine"')
+  await producing.shows(/B\/s, 0s to go[^]*9 records stored/)
+  expect(await producing.ends()).toBe(0)
+})
 
 test.each([
   ['"$naru" serve', true],
@@ -241,7 +212,6 @@ test.each([
     expect((await serving.shows(/starting[^]*in use/)).includes('\u001B[36m')).toBe(isColoured)
     await serving.ends()
   },
-  TEST_TIMEOUT_MS,
 )
 
 const SHELLS = {
@@ -277,5 +247,4 @@ for (const shell of ['bash', 'zsh', 'fish'] as const)
       terminal.type('exit\n')
       await terminal.ends()
     },
-    TEST_TIMEOUT_MS,
   )

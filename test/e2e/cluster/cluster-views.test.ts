@@ -5,7 +5,6 @@ import { binaryPath } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 
@@ -28,49 +27,42 @@ async function withSpreadTopic(use: (cluster: ClusterProcesses) => Promise<void>
   })
 }
 
-test(
-  'topic describe shows the offsets of all partitions from every broker',
-  () =>
-    withSpreadTopic(async (cluster) => {
-      for (const id of cluster.up) {
-        const command = [binaryPath(), 'topic', 'describe', 'spread', '--server', cluster.urlOf(id)]
-        const { stdout, exitCode } = Bun.spawnSync(command)
-        expect(exitCode).toBe(0)
-        const rows = stdout.toString().matchAll(/^ *(\d) +active +(\d) +3 of 3 +ok +(\d+) +(\d+)$/gm)
-        expect([...rows].map(([, partition, , start, end]) => [partition, start, end])).toEqual(
-          [0, 1, 2].map((partition) => [String(partition), '0', '2']),
-        )
-      }
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('topic describe shows the offsets of all partitions from every broker', () =>
+  withSpreadTopic(async (cluster) => {
+    for (const id of cluster.up) {
+      const command = [binaryPath(), 'topic', 'describe', 'spread', '--server', cluster.urlOf(id)]
+      const { stdout, exitCode } = Bun.spawnSync(command)
+      expect(exitCode).toBe(0)
+      const rows = stdout.toString().matchAll(/^ *(\d) +active +(\d) +3 of 3 +ok +(\d+) +(\d+)$/gm)
+      expect([...rows].map(([, partition, , start, end]) => [partition, start, end])).toEqual(
+        [0, 1, 2].map((partition) => [String(partition), '0', '2']),
+      )
+    }
+  }))
 
-testRequiring('chromium')(
-  'the console shows the offsets and records of partitions led by other brokers',
-  () =>
-    withSpreadTopic(async (cluster) => {
-      const browser = await startChromium()
-      try {
-        const page = await browser.newPage()
-        const complaints: string[] = []
-        page.on('pageerror', (error) => complaints.push(error.message))
-        page.setDefaultTimeout(WAIT_TIMEOUT_MS)
-        await page.goto(`${cluster.urlOf(1)}/#/topics/spread/partitions`)
-        await page.getByText('6 records in 3 partitions', { exact: true }).waitFor()
-        const cells = await page
-          .locator('tbody tr[data-key]')
-          .evaluateAll((rows) =>
-            rows.map((row) => [...row.querySelectorAll('td')].map((cell) => cell.innerText.trim()).slice(0, 4)),
-          )
-        expect(cells).toEqual([0, 1, 2].map((partition) => [String(partition), '2', '0', '2']))
-        // The page lists the records of all three partitions, although its broker leads only one.
-        await page.getByRole('link', { name: 'Records', exact: true }).click()
-        await page.locator('td.value').nth(5).waitFor()
-        expect((await page.locator('td.value').allInnerTexts()).toSorted()).toEqual([...'111222'])
-        expect(complaints).toEqual([])
-      } finally {
-        await browser.close()
-      }
-    }),
-  TEST_TIMEOUT_MS,
+testRequiring('chromium')('the console shows the offsets and records of partitions led by other brokers', () =>
+  withSpreadTopic(async (cluster) => {
+    const browser = await startChromium()
+    try {
+      const page = await browser.newPage()
+      const complaints: string[] = []
+      page.on('pageerror', (error) => complaints.push(error.message))
+      page.setDefaultTimeout(WAIT_TIMEOUT_MS)
+      await page.goto(`${cluster.urlOf(1)}/#/topics/spread/partitions`)
+      await page.getByText('6 records in 3 partitions', { exact: true }).waitFor()
+      const cells = await page
+        .locator('tbody tr[data-key]')
+        .evaluateAll((rows) =>
+          rows.map((row) => [...row.querySelectorAll('td')].map((cell) => cell.innerText.trim()).slice(0, 4)),
+        )
+      expect(cells).toEqual([0, 1, 2].map((partition) => [String(partition), '2', '0', '2']))
+      // The page lists the records of all three partitions, although its broker leads only one.
+      await page.getByRole('link', { name: 'Records', exact: true }).click()
+      await page.locator('td.value').nth(5).waitFor()
+      expect((await page.locator('td.value').allInnerTexts()).toSorted()).toEqual([...'111222'])
+      expect(complaints).toEqual([])
+    } finally {
+      await browser.close()
+    }
+  }),
 )

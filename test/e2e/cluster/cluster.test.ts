@@ -6,90 +6,79 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
-test(
-  'at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader',
-  () =>
-    ClusterProcesses.run(
-      3,
-      async (cluster) => {
-        await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
-        const topics = ['a', 'b', 'c', 'd', 'e', 'f']
-        for (const [i, topic] of topics.entries()) {
-          await cluster.broker((i % 3) + 1).call('PUT', `/v1/topics/${topic}`, { partitions: 2 })
-        }
-        const leaders = new Set<number | null>()
-        for (const topic of topics) {
-          const values: string[] = []
-          for (const id of [1, 2, 3]) {
-            const value = `from ${id}`
-            values.push(value)
-            const url = `${cluster.urlOf(id)}/v1/topics/${topic}/partitions/0/records`
-            const sent = await fetch(url, { method: 'POST', body: value })
-            expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])
-          }
-          for (const id of [1, 2, 3]) {
-            const answer = await fetch(`${cluster.urlOf(id)}/v1/topics/${topic}/records`)
-            const { records } = (await answer.json()) as { records: { value: string }[] }
-            expect(records.map(({ value }) => value)).toEqual(values)
-            const view = await cluster
-              .broker(id)
-              .call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
-            const { leader } = view.partitions[0]
-            leaders.add(leader)
-            expect(answer.headers.get('naru-leader')).toBe(leader === id ? null : cluster.urlOf(leader))
-          }
-        }
-        expect(leaders).toEqual(new Set([1, 2, 3]))
-        // A member can join and poll a group through any broker. The join is rejected if the group's coordinator does
-        // not lead the topic. Over a WebSocket, only the coordinator accepts the member; other brokers immediately
-        // return the coordinator's id.
-        const outcomes = new Set<unknown>()
-        for (const [i, topic] of topics.entries()) {
-          const group = `over-${topic}`
-          const member = `${cluster.urlOf((i % 3) + 1)}/v1/groups/${group}/members/me`
-          const body = JSON.stringify({ topics: [topic] })
-          let code: string | undefined
-          await pollUntilTrue(Date.now() + 20_000, async () => {
-            const joined = await fetch(member, { method: 'PUT', body, headers: { 'content-type': 'application/json' } })
-            code = ((await joined.json()) as { code?: string }).code
-            return joined.ok || code === 'unsupported'
-          })
-          if (code === undefined) {
-            const poll = await fetch(`${member}/poll?wait=20s`, { method: 'POST' })
-            outcomes.add(((await poll.json()) as { records: unknown[] }).records.length)
-          } else outcomes.add(code)
-          const answers = await Promise.all([1, 2, 3].map((id) => joinGroupOverSocket(cluster.urlOf(id), group, topic)))
-          const coordinators = answers.filter((answer) => answer.code !== 'not-coordinator')
-          expect(coordinators).toMatchObject([code === undefined ? { op: 'subscribed' } : { code }])
-          const named = answers.flatMap(({ leader }) => (leader === undefined ? [] : [leader.nodeId]))
-          expect(named).toEqual([named[0], named[0]])
-          expect(answers[named[0] - 1].code).not.toBe('not-coordinator')
-        }
-        expect(outcomes).toEqual(new Set(['unsupported', 3]))
-      },
-      ['--feature-level', 'hold'],
-    ),
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'a produce request that auto-creates its topic returns created: true, even if another broker is the leader',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      const led = new Set<string | null>()
-      for (let i = 0; i < 9; i++) {
-        const url = `${cluster.urlOf((i % 2) + 1)}/v1/topics/made-${i}/records`
-        const first = await fetch(url, { method: 'POST', body: 'x' })
-        led.add(first.headers.get('naru-leader'))
-        expect(await first.json()).toMatchObject({ count: 1, created: true })
-        expect(await (await fetch(url, { method: 'POST', body: 'y' })).json()).not.toHaveProperty('created')
+test('at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader', () =>
+  ClusterProcesses.run(
+    3,
+    async (cluster) => {
+      await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
+      const topics = ['a', 'b', 'c', 'd', 'e', 'f']
+      for (const [i, topic] of topics.entries()) {
+        await cluster.broker((i % 3) + 1).call('PUT', `/v1/topics/${topic}`, { partitions: 2 })
       }
-      expect(led.size).toBeGreaterThan(1)
-    }),
-  TEST_TIMEOUT_MS,
-)
+      const leaders = new Set<number | null>()
+      for (const topic of topics) {
+        const values: string[] = []
+        for (const id of [1, 2, 3]) {
+          const value = `from ${id}`
+          values.push(value)
+          const url = `${cluster.urlOf(id)}/v1/topics/${topic}/partitions/0/records`
+          const sent = await fetch(url, { method: 'POST', body: value })
+          expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])
+        }
+        for (const id of [1, 2, 3]) {
+          const answer = await fetch(`${cluster.urlOf(id)}/v1/topics/${topic}/records`)
+          const { records } = (await answer.json()) as { records: { value: string }[] }
+          expect(records.map(({ value }) => value)).toEqual(values)
+          const view = await cluster.broker(id).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
+          const { leader } = view.partitions[0]
+          leaders.add(leader)
+          expect(answer.headers.get('naru-leader')).toBe(leader === id ? null : cluster.urlOf(leader))
+        }
+      }
+      expect(leaders).toEqual(new Set([1, 2, 3]))
+      // A member can join and poll a group through any broker. The join is rejected if the group's coordinator does
+      // not lead the topic. Over a WebSocket, only the coordinator accepts the member; other brokers immediately
+      // return the coordinator's id.
+      const outcomes = new Set<unknown>()
+      for (const [i, topic] of topics.entries()) {
+        const group = `over-${topic}`
+        const member = `${cluster.urlOf((i % 3) + 1)}/v1/groups/${group}/members/me`
+        const body = JSON.stringify({ topics: [topic] })
+        let code: string | undefined
+        await pollUntilTrue(Date.now() + 20_000, async () => {
+          const joined = await fetch(member, { method: 'PUT', body, headers: { 'content-type': 'application/json' } })
+          code = ((await joined.json()) as { code?: string }).code
+          return joined.ok || code === 'unsupported'
+        })
+        if (code === undefined) {
+          const poll = await fetch(`${member}/poll?wait=20s`, { method: 'POST' })
+          outcomes.add(((await poll.json()) as { records: unknown[] }).records.length)
+        } else outcomes.add(code)
+        const answers = await Promise.all([1, 2, 3].map((id) => joinGroupOverSocket(cluster.urlOf(id), group, topic)))
+        const coordinators = answers.filter((answer) => answer.code !== 'not-coordinator')
+        expect(coordinators).toMatchObject([code === undefined ? { op: 'subscribed' } : { code }])
+        const named = answers.flatMap(({ leader }) => (leader === undefined ? [] : [leader.nodeId]))
+        expect(named).toEqual([named[0], named[0]])
+        expect(answers[named[0] - 1].code).not.toBe('not-coordinator')
+      }
+      expect(outcomes).toEqual(new Set(['unsupported', 3]))
+    },
+    ['--feature-level', 'hold'],
+  ))
+
+test('a produce request that auto-creates its topic returns created: true, even if another broker is the leader', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const led = new Set<string | null>()
+    for (let i = 0; i < 9; i++) {
+      const url = `${cluster.urlOf((i % 2) + 1)}/v1/topics/made-${i}/records`
+      const first = await fetch(url, { method: 'POST', body: 'x' })
+      led.add(first.headers.get('naru-leader'))
+      expect(await first.json()).toMatchObject({ count: 1, created: true })
+      expect(await (await fetch(url, { method: 'POST', body: 'y' })).json()).not.toHaveProperty('created')
+    }
+    expect(led.size).toBeGreaterThan(1)
+  }))
 
 interface SubscribeResponse {
   op: string
@@ -120,86 +109,72 @@ const UNREACHABLE_PROXY_ENV = Object.fromEntries(
   ),
 )
 
-test(
-  'brokers connect to each other directly if proxy environment variables are set',
-  () =>
-    ClusterProcesses.run(
-      2,
-      async (cluster) => {
-        for (const topic of ['a', 'b']) {
-          await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
-          const view = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
-          const other = view.partitions[0].leader === 1 ? 2 : 1
-          const records = `${cluster.urlOf(other)}/v1/topics/${topic}/records`
-          expect((await fetch(records, { method: 'POST', body: topic })).status).toBe(200)
-          const answer = (await (await fetch(records)).json()) as { records: { value: string }[] }
-          expect(answer.records.map(({ value }) => value)).toEqual([topic])
-        }
-      },
-      [],
-      UNREACHABLE_PROXY_ENV,
-    ),
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'a broker that is not the leader forwards streaming uploads and follow=true fetches incrementally',
-  () =>
-    ClusterProcesses.run(2, async (cluster) => {
-      for (const topic of ['a', 'b']) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
-      const { partitions } = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('GET', '/v1/topics/a')
-      const other = partitions[0].leader === 1 ? 2 : 1
-      const records = `${cluster.urlOf(other)}/v1/topics/a/records`
-      const followed = await fetch(`${records}?follow=true`, { headers: { accept: 'application/x-ndjson' } })
-      const lines = followed.body!.pipeThrough(new TextDecoderStream()).getReader()
-      let up!: ReadableStreamDefaultController<Uint8Array>
-      const body = new ReadableStream<Uint8Array>({ start: (controller) => void (up = controller) })
-      const upload = fetch(`${records}?split=lines`, { method: 'POST', body })
-      for (const line of ['one', 'two', 'three']) {
-        up.enqueue(new TextEncoder().encode(`${line}\n`))
-        let seen = ''
-        while (!seen.includes(line)) seen += (await lines.read()).value ?? ''
+test('brokers connect to each other directly if proxy environment variables are set', () =>
+  ClusterProcesses.run(
+    2,
+    async (cluster) => {
+      for (const topic of ['a', 'b']) {
+        await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
+        const view = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
+        const other = view.partitions[0].leader === 1 ? 2 : 1
+        const records = `${cluster.urlOf(other)}/v1/topics/${topic}/records`
+        expect((await fetch(records, { method: 'POST', body: topic })).status).toBe(200)
+        const answer = (await (await fetch(records)).json()) as { records: { value: string }[] }
+        expect(answer.records.map(({ value }) => value)).toEqual([topic])
       }
-      up.close()
-      expect(((await (await upload).json()) as { count: number }).count).toBe(3)
-      await lines.cancel()
-    }),
-  TEST_TIMEOUT_MS,
-)
+    },
+    [],
+    UNREACHABLE_PROXY_ENV,
+  ))
 
-test(
-  "a fourth broker replaces a dead voter, and a broker cannot join with a duplicate id, a wrong secret or another cluster's data",
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.kill(3)
-      await cluster.startBroker(4)
-      const vote = (method: string, id: number) =>
-        cluster.broker(1).call<{ voters: number[] }>(method, `/v1/cluster/voters/${id}`)
-      await pollUntilTrue(Date.now() + 20_000, async () => (await vote('PUT', 4)).voters.includes(4))
-      await pollUntilTrue(Date.now() + 20_000, async () => (await vote('DELETE', 3)).voters.join() === '1,2,4')
-      await cluster.settled(3)
+test('a broker that is not the leader forwards streaming uploads and follow=true fetches incrementally', () =>
+  ClusterProcesses.run(2, async (cluster) => {
+    for (const topic of ['a', 'b']) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
+    const { partitions } = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('GET', '/v1/topics/a')
+    const other = partitions[0].leader === 1 ? 2 : 1
+    const records = `${cluster.urlOf(other)}/v1/topics/a/records`
+    const followed = await fetch(`${records}?follow=true`, { headers: { accept: 'application/x-ndjson' } })
+    const lines = followed.body!.pipeThrough(new TextDecoderStream()).getReader()
+    let up!: ReadableStreamDefaultController<Uint8Array>
+    const body = new ReadableStream<Uint8Array>({ start: (controller) => void (up = controller) })
+    const upload = fetch(`${records}?split=lines`, { method: 'POST', body })
+    for (const line of ['one', 'two', 'three']) {
+      up.enqueue(new TextEncoder().encode(`${line}\n`))
+      let seen = ''
+      while (!seen.includes(line)) seen += (await lines.read()).value ?? ''
+    }
+    up.close()
+    expect(((await (await upload).json()) as { count: number }).count).toBe(3)
+    await lines.cancel()
+  }))
 
-      const refused = async (id: number, flags: readonly string[]): Promise<string> => {
-        const broker = cluster.spawn(id, flags)
-        expect(await broker.exited).toBe(1)
-        return broker.output
-      }
-      const folder = (name: string): string[] => ['--data', join(cluster.folder, name)]
-      expect(await refused(5, [...folder('new'), '--node-id', '2'])).toContain('use another --node-id')
-      writeFileSync(join(cluster.folder, 'wrong'), 'another secret than the cluster has', { mode: 0o600 })
-      const wrong = ['--cluster-secret-file', join(cluster.folder, 'wrong')]
-      // The responding peer is not authenticated either, so the joining broker logs an error and retries instead of
-      // exiting.
-      const waiting = cluster.spawn(6, wrong)
-      await pollUntilTrue(Date.now() + 10_000, async () => waiting.output.includes('the cluster secrets differ'))
-      await waiting.kill()
-      const alone = cluster.spawn(1, [...folder('other'), '--port', '0'])
-      await alone.ready()
-      await alone.kill()
-      expect(await refused(7, [...folder('other'), '--node-id', '1'])).toContain(
-        'only an empty data directory can join',
-      )
-      for (const id of cluster.up) expect((await cluster.status(id)).voters).toEqual([1, 2, 4])
-    }),
-  TEST_TIMEOUT_MS,
-)
+test("a fourth broker replaces a dead voter, and a broker cannot join with a duplicate id, a wrong secret or another cluster's data", () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.kill(3)
+    await cluster.startBroker(4)
+    const vote = (method: string, id: number) =>
+      cluster.broker(1).call<{ voters: number[] }>(method, `/v1/cluster/voters/${id}`)
+    await pollUntilTrue(Date.now() + 20_000, async () => (await vote('PUT', 4)).voters.includes(4))
+    await pollUntilTrue(Date.now() + 20_000, async () => (await vote('DELETE', 3)).voters.join() === '1,2,4')
+    await cluster.settled(3)
+
+    const refused = async (id: number, flags: readonly string[]): Promise<string> => {
+      const broker = cluster.spawn(id, flags)
+      expect(await broker.exited).toBe(1)
+      return broker.output
+    }
+    const folder = (name: string): string[] => ['--data', join(cluster.folder, name)]
+    expect(await refused(5, [...folder('new'), '--node-id', '2'])).toContain('use another --node-id')
+    writeFileSync(join(cluster.folder, 'wrong'), 'another secret than the cluster has', { mode: 0o600 })
+    const wrong = ['--cluster-secret-file', join(cluster.folder, 'wrong')]
+    // The responding peer is not authenticated either, so the joining broker logs an error and retries instead of
+    // exiting.
+    const waiting = cluster.spawn(6, wrong)
+    await pollUntilTrue(Date.now() + 10_000, async () => waiting.output.includes('the cluster secrets differ'))
+    await waiting.kill()
+    const alone = cluster.spawn(1, [...folder('other'), '--port', '0'])
+    await alone.ready()
+    await alone.kill()
+    expect(await refused(7, [...folder('other'), '--node-id', '1'])).toContain('only an empty data directory can join')
+    for (const id of cluster.up) expect((await cluster.status(id)).voters).toEqual([1, 2, 4])
+  }))

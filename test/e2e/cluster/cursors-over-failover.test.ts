@@ -4,7 +4,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 const PARTITIONS = 6
@@ -19,7 +18,7 @@ let cluster: ClusterProcesses
 
 beforeAll(async () => {
   cluster = await ClusterProcesses.start(3)
-}, TEST_TIMEOUT_MS)
+})
 afterAll(() => cluster.end())
 
 interface Page {
@@ -47,46 +46,42 @@ async function followCursors(broker: number, topic: string, isOver: () => boolea
   return refused
 }
 
-test(
-  'cursors stay valid while a partition leader is paused and replaced',
-  async () => {
-    const topic = 'held-up'
-    await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor: 3 })
-    const partitions = async (broker: number): Promise<PartitionView[]> =>
-      (await cluster.broker(broker).call<{ partitions: PartitionView[] }>('GET', `/v1/topics/${topic}`)).partitions
-    const whole = (broker: number): Promise<void> =>
-      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-        (await partitions(broker)).every(({ isr }) => isr.length === 3),
+test('cursors stay valid while a partition leader is paused and replaced', async () => {
+  const topic = 'held-up'
+  await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor: 3 })
+  const partitions = async (broker: number): Promise<PartitionView[]> =>
+    (await cluster.broker(broker).call<{ partitions: PartitionView[] }>('GET', `/v1/topics/${topic}`)).partitions
+  const whole = (broker: number): Promise<void> =>
+    pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+      (await partitions(broker)).every(({ isr }) => isr.length === 3),
+    )
+  await whole(1)
+  let isOver = false
+  const write = async (broker: number): Promise<void> => {
+    for (let i = 0; !isOver; i++) {
+      const body = JSON.stringify({ records: [{ key: `${broker} ${i}`, value: i }] })
+      const headers = { 'content-type': 'application/json' }
+      const url = `${cluster.urlOf(broker)}/v1/topics/${topic}/records?timeout=2s`
+      await fetch(url, { method: 'POST', body, headers }).catch(() => null)
+    }
+  }
+  const writing = [1, 2, 3, 1, 2, 3].map(write)
+  const reading = [1, 2, 3, 1, 2, 3, 1, 2, 3].map((broker) => followCursors(broker, topic, () => isOver))
+  for (let round = 0; round < ROUNDS; round++) {
+    const held = (await partitions(1))[0].leader!
+    const { pid } = cluster.broker(held)
+    const other = held === 1 ? 2 : 1
+    process.kill(pid, 'SIGSTOP')
+    try {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        (await partitions(other)).every(({ leader }) => leader !== held),
       )
-    await whole(1)
-    let isOver = false
-    const write = async (broker: number): Promise<void> => {
-      for (let i = 0; !isOver; i++) {
-        const body = JSON.stringify({ records: [{ key: `${broker} ${i}`, value: i }] })
-        const headers = { 'content-type': 'application/json' }
-        const url = `${cluster.urlOf(broker)}/v1/topics/${topic}/records?timeout=2s`
-        await fetch(url, { method: 'POST', body, headers }).catch(() => null)
-      }
+    } finally {
+      process.kill(pid, 'SIGCONT')
     }
-    const writing = [1, 2, 3, 1, 2, 3].map(write)
-    const reading = [1, 2, 3, 1, 2, 3, 1, 2, 3].map((broker) => followCursors(broker, topic, () => isOver))
-    for (let round = 0; round < ROUNDS; round++) {
-      const held = (await partitions(1))[0].leader!
-      const { pid } = cluster.broker(held)
-      const other = held === 1 ? 2 : 1
-      process.kill(pid, 'SIGSTOP')
-      try {
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-          (await partitions(other)).every(({ leader }) => leader !== held),
-        )
-      } finally {
-        process.kill(pid, 'SIGCONT')
-      }
-      await whole(other)
-    }
-    isOver = true
-    await Promise.all(writing)
-    expect((await Promise.all(reading)).flat()).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+    await whole(other)
+  }
+  isOver = true
+  await Promise.all(writing)
+  expect((await Promise.all(reading)).flat()).toEqual([])
+})

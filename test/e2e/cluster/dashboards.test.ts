@@ -13,7 +13,6 @@ import { METRIC_CATALOGUE, DEPRECATED_METRIC_ALIASES } from '../../../src/edge/m
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { PrometheusProcess } from './prometheus.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('prometheus')
@@ -55,7 +54,7 @@ beforeAll(async () => {
   const secret = join(cluster.folder, 'another-secret')
   writeFileSync(secret, 'the secret of another cluster', { mode: 0o600 })
   wrongSecretBroker = cluster.spawn(4, ['--cluster-secret-file', secret])
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await wrongSecretBroker?.kill()

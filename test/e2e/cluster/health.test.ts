@@ -7,7 +7,6 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { fakeClockEnvironment } from '../../support/fake-time.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 
@@ -30,90 +29,82 @@ const fetchHealth = (cluster: ClusterProcesses, at: number): Promise<Report> =>
 
 const findingCodes = ({ findings }: Report): string[] => findings.map(({ code }) => code).sort()
 
-test(
-  'health reports a killed broker and its affected partitions, and returns to ok after the broker restarts',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      // On a loaded host the metadata change can time out, so retry it.
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        await cluster.broker(1).call('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
-        return true
-      })
-      const lone = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('PUT', '/v1/topics/lone', {
-        replicationFactor: 1,
-      })
-      const killed = lone.partitions[0].leader
-      const left = [1, 2, 3].filter((id) => id !== killed)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, 1)).status === 'ok')
-      await cluster.kill(killed)
-      for (const id of left) {
-        const expected = ['broker-down', 'partitions-offline', 'under-replicated']
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-          Bun.deepEquals(findingCodes(await fetchHealth(cluster, id)), expected),
-        )
-        const { status, findings, broker } = await fetchHealth(cluster, id)
-        expect([status, broker]).toEqual(['failing', id])
-        // The root cause is listed before the findings that result from it.
-        expect(findings.map(({ code, severity, subject }) => [code, severity, subject]).slice(0, 2)).toEqual([
-          ['broker-down', 'warning', { broker: killed }],
-          ['partitions-offline', 'critical', { topic: 'lone', partitions: [0] }],
-        ])
-        for (const { code, runbook } of findings) {
-          const page = await fetch(cluster.urlOf(id) + runbook, { proxy: '' })
-          expect([page.status, (await page.text()).includes(`<h1>${code}</h1>`)]).toEqual([200, true])
-        }
-        expect(findings.every(({ doNext, since }) => doNext !== '' && Date.parse(since) <= Date.now())).toBe(true)
-      }
-      await cluster.startBroker(killed)
-      for (const id of cluster.up) {
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, id)).status === 'ok')
-      }
+test('health reports a killed broker and its affected partitions, and returns to ok after the broker restarts', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    // On a loaded host the metadata change can time out, so retry it.
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      await cluster.broker(1).call('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
+      return true
     })
-  },
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'health and metrics report a broken link between two running brokers',
-  async () => {
-    const cluster = new ClusterProcesses()
-    const wires = new NetworkFaultProxy()
-    try {
-      for (const id of [1, 2, 3]) {
-        // Reserve the port first, because peers connect to a broker before it logs its listening address.
-        const port = findFreePort()
-        await wires.add(id, () => port)
-        await cluster.startBroker(id, ['--port', String(port), '--advertise', wires.urlOf(id)])
-      }
-      await cluster.settled(3)
-      const controller = await cluster.controller()
-      const [one, other] = cluster.up.filter((id) => id !== controller)
-      const says = (isUp: number): Promise<void> =>
-        pollUntilTrue(
-          Date.now() + WAIT_TIMEOUT_MS,
-          async () => {
-            const page = await (await fetch(`${cluster.urlOf(one)}/metrics`, { proxy: '' })).text()
-            return page.includes(`naru_peer_up{peer="${other}"} ${isUp}\n`)
-          },
-          200,
-        )
-      await says(1)
-      wires.cut(one, other)
-      await says(0)
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => findingCodes(await fetchHealth(cluster, one)).includes('peer-down'),
-        500,
+    const lone = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('PUT', '/v1/topics/lone', {
+      replicationFactor: 1,
+    })
+    const killed = lone.partitions[0].leader
+    const left = [1, 2, 3].filter((id) => id !== killed)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, 1)).status === 'ok')
+    await cluster.kill(killed)
+    for (const id of left) {
+      const expected = ['broker-down', 'partitions-offline', 'under-replicated']
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        Bun.deepEquals(findingCodes(await fetchHealth(cluster, id)), expected),
       )
-      wires.clear()
-      await says(1)
-    } finally {
-      await cluster.end()
-      wires.end()
+      const { status, findings, broker } = await fetchHealth(cluster, id)
+      expect([status, broker]).toEqual(['failing', id])
+      // The root cause is listed before the findings that result from it.
+      expect(findings.map(({ code, severity, subject }) => [code, severity, subject]).slice(0, 2)).toEqual([
+        ['broker-down', 'warning', { broker: killed }],
+        ['partitions-offline', 'critical', { topic: 'lone', partitions: [0] }],
+      ])
+      for (const { code, runbook } of findings) {
+        const page = await fetch(cluster.urlOf(id) + runbook, { proxy: '' })
+        expect([page.status, (await page.text()).includes(`<h1>${code}</h1>`)]).toEqual([200, true])
+      }
+      expect(findings.every(({ doNext, since }) => doNext !== '' && Date.parse(since) <= Date.now())).toBe(true)
     }
-  },
-  TEST_TIMEOUT_MS,
-)
+    await cluster.startBroker(killed)
+    for (const id of cluster.up) {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, id)).status === 'ok')
+    }
+  })
+})
+
+test('health and metrics report a broken link between two running brokers', async () => {
+  const cluster = new ClusterProcesses()
+  const wires = new NetworkFaultProxy()
+  try {
+    for (const id of [1, 2, 3]) {
+      // Reserve the port first, because peers connect to a broker before it logs its listening address.
+      const port = findFreePort()
+      await wires.add(id, () => port)
+      await cluster.startBroker(id, ['--port', String(port), '--advertise', wires.urlOf(id)])
+    }
+    await cluster.settled(3)
+    const controller = await cluster.controller()
+    const [one, other] = cluster.up.filter((id) => id !== controller)
+    const says = (isUp: number): Promise<void> =>
+      pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => {
+          const page = await (await fetch(`${cluster.urlOf(one)}/metrics`, { proxy: '' })).text()
+          return page.includes(`naru_peer_up{peer="${other}"} ${isUp}\n`)
+        },
+        200,
+      )
+    await says(1)
+    wires.cut(one, other)
+    await says(0)
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => findingCodes(await fetchHealth(cluster, one)).includes('peer-down'),
+      500,
+    )
+    wires.clear()
+    await says(1)
+  } finally {
+    await cluster.end()
+    wires.end()
+  }
+})
 
 testRequiring('faketime')(
   'two brokers each report a clock skew warning if their clocks differ by three hours',
@@ -138,7 +129,6 @@ testRequiring('faketime')(
       await cluster.end()
     }
   },
-  TEST_TIMEOUT_MS,
 )
 
 test('health reports jit-off if the JIT compiler is disabled', async () => {

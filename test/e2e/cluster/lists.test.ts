@@ -3,7 +3,6 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 
@@ -17,46 +16,42 @@ interface Page {
   silent?: number[]
 }
 
-test(
-  'every broker can sort topics by name or size and groups by lag, using cluster-wide statistics',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      const counts = new Map([
-        ['big', 30],
-        ['middle', 20],
-        ['small', 3],
+test('every broker can sort topics by name or size and groups by lag, using cluster-wide statistics', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const counts = new Map([
+      ['big', 30],
+      ['middle', 20],
+      ['small', 3],
+    ])
+    for (const [topic, count] of counts) {
+      await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 3, replicationFactor: 1 })
+      for (let i = 0; i < count; i++) {
+        const path = `/v1/topics/${topic}/partitions/${i % 3}/records`
+        await cluster.broker((i % 3) + 1).call('POST', path, { records: [{ value: 'x'.repeat(500) }] })
+      }
+    }
+    const list = (at: number, query: string): Promise<Page> =>
+      cluster.broker(at).call<Page>('GET', `/v1/topics?${query}`)
+    for (const at of cluster.up) {
+      const byName = await list(at, 'stats=true')
+      expect(byName.topics.map(({ topic, stats }) => [topic, stats?.records, stats?.health])).toEqual([
+        ['big', 30, 'ok'],
+        ['middle', 20, 'ok'],
+        ['small', 3, 'ok'],
       ])
-      for (const [topic, count] of counts) {
-        await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 3, replicationFactor: 1 })
-        for (let i = 0; i < count; i++) {
-          const path = `/v1/topics/${topic}/partitions/${i % 3}/records`
-          await cluster.broker((i % 3) + 1).call('POST', path, { records: [{ value: 'x'.repeat(500) }] })
-        }
-      }
-      const list = (at: number, query: string): Promise<Page> =>
-        cluster.broker(at).call<Page>('GET', `/v1/topics?${query}`)
-      for (const at of cluster.up) {
-        const byName = await list(at, 'stats=true')
-        expect(byName.topics.map(({ topic, stats }) => [topic, stats?.records, stats?.health])).toEqual([
-          ['big', 30, 'ok'],
-          ['middle', 20, 'ok'],
-          ['small', 3, 'ok'],
-        ])
-        expect([byName.after, byName.silent]).toEqual([null, undefined])
-        const [first, second] = [await list(at, 'sort=bytes&limit=2'), await list(at, 'sort=records&limit=1')]
-        expect(first.topics.map(({ topic }) => topic)).toEqual(['big', 'middle'])
-        const rest = await list(at, `sort=bytes&limit=2&after=${encodeURIComponent(first.after ?? '')}`)
-        expect(rest).toMatchObject({ topics: [{ topic: 'small' }], after: null })
-        expect(second).toMatchObject({ topics: [{ topic: 'big', stats: { records: 30 } }] })
-        expect((await list(at, 'q=MID')).topics.map(({ topic }) => topic)).toEqual(['middle'])
-        expect((await list(at, 'limit=1')).topics[0].stats).toBeUndefined()
-      }
-      await expectGroupsSortedByLag(cluster)
-      await expectClusterStatsAndEvents(cluster)
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+      expect([byName.after, byName.silent]).toEqual([null, undefined])
+      const [first, second] = [await list(at, 'sort=bytes&limit=2'), await list(at, 'sort=records&limit=1')]
+      expect(first.topics.map(({ topic }) => topic)).toEqual(['big', 'middle'])
+      const rest = await list(at, `sort=bytes&limit=2&after=${encodeURIComponent(first.after ?? '')}`)
+      expect(rest).toMatchObject({ topics: [{ topic: 'small' }], after: null })
+      expect(second).toMatchObject({ topics: [{ topic: 'big', stats: { records: 30 } }] })
+      expect((await list(at, 'q=MID')).topics.map(({ topic }) => topic)).toEqual(['middle'])
+      expect((await list(at, 'limit=1')).topics[0].stats).toBeUndefined()
+    }
+    await expectGroupsSortedByLag(cluster)
+    await expectClusterStatsAndEvents(cluster)
+  })
+})
 
 /** Commits offsets for several groups on the topic `big` and checks that every broker sorts the groups by lag. */
 async function expectGroupsSortedByLag(cluster: ClusterProcesses): Promise<void> {

@@ -4,7 +4,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 const NEAREST_QUERY = 'replica=nearest'
@@ -30,7 +29,7 @@ beforeAll(async () => {
   await cluster.broker(1).call('POST', '/v1/cluster/upgrade', {})
   await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3 })
   await cluster.broker(1).call('POST', '/v1/topics/t/records', { records: createRecords(60) })
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(() => cluster.end())
 

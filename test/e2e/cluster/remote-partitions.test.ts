@@ -4,7 +4,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -25,7 +24,7 @@ let topics = 0
 
 beforeAll(async () => {
   cluster = await ClusterProcesses.start(3)
-}, TEST_TIMEOUT_MS)
+})
 afterAll(() => cluster.end())
 
 async function freshTopic(replicationFactor: number): Promise<string> {
@@ -210,161 +209,135 @@ async function metric(broker: number, name: string): Promise<number> {
   return Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1] ?? 'NaN')
 }
 
-test(
-  'records produced concurrently through every broker are delivered once and in order on every transport',
-  async () => {
-    const topic = await freshTopic(1)
-    const readers = await openStreamReaders(topic, BROKERS)
-    const sent = await Promise.all(
-      Array.from({ length: 12 }, (_, i) => {
-        let turn = i
-        return produce(() => BROKERS[turn++ % 3], topic, `c${i}`, 25)
-      }),
+test('records produced concurrently through every broker are delivered once and in order on every transport', async () => {
+  const topic = await freshTopic(1)
+  const readers = await openStreamReaders(topic, BROKERS)
+  const sent = await Promise.all(
+    Array.from({ length: 12 }, (_, i) => {
+      let turn = i
+      return produce(() => BROKERS[turn++ % 3], topic, `c${i}`, 25)
+    }),
+  )
+  const count = sent.reduce((sum, { kept }) => sum + kept.length, 0)
+  expect(count).toBe(12 * 25)
+  for (const { values } of readers) {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(values.length >= count))
+    expectDeliveredOnceInOrder(values, sent)
+  }
+  for (const broker of BROKERS) {
+    expectDeliveredOnceInOrder(await readAll(broker, topic), sent)
+    const views = await partitionsOf(topic, broker)
+    expect(views.reduce((sum, { highWatermark }) => sum + highWatermark!, 0)).toBe(count)
+  }
+  for (const reader of readers) await reader.close()
+  // Remote fetches must stop after their consumers disconnect.
+  for (const broker of BROKERS) {
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await metric(broker, 'naru_place_reads_served')) === 0,
     )
-    const count = sent.reduce((sum, { kept }) => sum + kept.length, 0)
-    expect(count).toBe(12 * 25)
-    for (const { values } of readers) {
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(values.length >= count))
-      expectDeliveredOnceInOrder(values, sent)
-    }
-    for (const broker of BROKERS) {
-      expectDeliveredOnceInOrder(await readAll(broker, topic), sent)
-      const views = await partitionsOf(topic, broker)
-      expect(views.reduce((sum, { highWatermark }) => sum + highWatermark!, 0)).toBe(count)
-    }
-    for (const reader of readers) await reader.close()
-    // Remote fetches must stop after their consumers disconnect.
-    for (const broker of BROKERS) {
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => (await metric(broker, 'naru_place_reads_served')) === 0,
-      )
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await metric(broker, 'naru_place_asked')) === 0)
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await metric(broker, 'naru_place_asked')) === 0)
+  }
+})
 
-test(
-  'streaming consumers receive all records of a backlog that spans several inter-broker messages',
-  async () => {
-    const topic = await freshTopic(1)
-    const values = Array.from({ length: 4 }, (_, i) => `${i}-${'x'.repeat(192 * 1024)}`)
-    for (const value of values) expect((await post(1, topic, 'k', value)).status).toBe(200)
-    const readers = await openStreamReaders(topic, BROKERS)
-    for (const reader of readers) {
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(reader.values.length >= values.length))
-      expect(reader.values.map((value) => value.slice(0, 3))).toEqual(values.map((value) => value.slice(0, 3)))
-      await reader.close()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('streaming consumers receive all records of a backlog that spans several inter-broker messages', async () => {
+  const topic = await freshTopic(1)
+  const values = Array.from({ length: 4 }, (_, i) => `${i}-${'x'.repeat(192 * 1024)}`)
+  for (const value of values) expect((await post(1, topic, 'k', value)).status).toBe(200)
+  const readers = await openStreamReaders(topic, BROKERS)
+  for (const reader of readers) {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(reader.values.length >= values.length))
+    expect(reader.values.map((value) => value.slice(0, 3))).toEqual(values.map((value) => value.slice(0, 3)))
+    await reader.close()
+  }
+})
 
-test(
-  'if a leader is paused, requests for its partitions fail with 503 or 504 and other partitions stay available',
-  async () => {
-    const topic = await freshTopic(1)
-    for (let i = 0; i < 30; i++) expect((await post(1, topic, `k${i}`, `v${i}`)).status).toBe(200)
-    const views = await partitionsOf(topic, 1)
-    const own = views.filter(({ leader }) => leader === 2).map(({ partition }) => partition)
-    const records = `/v1/topics/${topic}/records`
-    process.kill(cluster.broker(2).pid, 'SIGSTOP')
-    try {
-      const [all, waited, alone, written, here] = await Promise.all([
-        sendRequest(1, records),
-        sendRequest(3, `${records}?wait=1s&minBytes=1MiB`),
-        sendRequest(1, `/v1/topics/${topic}/partitions/${own[0]}/records`),
-        sendRequest(1, `/v1/topics/${topic}/partitions/${own[0]}/records?timeout=2s`, { method: 'POST', body: 'x' }),
-        sendRequest(
-          1,
-          `/v1/topics/${topic}/partitions/${views.find(({ leader }) => leader === 3)!.partition}/records`,
-          {
-            method: 'POST',
-            body: 'y',
-          },
-        ),
-      ])
-      for (const { status, body, ms } of [all, waited]) {
-        expect(status).toBe(200)
-        expectWithinTimeLimit(ms, 4_000 + SLACK_MS)
-        expect(body.records.length).toBeGreaterThan(0)
-        const troubled = body.partitions.filter(({ problem }) => problem !== undefined)
-        expect(troubled.map(({ partition }) => partition)).toEqual(own)
-        expect(body.caughtUp).toBe(false)
-      }
-      expect([alone.status, alone.body.outcome]).toEqual([503, 'none'])
-      expectWithinTimeLimit(alone.ms, 4_000 + SLACK_MS)
-      expect([written.status, written.body.code, written.body.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
-      expectWithinTimeLimit(written.ms, 2_500 + SLACK_MS)
-      expect(here.status).toBe(200)
-    } finally {
-      process.kill(cluster.broker(2).pid, 'SIGCONT')
-    }
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await post(1, topic, 'k0', 'again')).status === 200)
-    const values = await readAll(1, topic)
-    for (let i = 0; i < 30; i++) expect(values.filter((value) => value === `v${i}`)).toEqual([`v${i}`])
-  },
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'acknowledged records stay readable and streams on other brokers continue if a leader is killed',
-  async () => {
-    const topic = await freshTopic(3)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-      const views = await partitionsOf(topic, 1)
-      return views.every(({ isr }) => isr.length === 3)
-    })
-    const readers = await openStreamReaders(topic, [1, 3])
-    const producing = Promise.all(
-      Array.from({ length: 8 }, (_, i) => {
-        let turn = i
-        return produce(() => [1, 3][turn++ % 2], topic, `k${i}`, 60)
-      }),
-    )
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(readers[0].values.length > 100))
-    await cluster.kill(2)
-    const sent = await producing
-    const kept = sent.reduce((sum, one) => sum + one.kept.length, 0)
-    const stored = await readAll(1, topic)
-    expectDeliveredOnceInOrder(stored, sent)
-    expectDeliveredOnceInOrder(await readAll(3, topic), sent)
-    for (const { values } of readers) {
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(values.length >= stored.length))
-      expectDeliveredOnceInOrder(values, sent)
-    }
-    expect(kept).toBeGreaterThan(8 * 60 * 0.9)
-    for (const reader of readers) await reader.close()
-    await cluster.startBroker(2)
-  },
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'a request with an Idempotency-Key is applied once if it is sent concurrently through all brokers',
-  async () => {
-    const topic = await freshTopic(1)
-    const repeat = (broker: number, key: string, values: readonly string[]): Promise<TimedResponse> =>
-      sendRequest(broker, `/v1/topics/${topic}/records`, {
+test('if a leader is paused, requests for its partitions fail with 503 or 504 and other partitions stay available', async () => {
+  const topic = await freshTopic(1)
+  for (let i = 0; i < 30; i++) expect((await post(1, topic, `k${i}`, `v${i}`)).status).toBe(200)
+  const views = await partitionsOf(topic, 1)
+  const own = views.filter(({ leader }) => leader === 2).map(({ partition }) => partition)
+  const records = `/v1/topics/${topic}/records`
+  process.kill(cluster.broker(2).pid, 'SIGSTOP')
+  try {
+    const [all, waited, alone, written, here] = await Promise.all([
+      sendRequest(1, records),
+      sendRequest(3, `${records}?wait=1s&minBytes=1MiB`),
+      sendRequest(1, `/v1/topics/${topic}/partitions/${own[0]}/records`),
+      sendRequest(1, `/v1/topics/${topic}/partitions/${own[0]}/records?timeout=2s`, { method: 'POST', body: 'x' }),
+      sendRequest(1, `/v1/topics/${topic}/partitions/${views.find(({ leader }) => leader === 3)!.partition}/records`, {
         method: 'POST',
-        body: JSON.stringify({ records: values.map((value, i) => ({ key: `k${i}`, value })) }),
-        headers: { 'content-type': 'application/json', 'idempotency-key': key },
-      })
-    const sent: string[] = []
-    for (let round = 0; round < 8; round++) {
-      const values = Array.from({ length: 20 }, (_, i) => `round-${round}-${i}`)
-      sent.push(...values)
-      const answers = await Promise.all(
-        [...BROKERS, ...BROKERS].map((broker) => repeat(broker, `key-${round}`, values)),
-      )
-      expect(answers.map(({ status }) => status)).toEqual(answers.map(() => 200))
-      const places = answers.map(({ body }) => body.partitions)
-      expect(places).toEqual(places.map(() => places[0]))
-      const other = await repeat((round % 3) + 1, `key-${round}`, [...values, 'one more'])
-      expect([other.status, other.body.code]).toEqual([422, 'key-conflict'])
+        body: 'y',
+      }),
+    ])
+    for (const { status, body, ms } of [all, waited]) {
+      expect(status).toBe(200)
+      expectWithinTimeLimit(ms, 4_000 + SLACK_MS)
+      expect(body.records.length).toBeGreaterThan(0)
+      const troubled = body.partitions.filter(({ problem }) => problem !== undefined)
+      expect(troubled.map(({ partition }) => partition)).toEqual(own)
+      expect(body.caughtUp).toBe(false)
     }
-    for (const broker of BROKERS) expect((await readAll(broker, topic)).sort()).toEqual([...sent].sort())
-  },
-  TEST_TIMEOUT_MS,
-)
+    expect([alone.status, alone.body.outcome]).toEqual([503, 'none'])
+    expectWithinTimeLimit(alone.ms, 4_000 + SLACK_MS)
+    expect([written.status, written.body.code, written.body.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
+    expectWithinTimeLimit(written.ms, 2_500 + SLACK_MS)
+    expect(here.status).toBe(200)
+  } finally {
+    process.kill(cluster.broker(2).pid, 'SIGCONT')
+  }
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await post(1, topic, 'k0', 'again')).status === 200)
+  const values = await readAll(1, topic)
+  for (let i = 0; i < 30; i++) expect(values.filter((value) => value === `v${i}`)).toEqual([`v${i}`])
+})
+
+test('acknowledged records stay readable and streams on other brokers continue if a leader is killed', async () => {
+  const topic = await freshTopic(3)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+    const views = await partitionsOf(topic, 1)
+    return views.every(({ isr }) => isr.length === 3)
+  })
+  const readers = await openStreamReaders(topic, [1, 3])
+  const producing = Promise.all(
+    Array.from({ length: 8 }, (_, i) => {
+      let turn = i
+      return produce(() => [1, 3][turn++ % 2], topic, `k${i}`, 60)
+    }),
+  )
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(readers[0].values.length > 100))
+  await cluster.kill(2)
+  const sent = await producing
+  const kept = sent.reduce((sum, one) => sum + one.kept.length, 0)
+  const stored = await readAll(1, topic)
+  expectDeliveredOnceInOrder(stored, sent)
+  expectDeliveredOnceInOrder(await readAll(3, topic), sent)
+  for (const { values } of readers) {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, () => Promise.resolve(values.length >= stored.length))
+    expectDeliveredOnceInOrder(values, sent)
+  }
+  expect(kept).toBeGreaterThan(8 * 60 * 0.9)
+  for (const reader of readers) await reader.close()
+  await cluster.startBroker(2)
+})
+
+test('a request with an Idempotency-Key is applied once if it is sent concurrently through all brokers', async () => {
+  const topic = await freshTopic(1)
+  const repeat = (broker: number, key: string, values: readonly string[]): Promise<TimedResponse> =>
+    sendRequest(broker, `/v1/topics/${topic}/records`, {
+      method: 'POST',
+      body: JSON.stringify({ records: values.map((value, i) => ({ key: `k${i}`, value })) }),
+      headers: { 'content-type': 'application/json', 'idempotency-key': key },
+    })
+  const sent: string[] = []
+  for (let round = 0; round < 8; round++) {
+    const values = Array.from({ length: 20 }, (_, i) => `round-${round}-${i}`)
+    sent.push(...values)
+    const answers = await Promise.all([...BROKERS, ...BROKERS].map((broker) => repeat(broker, `key-${round}`, values)))
+    expect(answers.map(({ status }) => status)).toEqual(answers.map(() => 200))
+    const places = answers.map(({ body }) => body.partitions)
+    expect(places).toEqual(places.map(() => places[0]))
+    const other = await repeat((round % 3) + 1, `key-${round}`, [...values, 'one more'])
+    expect([other.status, other.body.code]).toEqual([422, 'key-conflict'])
+  }
+  for (const broker of BROKERS) expect((await readAll(broker, topic)).sort()).toEqual([...sent].sort())
+})

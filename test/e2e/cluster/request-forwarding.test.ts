@@ -5,7 +5,6 @@ import { connect, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
@@ -40,104 +39,96 @@ async function timeResponse(asked: Promise<Response>): Promise<{ status: number;
   return { status: answer.status, told: (await answer.json()) as ProblemBody, ms: performance.now() - startMs }
 }
 
-test(
-  "requests forwarded to a paused leader fail at their timeout and do not delay the forwarding broker's shutdown",
-  async () => {
-    await ClusterProcesses.run(
-      2,
-      async (cluster) => {
-        const records = `${cluster.urlOf(1)}/v1/topics/${await createTopicLedByBroker2(cluster)}/records`
-        const stream = await fetch(`${records}/stream?from=latest`)
-        const reader = stream.body!.getReader()
-        await reader.read()
-        process.kill(cluster.broker(2).pid, 'SIGSTOP')
-        try {
-          const [read, write] = await Promise.all([
-            timeResponse(fetch(`${records}?from=latest&wait=1s`)),
-            timeResponse(fetch(`${records}?timeout=2s`, { method: 'POST', body: 'x' })),
-          ])
-          expect([read.status, read.told.outcome]).toEqual([503, 'none'])
-          expectWithinTimeLimit(read.ms, 6_000 + SLACK_MS)
-          expect([write.status, write.told.code, write.told.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
-          expectWithinTimeLimit(write.ms, 2_000 + SLACK_MS)
+test("requests forwarded to a paused leader fail at their timeout and do not delay the forwarding broker's shutdown", async () => {
+  await ClusterProcesses.run(
+    2,
+    async (cluster) => {
+      const records = `${cluster.urlOf(1)}/v1/topics/${await createTopicLedByBroker2(cluster)}/records`
+      const stream = await fetch(`${records}/stream?from=latest`)
+      const reader = stream.body!.getReader()
+      await reader.read()
+      process.kill(cluster.broker(2).pid, 'SIGSTOP')
+      try {
+        const [read, write] = await Promise.all([
+          timeResponse(fetch(`${records}?from=latest&wait=1s`)),
+          timeResponse(fetch(`${records}?timeout=2s`, { method: 'POST', body: 'x' })),
+        ])
+        expect([read.status, read.told.outcome]).toEqual([503, 'none'])
+        expectWithinTimeLimit(read.ms, 6_000 + SLACK_MS)
+        expect([write.status, write.told.code, write.told.outcome]).toEqual([504, 'outcome-unknown', 'unknown'])
+        expectWithinTimeLimit(write.ms, 2_000 + SLACK_MS)
 
-          const waiting = timeResponse(fetch(`${records}?from=latest&wait=50s`))
-          const writing = timeResponse(fetch(records, { method: 'POST', body: 'x' }))
-          // Three requests are in flight: the read, the write and the metrics request itself.
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchInFlightCount(cluster)) >= 3)
-          const startMs = performance.now()
-          const stopped = cluster.broker(1).stop(60_000)
-          let text = ''
-          for (;;) {
-            const { done, value } = await reader.read()
-            if (done) break
-            text += new TextDecoder().decode(value)
-          }
-          expect(text).toContain('event: drain')
-          expect((await waiting).status).toBe(503)
-          expect((await writing).told.outcome).toMatch(/^(none|unknown)$/)
-          expect(await stopped).toBe(0)
-          expect(performance.now() - startMs).toBeLessThan(20_000)
-        } finally {
-          process.kill(cluster.broker(2).pid, 'SIGCONT')
+        const waiting = timeResponse(fetch(`${records}?from=latest&wait=50s`))
+        const writing = timeResponse(fetch(records, { method: 'POST', body: 'x' }))
+        // Three requests are in flight: the read, the write and the metrics request itself.
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchInFlightCount(cluster)) >= 3)
+        const startMs = performance.now()
+        const stopped = cluster.broker(1).stop(60_000)
+        let text = ''
+        for (;;) {
+          const { done, value } = await reader.read()
+          if (done) break
+          text += new TextDecoder().decode(value)
         }
-      },
-      ['--drain-ms', '60000'],
-    )
-  },
-  TEST_TIMEOUT_MS,
-)
+        expect(text).toContain('event: drain')
+        expect((await waiting).status).toBe(503)
+        expect((await writing).told.outcome).toMatch(/^(none|unknown)$/)
+        expect(await stopped).toBe(0)
+        expect(performance.now() - startMs).toBeLessThan(20_000)
+      } finally {
+        process.kill(cluster.broker(2).pid, 'SIGCONT')
+      }
+    },
+    ['--drain-ms', '60000'],
+  )
+})
 
-test(
-  'forwarded request bodies share a memory limit, and stalled uploads time out',
-  async () => {
-    await ClusterProcesses.run(
-      2,
-      async (cluster) => {
-        const topic = await createTopicLedByBroker2(cluster)
-        const records = `${cluster.urlOf(1)}/v1/topics/${topic}/records`
-        const { port } = cluster.broker(1)
-        const sockets: { socket: Socket; received: string }[] = []
-        const nearlyAll = (length: number, sent: number): Promise<void> => {
-          const entry = { socket: connect(port, '127.0.0.1'), received: '' }
-          sockets.push(entry)
-          entry.socket.on('error', () => {})
-          entry.socket.on('data', (chunk) => {
-            entry.received += chunk.toString('latin1')
-          })
-          entry.socket.write(
-            `POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/octet-stream\r\n` +
-              `Content-Length: ${length}\r\n\r\n`,
-          )
-          return new Promise((resolve) => entry.socket.write(Buffer.alloc(sent), () => resolve()))
-        }
-        try {
-          await Promise.all(Array.from({ length: 3 }, () => nearlyAll(16 << 20, (16 << 20) - 1)))
-          let refusal!: Response
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-            refusal = await fetch(records, { method: 'POST', body: new Uint8Array(10 << 20) })
-            return refusal.status !== 200
-          })
-          expect([refusal.status, ((await refusal.json()) as ProblemBody).code]).toEqual([503, 'busy'])
-          // Each upload gets 500 ms plus one second per 64 KiB received, so the small upload times out first.
-          await nearlyAll(1_000, 10)
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => sockets.at(-1)!.received.includes('"code":'))
-          expect(sockets.at(-1)!.received).toMatch(/^HTTP\/1\.1 (408|503)/)
-          for (const { socket } of sockets) socket.destroy()
-          await pollUntilTrue(
-            Date.now() + WAIT_TIMEOUT_MS,
-            async () => (await fetch(records, { method: 'POST', body: 'y' })).status === 200,
-          )
-          await nearlyAll(1_000, 10)
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-            sockets.at(-1)!.received.includes('"upload-stalled"'),
-          )
-        } finally {
-          for (const { socket } of sockets) socket.destroy()
-        }
-      },
-      ['--body-ms', '500'],
-    )
-  },
-  TEST_TIMEOUT_MS,
-)
+test('forwarded request bodies share a memory limit, and stalled uploads time out', async () => {
+  await ClusterProcesses.run(
+    2,
+    async (cluster) => {
+      const topic = await createTopicLedByBroker2(cluster)
+      const records = `${cluster.urlOf(1)}/v1/topics/${topic}/records`
+      const { port } = cluster.broker(1)
+      const sockets: { socket: Socket; received: string }[] = []
+      const nearlyAll = (length: number, sent: number): Promise<void> => {
+        const entry = { socket: connect(port, '127.0.0.1'), received: '' }
+        sockets.push(entry)
+        entry.socket.on('error', () => {})
+        entry.socket.on('data', (chunk) => {
+          entry.received += chunk.toString('latin1')
+        })
+        entry.socket.write(
+          `POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/octet-stream\r\n` +
+            `Content-Length: ${length}\r\n\r\n`,
+        )
+        return new Promise((resolve) => entry.socket.write(Buffer.alloc(sent), () => resolve()))
+      }
+      try {
+        await Promise.all(Array.from({ length: 3 }, () => nearlyAll(16 << 20, (16 << 20) - 1)))
+        let refusal!: Response
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+          refusal = await fetch(records, { method: 'POST', body: new Uint8Array(10 << 20) })
+          return refusal.status !== 200
+        })
+        expect([refusal.status, ((await refusal.json()) as ProblemBody).code]).toEqual([503, 'busy'])
+        // Each upload gets 500 ms plus one second per 64 KiB received, so the small upload times out first.
+        await nearlyAll(1_000, 10)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => sockets.at(-1)!.received.includes('"code":'))
+        expect(sockets.at(-1)!.received).toMatch(/^HTTP\/1\.1 (408|503)/)
+        for (const { socket } of sockets) socket.destroy()
+        await pollUntilTrue(
+          Date.now() + WAIT_TIMEOUT_MS,
+          async () => (await fetch(records, { method: 'POST', body: 'y' })).status === 200,
+        )
+        await nearlyAll(1_000, 10)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+          sockets.at(-1)!.received.includes('"upload-stalled"'),
+        )
+      } finally {
+        for (const { socket } of sockets) socket.destroy()
+      }
+    },
+    ['--body-ms', '500'],
+  )
+})

@@ -4,7 +4,6 @@
 import { expect, test } from 'bun:test'
 import { connect } from 'node:net'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const SOCKET_COUNT = 20
 
@@ -30,25 +29,21 @@ function sendUpgradeAndReset(port: number, path: string, protocol: string): Prom
   })
 }
 
-test(
-  'the broker keeps running if a client resets its connection before the WebSocket upgrade completes',
-  async () => {
-    await ClusterProcesses.run(1, async (cluster) => {
-      const broker = cluster.broker(1)
-      const { pid, port } = broker
-      process.kill(pid, 'SIGSTOP')
-      try {
-        const asked = Array.from({ length: SOCKET_COUNT }, () => [
-          sendUpgradeAndReset(port, '/v1/peer', 'naru.peer'),
-          sendUpgradeAndReset(port, '/v1/ws', 'naru.v1.json'),
-        ])
-        await Promise.all(asked.flat())
-      } finally {
-        process.kill(pid, 'SIGCONT')
-      }
-      await broker.call('PUT', '/v1/topics/after', {})
-      expect(broker.output).not.toContain('"event":"halt"')
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the broker keeps running if a client resets its connection before the WebSocket upgrade completes', async () => {
+  await ClusterProcesses.run(1, async (cluster) => {
+    const broker = cluster.broker(1)
+    const { pid, port } = broker
+    process.kill(pid, 'SIGSTOP')
+    try {
+      const asked = Array.from({ length: SOCKET_COUNT }, () => [
+        sendUpgradeAndReset(port, '/v1/peer', 'naru.peer'),
+        sendUpgradeAndReset(port, '/v1/ws', 'naru.v1.json'),
+      ])
+      await Promise.all(asked.flat())
+    } finally {
+      process.kill(pid, 'SIGCONT')
+    }
+    await broker.call('PUT', '/v1/topics/after', {})
+    expect(broker.output).not.toContain('"event":"halt"')
+  })
+})

@@ -6,7 +6,6 @@ import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 /** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
 type Backup = 'file copy' | 'block snapshot'
@@ -58,55 +57,42 @@ test.each<Backup>(['file copy', 'block snapshot'])(
       await cluster.controller()
       await cluster.broker(3).call('PUT', '/v1/topics/without-1', {})
     }),
-  TEST_TIMEOUT_MS,
 )
 
-test(
-  'a voter restored from backup and a lagging voter elect no controller until the up-to-date voter returns',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.kill(2)
-      await cluster.controller()
-      const restore = backUp(cluster, 3, 'file copy')
-      await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
-      await Promise.all([cluster.kill(1), cluster.kill(3)])
-      restore()
-      await startStaleMajorityFirst(cluster)
-      expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('a voter restored from backup and a lagging voter elect no controller until the up-to-date voter returns', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.kill(2)
+    await cluster.controller()
+    const restore = backUp(cluster, 3, 'file copy')
+    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+    await Promise.all([cluster.kill(1), cluster.kill(3)])
+    restore()
+    await startStaleMajorityFirst(cluster)
+    expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
+  }))
 
-test(
-  'no topic is lost if a voter is restored from an old disk snapshot and the only other running voter is lagging',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      const restore = backUp(cluster, 3, 'block snapshot')
-      await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
-      await cluster.stop(2)
-      await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
-      await Promise.all([cluster.kill(1), cluster.kill(3)])
-      restore()
-      await startStaleMajorityFirst(cluster)
-      expect(cluster.broker(3).output).toContain('witness')
-      expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('no topic is lost if a voter is restored from an old disk snapshot and the only other running voter is lagging', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const restore = backUp(cluster, 3, 'block snapshot')
+    await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
+    await cluster.stop(2)
+    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+    await Promise.all([cluster.kill(1), cluster.kill(3)])
+    restore()
+    await startStaleMajorityFirst(cluster)
+    expect(cluster.broker(3).output).toContain('witness')
+    expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
+  }))
 
-test(
-  'a cluster starts from copies of all its data folders, and can later restart with two of its three voters',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/moved', {})
-      await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
-      for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
-      await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
-      for (const id of [1, 2, 3]) await waitForLog(cluster, id, 'metadata-caught-up')
-      await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
-      await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
-      expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
-      expect(await topicNames(cluster, 3)).toEqual(['moved'])
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('a cluster starts from copies of all its data folders, and can later restart with two of its three voters', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/moved', {})
+    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+    for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
+    await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+    for (const id of [1, 2, 3]) await waitForLog(cluster, id, 'metadata-caught-up')
+    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+    await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
+    expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
+    expect(await topicNames(cluster, 3)).toEqual(['moved'])
+  }))

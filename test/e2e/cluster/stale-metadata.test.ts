@@ -6,7 +6,6 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const RESPONSE_TIMEOUT_MS = 20_000
 const ROUNDS = 5
@@ -42,118 +41,106 @@ async function findNonController(cluster: ClusterProcesses): Promise<number> {
   return cluster.up.find((id) => id !== controller)!
 }
 
-test(
-  'a broker isolated from the quorum responds with 503 or 504 instead of reporting a topic as missing',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/before')
-      const alone = await findNonController(cluster)
-      expect((await sendRequest(cluster, alone, 'GET', '/v1/topics')).body.topics).toMatchObject([{ topic: 'before' }])
-      await cluster.broker(1).call('POST', '/v1/topics/before/partitions/0/leader', { broker: alone })
-      const records = '/v1/topics/before/records'
-      await pollUntilTrue(
-        Date.now() + RESPONSE_TIMEOUT_MS,
-        async () => (await sendRequest(cluster, alone, 'GET', records)).body.caughtUp === true,
-      )
-      signal(cluster, otherBrokerIds(cluster, alone), 'SIGSTOP')
-      try {
-        const [list, one, other, made, dropped, read, wrote] = await Promise.all([
-          sendRequest(cluster, alone, 'GET', '/v1/topics'),
-          sendRequest(cluster, alone, 'GET', '/v1/topics/before'),
-          sendRequest(cluster, alone, 'GET', '/v1/topics/other'),
-          sendRequest(cluster, alone, 'PUT', '/v1/topics/made'),
-          sendRequest(cluster, alone, 'DELETE', '/v1/topics/before'),
-          sendRequest(cluster, alone, 'GET', '/v1/topics/other/records'),
-          sendRequest(cluster, alone, 'POST', '/v1/topics/other/records'),
-        ])
-        for (const { status, body } of [list, one, other, read]) {
-          expect([503, 504]).toContain(status)
-          expect(body.outcome).toBe('none')
-        }
-        // The controller is only paused, so it may still apply the commands that were sent to it.
-        for (const { status, body } of [made, dropped, wrote]) {
-          expect([503, 504]).toContain(status)
-          if (status === 504) expect(body.outcome).toBe('unknown')
-        }
-        // The broker was the partition leader, but another broker may have taken over, so it must not report `caughtUp`.
-        expect(await sendRequest(cluster, alone, 'GET', records)).toMatchObject({
-          status: 200,
-          body: { caughtUp: false },
-        })
-      } finally {
-        signal(cluster, otherBrokerIds(cluster, alone), 'SIGCONT')
+test('a broker isolated from the quorum responds with 503 or 504 instead of reporting a topic as missing', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/before')
+    const alone = await findNonController(cluster)
+    expect((await sendRequest(cluster, alone, 'GET', '/v1/topics')).body.topics).toMatchObject([{ topic: 'before' }])
+    await cluster.broker(1).call('POST', '/v1/topics/before/partitions/0/leader', { broker: alone })
+    const records = '/v1/topics/before/records'
+    await pollUntilTrue(
+      Date.now() + RESPONSE_TIMEOUT_MS,
+      async () => (await sendRequest(cluster, alone, 'GET', records)).body.caughtUp === true,
+    )
+    signal(cluster, otherBrokerIds(cluster, alone), 'SIGSTOP')
+    try {
+      const [list, one, other, made, dropped, read, wrote] = await Promise.all([
+        sendRequest(cluster, alone, 'GET', '/v1/topics'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics/before'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics/other'),
+        sendRequest(cluster, alone, 'PUT', '/v1/topics/made'),
+        sendRequest(cluster, alone, 'DELETE', '/v1/topics/before'),
+        sendRequest(cluster, alone, 'GET', '/v1/topics/other/records'),
+        sendRequest(cluster, alone, 'POST', '/v1/topics/other/records'),
+      ])
+      for (const { status, body } of [list, one, other, read]) {
+        expect([503, 504]).toContain(status)
+        expect(body.outcome).toBe('none')
       }
-      await pollUntilTrue(
-        Date.now() + RESPONSE_TIMEOUT_MS,
-        async () => (await sendRequest(cluster, alone, 'GET', '/v1/topics')).status === 200,
-      )
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'a broker that was paused during topic changes never returns a stale topic list after it resumes',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      const late = await findNonController(cluster)
-      const [maker] = otherBrokerIds(cluster, late)
-      for (let round = 0; round < ROUNDS; round++) {
-        const names = Array.from({ length: 20 }, (_, i) => `t${round}-${String(i).padStart(2, '0')}`)
-        signal(cluster, [late], 'SIGSTOP')
-        for (const name of names) await cluster.broker(maker).call('PUT', `/v1/topics/${name}`)
-        await cluster.broker(maker).call('DELETE', `/v1/topics/${names[0]}`)
-        const asked = Promise.all([
-          sendRequest(cluster, late, 'GET', '/v1/topics'),
-          sendRequest(cluster, late, 'GET', `/v1/topics/${names[19]}`),
-          sendRequest(cluster, late, 'GET', `/v1/topics/${names[0]}`),
-          sendRequest(cluster, late, 'PUT', `/v1/topics/made-${round}`),
-        ])
-        signal(cluster, [late], 'SIGCONT')
-        const [list, last, deleted, made] = await asked
-        const isTold = list.status === 200
-        if (isTold) {
-          const told = list.body.topics!.map(({ topic }) => topic).filter((topic) => topic.startsWith(`t${round}-`))
-          expect(told).toEqual(names.slice(1))
-        } else expect([list.status, list.body.outcome]).toEqual([503, 'none'])
-        if (last.status !== 200) expect([last.status, last.body.outcome]).toEqual([503, 'none'])
-        expect([404, 503]).toContain(deleted.status)
-        // A topic whose creation was acknowledged must be visible to the next request.
-        if (made.status === 201) {
-          expect((await sendRequest(cluster, late, 'GET', `/v1/topics/made-${round}`)).status).toBe(200)
-        } else {
-          expect(made.body).toMatchObject({ outcome: made.status === 504 ? 'unknown' : 'none' })
-          expect([503, 504]).toContain(made.status)
-        }
+      // The controller is only paused, so it may still apply the commands that were sent to it.
+      for (const { status, body } of [made, dropped, wrote]) {
+        expect([503, 504]).toContain(status)
+        if (status === 504) expect(body.outcome).toBe('unknown')
       }
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+      // The broker was the partition leader, but another broker may have taken over, so it must not report `caughtUp`.
+      expect(await sendRequest(cluster, alone, 'GET', records)).toMatchObject({
+        status: 200,
+        body: { caughtUp: false },
+      })
+    } finally {
+      signal(cluster, otherBrokerIds(cluster, alone), 'SIGCONT')
+    }
+    await pollUntilTrue(
+      Date.now() + RESPONSE_TIMEOUT_MS,
+      async () => (await sendRequest(cluster, alone, 'GET', '/v1/topics')).status === 200,
+    )
+  })
+})
 
-test(
-  'a broker that was paused while a topic was deleted and recreated does not report the topic as missing',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      const late = await findNonController(cluster)
-      const maker = cluster.broker(otherBrokerIds(cluster, late)[0])
-      const records = '/v1/topics/again/records'
+test('a broker that was paused during topic changes never returns a stale topic list after it resumes', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const late = await findNonController(cluster)
+    const [maker] = otherBrokerIds(cluster, late)
+    for (let round = 0; round < ROUNDS; round++) {
+      const names = Array.from({ length: 20 }, (_, i) => `t${round}-${String(i).padStart(2, '0')}`)
+      signal(cluster, [late], 'SIGSTOP')
+      for (const name of names) await cluster.broker(maker).call('PUT', `/v1/topics/${name}`)
+      await cluster.broker(maker).call('DELETE', `/v1/topics/${names[0]}`)
+      const asked = Promise.all([
+        sendRequest(cluster, late, 'GET', '/v1/topics'),
+        sendRequest(cluster, late, 'GET', `/v1/topics/${names[19]}`),
+        sendRequest(cluster, late, 'GET', `/v1/topics/${names[0]}`),
+        sendRequest(cluster, late, 'PUT', `/v1/topics/made-${round}`),
+      ])
+      signal(cluster, [late], 'SIGCONT')
+      const [list, last, deleted, made] = await asked
+      const isTold = list.status === 200
+      if (isTold) {
+        const told = list.body.topics!.map(({ topic }) => topic).filter((topic) => topic.startsWith(`t${round}-`))
+        expect(told).toEqual(names.slice(1))
+      } else expect([list.status, list.body.outcome]).toEqual([503, 'none'])
+      if (last.status !== 200) expect([last.status, last.body.outcome]).toEqual([503, 'none'])
+      expect([404, 503]).toContain(deleted.status)
+      // A topic whose creation was acknowledged must be visible to the next request.
+      if (made.status === 201) {
+        expect((await sendRequest(cluster, late, 'GET', `/v1/topics/made-${round}`)).status).toBe(200)
+      } else {
+        expect(made.body).toMatchObject({ outcome: made.status === 504 ? 'unknown' : 'none' })
+        expect([503, 504]).toContain(made.status)
+      }
+    }
+  })
+})
+
+test('a broker that was paused while a topic was deleted and recreated does not report the topic as missing', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const late = await findNonController(cluster)
+    const maker = cluster.broker(otherBrokerIds(cluster, late)[0])
+    const records = '/v1/topics/again/records'
+    await maker.call('PUT', '/v1/topics/again')
+    for (let round = 0; round < ROUNDS; round++) {
+      // Open the connections before the pause, so that the broker reads the requests together with the metadata that it
+      // missed.
+      await Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', '/v1/topics/again')))
+      signal(cluster, [late], 'SIGSTOP')
+      const asked = Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', `${records}?wait=200ms`)))
+      await maker.call('DELETE', '/v1/topics/again')
       await maker.call('PUT', '/v1/topics/again')
-      for (let round = 0; round < ROUNDS; round++) {
-        // Open the connections before the pause, so that the broker reads the requests together with the metadata that it
-        // missed.
-        await Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', '/v1/topics/again')))
-        signal(cluster, [late], 'SIGSTOP')
-        const asked = Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', `${records}?wait=200ms`)))
-        await maker.call('DELETE', '/v1/topics/again')
-        await maker.call('PUT', '/v1/topics/again')
-        signal(cluster, [late], 'SIGCONT')
-        for (const { status } of await asked) expect([200, 503]).toContain(status)
-      }
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+      signal(cluster, [late], 'SIGCONT')
+      for (const { status } of await asked) expect([200, 503]).toContain(status)
+    }
+  })
+})
 
 /**
  * A TCP proxy that can drop the frames sent by the target broker. While `isGagged` is set, peer sockets opened after
@@ -223,41 +210,37 @@ function parseFrameLength(bytes: Buffer): number {
   return bytes.length < 10 ? 0 : 10 + Number(bytes.readBigUInt64BE(2))
 }
 
-test(
-  'a broker reports an unknown outcome if the controller confirms a topic change but its metadata never arrives',
-  async () => {
-    const cluster = new ClusterProcesses()
-    const proxy = new FrameDroppingProxy()
-    try {
-      // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first
-      // and becomes the controller.
-      const address = `http://127.0.0.1:${await proxy.listen()}`
-      proxy.target = (await cluster.startBroker(3, ['--advertise', address])).port
-      await cluster.startBroker(2, ['--join', cluster.urlOf(3)])
-      await cluster.settled(1)
-      proxy.gagsNew = true
-      await cluster.startBroker(1, ['--join', address])
-      await cluster.settled(3)
-      expect(await cluster.controller()).toBe(3)
-      await cluster.broker(1).call('PUT', '/v1/topics/before')
-      proxy.isGagged = true
-      const changes = [
-        sendRequest(cluster, 1, 'PUT', '/v1/topics/made'),
-        sendRequest(cluster, 1, 'DELETE', '/v1/topics/before'),
-      ]
-      const [made, dropped, list] = await Promise.all([...changes, sendRequest(cluster, 1, 'GET', '/v1/topics')])
-      for (const { status, body } of [made, dropped]) expect([status, body.outcome]).toEqual([504, 'unknown'])
-      expect([list.status, list.body.outcome]).toEqual([503, 'none'])
-      proxy.isGagged = false
-      proxy.cutAll()
-      const told = async (topic: string): Promise<number> =>
-        (await sendRequest(cluster, 1, 'GET', `/v1/topics/${topic}`)).status
-      await pollUntilTrue(Date.now() + RESPONSE_TIMEOUT_MS, async () => (await told('made')) === 200)
-      expect(await told('before')).toBe(404)
-    } finally {
-      await cluster.end()
-      proxy.stop()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a broker reports an unknown outcome if the controller confirms a topic change but its metadata never arrives', async () => {
+  const cluster = new ClusterProcesses()
+  const proxy = new FrameDroppingProxy()
+  try {
+    // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first
+    // and becomes the controller.
+    const address = `http://127.0.0.1:${await proxy.listen()}`
+    proxy.target = (await cluster.startBroker(3, ['--advertise', address])).port
+    await cluster.startBroker(2, ['--join', cluster.urlOf(3)])
+    await cluster.settled(1)
+    proxy.gagsNew = true
+    await cluster.startBroker(1, ['--join', address])
+    await cluster.settled(3)
+    expect(await cluster.controller()).toBe(3)
+    await cluster.broker(1).call('PUT', '/v1/topics/before')
+    proxy.isGagged = true
+    const changes = [
+      sendRequest(cluster, 1, 'PUT', '/v1/topics/made'),
+      sendRequest(cluster, 1, 'DELETE', '/v1/topics/before'),
+    ]
+    const [made, dropped, list] = await Promise.all([...changes, sendRequest(cluster, 1, 'GET', '/v1/topics')])
+    for (const { status, body } of [made, dropped]) expect([status, body.outcome]).toEqual([504, 'unknown'])
+    expect([list.status, list.body.outcome]).toEqual([503, 'none'])
+    proxy.isGagged = false
+    proxy.cutAll()
+    const told = async (topic: string): Promise<number> =>
+      (await sendRequest(cluster, 1, 'GET', `/v1/topics/${topic}`)).status
+    await pollUntilTrue(Date.now() + RESPONSE_TIMEOUT_MS, async () => (await told('made')) === 200)
+    expect(await told('before')).toBe(404)
+  } finally {
+    await cluster.end()
+    proxy.stop()
+  }
+})

@@ -8,7 +8,6 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { COMMIT_BEFORE_FEATURE_LEVELS, releasedBinary, stopReleasedBroker } from '../../support/released.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 20_000
 let olderBinary = ''
@@ -112,35 +111,31 @@ test('a rolling upgrade and downgrade loses no records, and the old version is r
   }
 }, 240_000)
 
-test(
-  'a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold',
-  async () => {
-    const { folder, remove } = createScratchFolder('levels')
-    const data = join(folder, 'data')
-    const levelOf = async (broker: BrokerProcess): Promise<number> =>
-      (await broker.call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel
-    try {
-      const first = await BrokerProcess.start({ data, binary: olderBinary })
-      await first.call('POST', '/v1/topics/t/records', { value: 1 })
-      await first.stop()
-      const holding = await BrokerProcess.start({ data, flags: ['--feature-level', 'hold'] })
-      expect(await levelOf(holding)).toBe(0)
-      await holding.call('POST', '/v1/topics/t/records', { value: 2 })
-      await holding.stop()
-      const back = await BrokerProcess.start({ data, binary: olderBinary })
-      await back.call('POST', '/v1/topics/t/records', { value: 3 })
-      await back.stop()
-      const raised = await BrokerProcess.start({ data })
-      expect(await levelOf(raised)).toBe(NEWEST_FEATURE_LEVEL)
-      const { records } = await raised.call<{ records: { value: number }[] }>('GET', '/v1/topics/t/records')
-      expect(records.map(({ value }) => value)).toEqual([1, 2, 3])
-      await raised.stop()
-      const late = BrokerProcess.spawn({ data, binary: olderBinary })
-      expect(await late.exited).not.toBe(0)
-      expect(late.output).toContain('feature-level-raised')
-    } finally {
-      remove()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold', async () => {
+  const { folder, remove } = createScratchFolder('levels')
+  const data = join(folder, 'data')
+  const levelOf = async (broker: BrokerProcess): Promise<number> =>
+    (await broker.call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel
+  try {
+    const first = await BrokerProcess.start({ data, binary: olderBinary })
+    await first.call('POST', '/v1/topics/t/records', { value: 1 })
+    await first.stop()
+    const holding = await BrokerProcess.start({ data, flags: ['--feature-level', 'hold'] })
+    expect(await levelOf(holding)).toBe(0)
+    await holding.call('POST', '/v1/topics/t/records', { value: 2 })
+    await holding.stop()
+    const back = await BrokerProcess.start({ data, binary: olderBinary })
+    await back.call('POST', '/v1/topics/t/records', { value: 3 })
+    await back.stop()
+    const raised = await BrokerProcess.start({ data })
+    expect(await levelOf(raised)).toBe(NEWEST_FEATURE_LEVEL)
+    const { records } = await raised.call<{ records: { value: number }[] }>('GET', '/v1/topics/t/records')
+    expect(records.map(({ value }) => value)).toEqual([1, 2, 3])
+    await raised.stop()
+    const late = BrokerProcess.spawn({ data, binary: olderBinary })
+    expect(await late.exited).not.toBe(0)
+    expect(late.output).toContain('feature-level-raised')
+  } finally {
+    remove()
+  }
+})

@@ -27,58 +27,50 @@ beforeAll(async () => {
   page = await browser.newPage({ viewport: DESKTOP_VIEWPORT, reducedMotion: 'reduce' })
   page.setDefaultTimeout(WAIT_TIMEOUT_MS)
   await page.addInitScript(axe.source)
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   data.remove()
-}, TEST_TIMEOUT_MS)
+})
 
 const open = (place: string): Promise<unknown> => page.goto(`${broker.url}/#/${place}`)
 const rows = () => page.locator('tbody tr[data-key]')
 
-test(
-  'the settings page shows the source of each setting and lists explicitly set ones first',
-  async () => {
-    await open('cluster')
-    await page.getByRole('link', { name: 'Settings' }).click()
-    await page.getByText(`Bun ${Bun.version}`).waitFor()
-    const shown = (await rows().allInnerTexts()).map((text) => text.split('\t').slice(0, 4))
-    expect(shown.slice(2, 5)).toEqual([
-      ['--rack', HTML_INJECTION_TEXT, 'flag', 'none'],
-      ['--slow-ms', '20000', 'NARU_SLOW_MS', '30000'],
-      ['--host', '127.0.0.1', 'default', ''],
-    ])
-    await expectAccessibleLayout(page, 'settings')
-    await page.getByLabel('Filter settings by name').fill('NARU_DRAIN')
-    await rows().nth(1).waitFor({ state: 'detached' })
-    expect(await rows().innerText()).toStartWith('--drain-ms')
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the settings page shows the source of each setting and lists explicitly set ones first', async () => {
+  await open('cluster')
+  await page.getByRole('link', { name: 'Settings' }).click()
+  await page.getByText(`Bun ${Bun.version}`).waitFor()
+  const shown = (await rows().allInnerTexts()).map((text) => text.split('\t').slice(0, 4))
+  expect(shown.slice(2, 5)).toEqual([
+    ['--rack', HTML_INJECTION_TEXT, 'flag', 'none'],
+    ['--slow-ms', '20000', 'NARU_SLOW_MS', '30000'],
+    ['--host', '127.0.0.1', 'default', ''],
+  ])
+  await expectAccessibleLayout(page, 'settings')
+  await page.getByLabel('Filter settings by name').fill('NARU_DRAIN')
+  await rows().nth(1).waitFor({ state: 'detached' })
+  expect(await rows().innerText()).toStartWith('--drain-ms')
+})
 
-test(
-  'if a group has no committed offsets, the console counts its lag from the first record',
-  async () => {
-    await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
-    const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
-    for (const partition of [0, 1])
-      await broker.call('POST', `/v1/topics/orders/partitions/${partition}/records`, { records })
-    await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
-    await open('groups')
-    await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
-    await page
-      .getByText('The group has no committed offset in 2 partitions. Without a committed offset, lag is measured')
-      .waitFor()
-    expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
-    await expectAccessibleLayout(page, 'group')
-    const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
-    await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
-    await page.getByText('5 records', { exact: true }).waitFor()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('if a group has no committed offsets, the console counts its lag from the first record', async () => {
+  await broker.call('PUT', '/v1/topics/orders', { partitions: 2 })
+  const records = [{ value: 1 }, { value: 2 }, { value: 3 }]
+  for (const partition of [0, 1])
+    await broker.call('POST', `/v1/topics/orders/partitions/${partition}/records`, { records })
+  await broker.call('PUT', '/v1/groups/billing/members/ann', { topics: ['orders'], sessionMs: TEST_TIMEOUT_MS })
+  await open('groups')
+  await page.getByRole('row', { name: 'billing 6' }).getByRole('link').click()
+  await page
+    .getByText('The group has no committed offset in 2 partitions. Without a committed offset, lag is measured')
+    .waitFor()
+  expect(await page.locator('.figures > div').first().innerText()).toMatch(/^Lag\s+6 records$/)
+  await expectAccessibleLayout(page, 'group')
+  const offsets = [{ topic: 'orders', partition: 0, nextOffset: 1 }]
+  await broker.call('PUT', '/v1/groups/billing/offsets', { member: 'ann', offsets })
+  await page.getByText('5 records', { exact: true }).waitFor()
+})
 
 async function downloadExport(form: RegExp): Promise<string> {
   const coming = page.waitForEvent('download')
@@ -86,122 +78,106 @@ async function downloadExport(form: RegExp): Promise<string> {
   return readFileSync(await (await coming).path(), 'utf8')
 }
 
-test(
-  'the console exports full records with exact digits and escapes spreadsheet formulas in CSV',
-  async () => {
-    const long = 'long '.repeat(1_000)
-    const body = `{"records": [
+test('the console exports full records with exact digits and escapes spreadsheet formulas in CSV', async () => {
+  const long = 'long '.repeat(1_000)
+  const body = `{"records": [
       {"key": "=1+1", "value": {"n": 12345678901234567890,\n"price": 2.50}, "tags": ["a"], "headers": {"h": "b"}},
       {"key": "007", "value": 12345678901234567890}, {"key": " @x", "value": -2.5}, {"key": "'", "value": "-1+\\"a\\",\\n"},
       {"key": "k", "tombstone": true}, {"valueBase64": "+/8="}, {"value": "${long}"}]}`
-    const headers = { 'content-type': 'application/json' }
-    expect((await fetch(`${broker.url}/v1/topics/odd/records`, { method: 'POST', headers, body })).status).toBe(200)
-    await open('topics/odd?from=earliest')
-    await page.getByRole('button', { name: 'Export…' }).click()
-    await page.getByRole('heading', { name: 'Export 7 records' }).waitFor()
-    await expectAccessibleLayout(page, 'export')
-    const lines = (await downloadExport(/^NDJSON/)).trimEnd().split('\n')
-    const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/odd/records')
-    expect(lines.map((line): unknown => JSON.parse(line))).toEqual(records)
-    expect(lines[0]).toMatch(/12345678901234567890,\s*"price": 2\.50/)
+  const headers = { 'content-type': 'application/json' }
+  expect((await fetch(`${broker.url}/v1/topics/odd/records`, { method: 'POST', headers, body })).status).toBe(200)
+  await open('topics/odd?from=earliest')
+  await page.getByRole('button', { name: 'Export…' }).click()
+  await page.getByRole('heading', { name: 'Export 7 records' }).waitFor()
+  await expectAccessibleLayout(page, 'export')
+  const lines = (await downloadExport(/^NDJSON/)).trimEnd().split('\n')
+  const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/odd/records')
+  expect(lines.map((line): unknown => JSON.parse(line))).toEqual(records)
+  expect(lines[0]).toMatch(/12345678901234567890,\s*"price": 2\.50/)
 
-    await page.getByRole('button', { name: 'Export…' }).click()
-    const csv = (await downloadExport(/^CSV/)).replaceAll(/"\d{4}-[\d:.T-]+Z"/g, 'T')
-    expect(csv.replace(/,\s*""price/, ', ""price').split('\r\n')).toEqual([
-      '\uFEFFpartition,offset,appendedAt,timestamp,key,value,tags,headers,keyBase64,valueBase64,tombstone',
-      `0,0,T,T,"'=1+1","{""n"": 12345678901234567890, ""price"": 2.50}","[""a""]","{""h"":""b""}",,,`,
-      `0,1,T,T,"'007","'12345678901234567890",,,,,`,
-      `0,2,T,T,"' @x",-2.5,,,,,`,
-      `0,3,T,T,"''","'-1+""a"",\n",,,,,`,
-      `0,4,T,T,"k",,,,,,"true"`,
-      `0,5,T,T,,,,,,"'+/8=",`,
-      `0,6,T,T,,"${long}",,,,,`,
-      '',
-    ])
+  await page.getByRole('button', { name: 'Export…' }).click()
+  const csv = (await downloadExport(/^CSV/)).replaceAll(/"\d{4}-[\d:.T-]+Z"/g, 'T')
+  expect(csv.replace(/,\s*""price/, ', ""price').split('\r\n')).toEqual([
+    '\uFEFFpartition,offset,appendedAt,timestamp,key,value,tags,headers,keyBase64,valueBase64,tombstone',
+    `0,0,T,T,"'=1+1","{""n"": 12345678901234567890, ""price"": 2.50}","[""a""]","{""h"":""b""}",,,`,
+    `0,1,T,T,"'007","'12345678901234567890",,,,,`,
+    `0,2,T,T,"' @x",-2.5,,,,,`,
+    `0,3,T,T,"''","'-1+""a"",\n",,,,,`,
+    `0,4,T,T,"k",,,,,,"true"`,
+    `0,5,T,T,,,,,,"'+/8=",`,
+    `0,6,T,T,,"${long}",,,,,`,
+    '',
+  ])
 
-    await open('topics/odd?find=long')
-    await page.getByText('The search found 1 result in 7 records', { exact: true }).waitFor()
-    await page.getByRole('button', { name: 'Export…' }).click()
-    expect(JSON.parse(await downloadExport(/^NDJSON/))).toMatchObject({ offset: 6, value: long })
-  },
-  TEST_TIMEOUT_MS,
-)
+  await open('topics/odd?find=long')
+  await page.getByText('The search found 1 result in 7 records', { exact: true }).waitFor()
+  await page.getByRole('button', { name: 'Export…' }).click()
+  expect(JSON.parse(await downloadExport(/^NDJSON/))).toMatchObject({ offset: 6, value: long })
+})
 
-test(
-  'the live view shows how many older records it dropped if its buffer overflows',
-  async () => {
-    await broker.call('POST', '/v1/topics/busy/records', { value: 'first' })
-    await open('topics/busy?live=1')
-    await page.locator('.state.live').waitFor()
-    expect(await page.getByText('The list shows the newest').count()).toBe(0)
-    const records = Array.from({ length: 6_200 }, (_, value) => ({ value }))
-    await broker.call('POST', '/v1/topics/busy/records', { records })
-    await page.getByText('The list shows the newest 5,000 records and omits 1,201 older records.').waitFor()
-    await expectAccessibleLayout(page, 'live')
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the live view shows how many older records it dropped if its buffer overflows', async () => {
+  await broker.call('POST', '/v1/topics/busy/records', { value: 'first' })
+  await open('topics/busy?live=1')
+  await page.locator('.state.live').waitFor()
+  expect(await page.getByText('The list shows the newest').count()).toBe(0)
+  const records = Array.from({ length: 6_200 }, (_, value) => ({ value }))
+  await broker.call('POST', '/v1/topics/busy/records', { records })
+  await page.getByText('The list shows the newest 5,000 records and omits 1,201 older records.').waitFor()
+  await expectAccessibleLayout(page, 'live')
+})
 
-test(
-  'bulk delete requires typing the topic count and deletes only the listed topics',
-  async () => {
-    for (const topic of ['tmp-a', 'tmp-b', 'tmp-c', 'temple'])
-      await broker.call('POST', `/v1/topics/${topic}/records`, { value: 1 })
-    await open('topics')
-    await page.getByRole('link', { name: 'temple' }).waitFor()
-    expect(await page.getByRole('button', { name: /^Delete/ }).count()).toBe(0)
-    await page.getByLabel('Filter topics by name').fill('tmp-')
-    await page.getByRole('button', { name: 'Delete 3 topics…' }).click()
-    const dialog = page.getByRole('dialog')
-    await dialog.getByLabel(/^Type/).fill('4')
-    expect(await dialog.getByRole('listitem').allInnerTexts()).toEqual(['tmp-a', 'tmp-b', 'tmp-c'])
-    expect(await dialog.getByRole('button', { name: 'Delete topics' }).isDisabled()).toBe(true)
-    await broker.call('DELETE', '/v1/topics/tmp-b')
-    await broker.call('PUT', '/v1/topics/tmp-later', {})
-    await dialog.getByLabel(/^Type/).fill('3')
-    await expectAccessibleLayout(page, 'delete')
-    await dialog.getByRole('button', { name: 'Delete topics' }).click()
-    await dialog.waitFor({ state: 'detached' })
-    const { topics } = await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics?prefix=t')
-    expect(topics.map(({ topic }) => topic)).toEqual(['temple', 'tmp-later'])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('bulk delete requires typing the topic count and deletes only the listed topics', async () => {
+  for (const topic of ['tmp-a', 'tmp-b', 'tmp-c', 'temple'])
+    await broker.call('POST', `/v1/topics/${topic}/records`, { value: 1 })
+  await open('topics')
+  await page.getByRole('link', { name: 'temple' }).waitFor()
+  expect(await page.getByRole('button', { name: /^Delete/ }).count()).toBe(0)
+  await page.getByLabel('Filter topics by name').fill('tmp-')
+  await page.getByRole('button', { name: 'Delete 3 topics…' }).click()
+  const dialog = page.getByRole('dialog')
+  await dialog.getByLabel(/^Type/).fill('4')
+  expect(await dialog.getByRole('listitem').allInnerTexts()).toEqual(['tmp-a', 'tmp-b', 'tmp-c'])
+  expect(await dialog.getByRole('button', { name: 'Delete topics' }).isDisabled()).toBe(true)
+  await broker.call('DELETE', '/v1/topics/tmp-b')
+  await broker.call('PUT', '/v1/topics/tmp-later', {})
+  await dialog.getByLabel(/^Type/).fill('3')
+  await expectAccessibleLayout(page, 'delete')
+  await dialog.getByRole('button', { name: 'Delete topics' }).click()
+  await dialog.waitFor({ state: 'detached' })
+  const { topics } = await broker.call<{ topics: { topic: string }[] }>('GET', '/v1/topics?prefix=t')
+  expect(topics.map(({ topic }) => topic)).toEqual(['temple', 'tmp-later'])
+})
 
 // This test must run last, because it makes the broker require API keys.
-test(
-  "the console checks a key's permissions and hides the settings page from a key that may only monitor the cluster",
-  async () => {
-    const make = (name: string, grant: object) =>
-      broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })
-    const keeper = await make('keeper', { actions: ['access', 'monitor'], cluster: true })
-    const reader = await make(HTML_INJECTION_TEXT.repeat(20), { actions: ['read'], topics: ['orders'] })
-    const headers = { authorization: `Bearer ${keeper.key}`, 'content-type': 'application/json' }
-    await open('access')
-    expect((await fetch(`${broker.url}/v1/access`, { method: 'PUT', headers, body: '{"mode":"required"}' })).ok).toBe(
-      true,
-    )
-    await page.reload()
-    const dialog = page.getByRole('dialog')
-    await page.getByLabel('API key or JWT').fill(keeper.key)
-    await page.keyboard.press('Enter')
-    await rows().nth(1).waitFor()
+test("the console checks a key's permissions and hides the settings page from a key that may only monitor the cluster", async () => {
+  const make = (name: string, grant: object) =>
+    broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name, grants: [grant] })
+  const keeper = await make('keeper', { actions: ['access', 'monitor'], cluster: true })
+  const reader = await make(HTML_INJECTION_TEXT.repeat(20), { actions: ['read'], topics: ['orders'] })
+  const headers = { authorization: `Bearer ${keeper.key}`, 'content-type': 'application/json' }
+  await open('access')
+  expect((await fetch(`${broker.url}/v1/access`, { method: 'PUT', headers, body: '{"mode":"required"}' })).ok).toBe(
+    true,
+  )
+  await page.reload()
+  const dialog = page.getByRole('dialog')
+  await page.getByLabel('API key or JWT').fill(keeper.key)
+  await page.keyboard.press('Enter')
+  await rows().nth(1).waitFor()
 
-    await page.getByRole('button', { name: 'Check permission…' }).click()
-    await dialog.getByLabel(/^API key/).selectOption(`key:${reader.id}`)
-    await dialog.getByLabel('Topic name').fill('orders')
-    await dialog.getByRole('button', { name: 'Check', exact: true }).click()
-    await dialog.getByText(`Allowed: key:${reader.id} has a grant that allows this action`).waitFor()
-    await dialog.getByLabel(/^Action/).selectOption('write topic')
-    await dialog.getByText('Allowed', { exact: true }).waitFor({ state: 'detached' })
-    await dialog.getByRole('button', { name: 'Check', exact: true }).click()
-    await dialog.getByText('Denied', { exact: true }).waitFor()
-    await expectAccessibleLayout(page, 'check')
-    await page.keyboard.press('Escape')
+  await page.getByRole('button', { name: 'Check permission…' }).click()
+  await dialog.getByLabel(/^API key/).selectOption(`key:${reader.id}`)
+  await dialog.getByLabel('Topic name').fill('orders')
+  await dialog.getByRole('button', { name: 'Check', exact: true }).click()
+  await dialog.getByText(`Allowed: key:${reader.id} has a grant that allows this action`).waitFor()
+  await dialog.getByLabel(/^Action/).selectOption('write topic')
+  await dialog.getByText('Allowed', { exact: true }).waitFor({ state: 'detached' })
+  await dialog.getByRole('button', { name: 'Check', exact: true }).click()
+  await dialog.getByText('Denied', { exact: true }).waitFor()
+  await expectAccessibleLayout(page, 'check')
+  await page.keyboard.press('Escape')
 
-    await page.getByRole('link', { name: 'Cluster' }).click()
-    await page.getByRole('link', { name: 'Limits' }).waitFor()
-    expect(await page.getByRole('link', { name: 'Settings' }).count()).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+  await page.getByRole('link', { name: 'Cluster' }).click()
+  await page.getByRole('link', { name: 'Limits' }).waitFor()
+  expect(await page.getByRole('link', { name: 'Settings' }).count()).toBe(0)
+})

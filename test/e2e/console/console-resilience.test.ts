@@ -6,7 +6,6 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { startChromium } from '../../support/chromium.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
@@ -21,85 +20,69 @@ beforeAll(async () => {
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium()])
   page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
   page.setDefaultTimeout(WAIT_TIMEOUT_MS)
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   data.remove()
-}, TEST_TIMEOUT_MS)
+})
 
-test(
-  'a very long topic name does not push the other table columns off the screen',
-  async () => {
-    await broker.call('PUT', `/v1/topics/${'long-'.repeat(49)}`, {})
-    await page.goto(`${broker.url}/#/topics`)
-    const last = await page.locator('tbody tr[data-key] td').last().boundingBox()
-    expect(last!.x + last!.width).toBeLessThanOrEqual(1280)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a very long topic name does not push the other table columns off the screen', async () => {
+  await broker.call('PUT', `/v1/topics/${'long-'.repeat(49)}`, {})
+  await page.goto(`${broker.url}/#/topics`)
+  const last = await page.locator('tbody tr[data-key] td').last().boundingBox()
+  expect(last!.x + last!.width).toBeLessThanOrEqual(1280)
+})
 
-test(
-  'the console renders markup in records as text and escapes bidirectional override characters',
-  async () => {
-    const [hostile, shown] = ['<b>a</b>\u202Egnp.exe', '<b>a</b>\\u202egnp.exe']
-    const record = { key: hostile, tags: [hostile], headers: { note: hostile }, value: { [hostile]: hostile } }
-    await broker.call('POST', '/v1/topics/hostile/records', { records: [record] })
-    await page.goto(`${broker.url}/#/topics/hostile?at=0.0`)
-    await page.locator('.tree .string').waitFor()
-    const timesIn = async (part: string): Promise<number> =>
-      (await page.locator(part).innerText()).split(shown).length - 1
-    expect(await timesIn('tbody tr[data-key]')).toBeGreaterThanOrEqual(3)
-    expect(await timesIn('aside')).toBe(5)
-    await page.getByRole('button', { name: 'text', exact: true }).click()
-    expect(await timesIn('pre.text')).toBe(2)
-    expect(await page.locator('main').textContent()).not.toContain('\u202E')
-    expect(await page.locator('main b').count()).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the console renders markup in records as text and escapes bidirectional override characters', async () => {
+  const [hostile, shown] = ['<b>a</b>\u202Egnp.exe', '<b>a</b>\\u202egnp.exe']
+  const record = { key: hostile, tags: [hostile], headers: { note: hostile }, value: { [hostile]: hostile } }
+  await broker.call('POST', '/v1/topics/hostile/records', { records: [record] })
+  await page.goto(`${broker.url}/#/topics/hostile?at=0.0`)
+  await page.locator('.tree .string').waitFor()
+  const timesIn = async (part: string): Promise<number> =>
+    (await page.locator(part).innerText()).split(shown).length - 1
+  expect(await timesIn('tbody tr[data-key]')).toBeGreaterThanOrEqual(3)
+  expect(await timesIn('aside')).toBe(5)
+  await page.getByRole('button', { name: 'text', exact: true }).click()
+  expect(await timesIn('pre.text')).toBe(2)
+  expect(await page.locator('main').textContent()).not.toContain('\u202E')
+  expect(await page.locator('main b').count()).toBe(0)
+})
 
-test(
-  'the live view reports an unreachable broker and resumes without duplicates after it restarts',
-  async () => {
-    const produce = (value: string): Promise<unknown> => broker.call('POST', '/v1/topics/lasting/records', { value })
-    await broker.call('PUT', '/v1/topics/lasting', {})
-    await page.goto(`${broker.url}/#/topics/lasting?live=1`)
-    await page.locator('.state.live').waitFor()
-    await produce('before')
-    await page.locator('td', { hasText: 'before' }).waitFor()
-    await broker.kill()
-    const silence = page.getByText('The broker has been unreachable since')
-    await silence.waitFor()
-    broker = await BrokerProcess.start({ data: data.folder, flags: ['--port', String(broker.port)] })
-    await produce('after')
-    await page.locator('td', { hasText: 'after' }).waitFor()
-    await silence.waitFor({ state: 'detached' })
-    expect(await page.locator('td.value').allTextContents()).toEqual(['after', 'before'])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the live view reports an unreachable broker and resumes without duplicates after it restarts', async () => {
+  const produce = (value: string): Promise<unknown> => broker.call('POST', '/v1/topics/lasting/records', { value })
+  await broker.call('PUT', '/v1/topics/lasting', {})
+  await page.goto(`${broker.url}/#/topics/lasting?live=1`)
+  await page.locator('.state.live').waitFor()
+  await produce('before')
+  await page.locator('td', { hasText: 'before' }).waitFor()
+  await broker.kill()
+  const silence = page.getByText('The broker has been unreachable since')
+  await silence.waitFor()
+  broker = await BrokerProcess.start({ data: data.folder, flags: ['--port', String(broker.port)] })
+  await produce('after')
+  await page.locator('td', { hasText: 'after' }).waitFor()
+  await silence.waitFor({ state: 'detached' })
+  expect(await page.locator('td.value').allTextContents()).toEqual(['after', 'before'])
+})
 
-test(
-  'the console shows a stopped broker as one warning that lists the affected topics',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      for (const topic of ['orders', 'mail']) {
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-          await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { replicationFactor: 3 })
-          return true
-        })
-      }
-      await cluster.stop(3)
-      await page.goto(`${cluster.urlOf(1)}/#/`)
-      const warnings = page.locator('.findings > li')
-      await warnings.filter({ hasText: /^Broker 3 .* is down.*Under-replicated topics: mail, orders/ }).waitFor()
-      expect(await warnings.count()).toBe(1)
-      expect(await page.locator('.mark-count').textContent()).toBe('1 problem')
-      await warnings.getByRole('link', { name: 'Runbook' }).click()
-      await page.getByRole('heading', { name: 'broker-down' }).waitFor()
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the console shows a stopped broker as one warning that lists the affected topics', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    for (const topic of ['orders', 'mail']) {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+        await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { replicationFactor: 3 })
+        return true
+      })
+    }
+    await cluster.stop(3)
+    await page.goto(`${cluster.urlOf(1)}/#/`)
+    const warnings = page.locator('.findings > li')
+    await warnings.filter({ hasText: /^Broker 3 .* is down.*Under-replicated topics: mail, orders/ }).waitFor()
+    expect(await warnings.count()).toBe(1)
+    expect(await page.locator('.mark-count').textContent()).toBe('1 problem')
+    await warnings.getByRole('link', { name: 'Runbook' }).click()
+    await page.getByRole('heading', { name: 'broker-down' }).waitFor()
+  })
+})

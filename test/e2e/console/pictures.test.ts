@@ -49,50 +49,46 @@ const SCREENSHOTS = [
   })),
 ]
 
-test(
-  'console screenshots match the stored baseline',
-  async () => {
-    const scratch = createScratchFolder('pictures')
-    const [broker, browser] = await Promise.all([BrokerProcess.start({ data: scratch.folder }), startChromium()])
-    try {
-      await createFixtures(broker)
-      const greys = await createGreyscaleSampler(browser)
-      const folder = process.env['NARU_PICTURES']
-      if (folder !== undefined) mkdirSync(folder, { recursive: true })
-      const found: Record<string, string> = {}
-      for (const { view, colorScheme, viewport } of SCREENSHOTS) {
-        const context = await browser.newContext({
-          viewport,
-          colorScheme,
-          reducedMotion: 'reduce',
-          timezoneId: 'UTC',
-        })
-        const page = await context.newPage()
-        page.setDefaultTimeout(WAIT_TIMEOUT_MS)
-        await page.goto(`${broker.url}/#/${view}`)
-        await page.locator('main :is(table, .ways, aside)').filter({ visible: true }).first().waitFor()
-        const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
-        const png = await takeStableScreenshot(page)
-        found[name] = (await greys(png)).toHex()
-        if (folder !== undefined) writeFileSync(join(folder, `${name.replaceAll(/\W+/g, '-')}.png`), png)
-        await context.close()
-      }
-      if (folder !== undefined)
-        writeFileSync(join(import.meta.dir, 'pictures.json'), `${JSON.stringify(found, null, 2)}\n`)
-      const before: Readonly<Record<string, string>> = folder === undefined ? known : found
-      expect(Object.keys(found).sort()).toEqual(Object.keys(before).sort())
-      const shares = Object.entries(found).map(
-        ([name, cells]) => [name, changedCellFraction(cells, before[name])] as const,
-      )
-      expect(shares.filter(([, share]) => share > CHANGED_FRACTION_MAX)).toEqual([])
-    } finally {
-      await browser.close()
-      await broker.stop()
-      scratch.remove()
+test('console screenshots match the stored baseline', async () => {
+  const scratch = createScratchFolder('pictures')
+  const [broker, browser] = await Promise.all([BrokerProcess.start({ data: scratch.folder }), startChromium()])
+  try {
+    await createFixtures(broker)
+    const greys = await createGreyscaleSampler(browser)
+    const folder = process.env['NARU_PICTURES']
+    if (folder !== undefined) mkdirSync(folder, { recursive: true })
+    const found: Record<string, string> = {}
+    for (const { view, colorScheme, viewport } of SCREENSHOTS) {
+      const context = await browser.newContext({
+        viewport,
+        colorScheme,
+        reducedMotion: 'reduce',
+        timezoneId: 'UTC',
+      })
+      const page = await context.newPage()
+      page.setDefaultTimeout(WAIT_TIMEOUT_MS)
+      await page.goto(`${broker.url}/#/${view}`)
+      await page.locator('main :is(table, .ways, aside)').filter({ visible: true }).first().waitFor()
+      const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
+      const png = await takeStableScreenshot(page)
+      found[name] = (await greys(png)).toHex()
+      if (folder !== undefined) writeFileSync(join(folder, `${name.replaceAll(/\W+/g, '-')}.png`), png)
+      await context.close()
     }
-  },
-  TEST_TIMEOUT_MS,
-)
+    if (folder !== undefined)
+      writeFileSync(join(import.meta.dir, 'pictures.json'), `${JSON.stringify(found, null, 2)}\n`)
+    const before: Readonly<Record<string, string>> = folder === undefined ? known : found
+    expect(Object.keys(found).sort()).toEqual(Object.keys(before).sort())
+    const shares = Object.entries(found).map(
+      ([name, cells]) => [name, changedCellFraction(cells, before[name])] as const,
+    )
+    expect(shares.filter(([, share]) => share > CHANGED_FRACTION_MAX)).toEqual([])
+  } finally {
+    await browser.close()
+    await broker.stop()
+    scratch.remove()
+  }
+})
 
 async function createFixtures(broker: BrokerProcess): Promise<void> {
   for (const topic of ['orders', 'mail', 'clicks']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })

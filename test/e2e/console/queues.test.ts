@@ -8,7 +8,6 @@ import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support
 import { startChromium } from '../../support/chromium.ts'
 import { hasValidSignature, PushEndpoint } from '../../support/push-endpoint.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectAccessibleLayout } from './accessible-layout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
@@ -37,13 +36,13 @@ beforeAll(async () => {
   page.setDefaultTimeout(WAIT_TIMEOUT_MS)
   page.on('pageerror', (error) => pageErrors.push(error.message))
   await page.addInitScript(axe.source)
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser?.close()
   await broker?.kill()
   data.remove()
-}, TEST_TIMEOUT_MS)
+})
 
 async function call<Result>(method: string, path: string, body?: unknown): Promise<Result> {
   const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
@@ -76,232 +75,200 @@ async function failJobs(queue: string, limit: number, reason: string): Promise<v
   }
 }
 
-test(
-  'the sign-in form rejects a wrong key, and an accepted key survives a reload but is not shared with another tab',
-  async () => {
-    await open('queues')
-    await page.getByRole('heading', { name: 'Sign in to Naru' }).waitFor()
-    expect(await page.getByRole('alert').count()).toBe(0)
-    await expectAccessibleLayout(page, 'sign-in')
-    await signIn('naru_wrong')
-    await page.getByRole('alert').getByText('token-invalid').waitFor()
-    await signIn('ключ')
-    await page.getByText('contains only ASCII characters').waitFor()
-    await signIn(adminKey)
-    await page.getByRole('heading', { name: 'No queues yet' }).waitFor()
-    await page.reload()
-    await page.getByRole('heading', { name: 'No queues yet' }).waitFor()
-    // Another tab can read only cookies and local storage.
-    expect(JSON.stringify(await page.context().storageState())).not.toContain(adminKey)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the sign-in form rejects a wrong key, and an accepted key survives a reload but is not shared with another tab', async () => {
+  await open('queues')
+  await page.getByRole('heading', { name: 'Sign in to Naru' }).waitFor()
+  expect(await page.getByRole('alert').count()).toBe(0)
+  await expectAccessibleLayout(page, 'sign-in')
+  await signIn('naru_wrong')
+  await page.getByRole('alert').getByText('token-invalid').waitFor()
+  await signIn('ключ')
+  await page.getByText('contains only ASCII characters').waitFor()
+  await signIn(adminKey)
+  await page.getByRole('heading', { name: 'No queues yet' }).waitFor()
+  await page.reload()
+  await page.getByRole('heading', { name: 'No queues yet' }).waitFor()
+  // Another tab can read only cookies and local storage.
+  expect(JSON.stringify(await page.context().storageState())).not.toContain(adminKey)
+})
 
-test(
-  'a user creates a queue with its topic, changes a setting, and pauses and resumes the queue',
-  async () => {
-    await page.getByRole('link', { name: 'New queue' }).click()
-    await fill('Name', 'send')
-    await fill('Topic', 'mail')
-    await page.getByText('Attempts and limits').click()
-    await fill('attemptsMax', '3')
-    await expectAccessibleLayout(page, 'new-queue')
-    await click('Create')
-    await click('Pause')
-    await page.getByText('The queue is paused.').waitFor()
-    expect(await call('GET', QUEUE)).toMatchObject({ paused: true, attemptsMax: 3 })
-    await click('Resume')
-    await page.getByRole('button', { name: 'Pause' }).waitFor()
+test('a user creates a queue with its topic, changes a setting, and pauses and resumes the queue', async () => {
+  await page.getByRole('link', { name: 'New queue' }).click()
+  await fill('Name', 'send')
+  await fill('Topic', 'mail')
+  await page.getByText('Attempts and limits').click()
+  await fill('attemptsMax', '3')
+  await expectAccessibleLayout(page, 'new-queue')
+  await click('Create')
+  await click('Pause')
+  await page.getByText('The queue is paused.').waitFor()
+  expect(await call('GET', QUEUE)).toMatchObject({ paused: true, attemptsMax: 3 })
+  await click('Resume')
+  await page.getByRole('button', { name: 'Pause' }).waitFor()
 
-    await page.getByRole('link', { name: 'Settings' }).click()
-    await click('Edit backoffMs')
-    await fill('backoffMs', '2000, 60000')
-    await click('Save')
-    await page.getByText('2 s, 1 min').waitFor()
-    await expectAccessibleLayout(page, 'queue-settings')
+  await page.getByRole('link', { name: 'Settings' }).click()
+  await click('Edit backoffMs')
+  await fill('backoffMs', '2000, 60000')
+  await click('Save')
+  await page.getByText('2 s, 1 min').waitFor()
+  await expectAccessibleLayout(page, 'queue-settings')
 
-    await open('topics/mail/queues?new=1')
-    await fill('Name', 'send')
-    await page.getByLabel('Start with').selectOption('latest')
-    await click('Create')
-    await page.getByText('Queue send already exists on topic mail').waitFor()
-    await page.keyboard.press('Escape')
-    expect(await call('GET', QUEUE)).toMatchObject({ paused: false, attemptsMax: 3, backoffMs: [2_000, 60_000] })
-  },
-  TEST_TIMEOUT_MS,
-)
+  await open('topics/mail/queues?new=1')
+  await fill('Name', 'send')
+  await page.getByLabel('Start with').selectOption('latest')
+  await click('Create')
+  await page.getByText('Queue send already exists on topic mail').waitFor()
+  await page.keyboard.press('Escape')
+  expect(await call('GET', QUEUE)).toMatchObject({ paused: false, attemptsMax: 3, backoffMs: [2_000, 60_000] })
+})
 
-test(
-  'a user finds a failed job through search, reads its reason and payload, and retries only that job',
-  async () => {
-    await page.keyboard.press('/')
-    await page.keyboard.type('sen')
-    await page.getByRole('option', { name: 'mail/send' }).click()
-    await page.getByText('No records in this state.').waitFor()
-    await call('POST', '/v1/topics/mail/records', {
-      records: ['ann', 'bob', '<b>eve</b>'].map((to) => ({ value: { to } })),
-    })
-    await failJobs(QUEUE, 3, 'no <b>such</b> user\u202E')
-    await page.locator('figure', { hasText: 'Failures per second' }).locator('canvas').waitFor()
-    await rows().nth(2).waitFor()
-    await expectAccessibleLayout(page, 'queue')
+test('a user finds a failed job through search, reads its reason and payload, and retries only that job', async () => {
+  await page.keyboard.press('/')
+  await page.keyboard.type('sen')
+  await page.getByRole('option', { name: 'mail/send' }).click()
+  await page.getByText('No records in this state.').waitFor()
+  await call('POST', '/v1/topics/mail/records', {
+    records: ['ann', 'bob', '<b>eve</b>'].map((to) => ({ value: { to } })),
+  })
+  await failJobs(QUEUE, 3, 'no <b>such</b> user\u202E')
+  await page.locator('figure', { hasText: 'Failures per second' }).locator('canvas').waitFor()
+  await rows().nth(2).waitFor()
+  await expectAccessibleLayout(page, 'queue')
 
-    await rows().filter({ hasText: 'bob' }).click()
-    const job = page.getByRole('complementary', { name: 'Job' })
-    await job.getByText('no <b>such</b> user\\u202e').waitFor()
-    expect(await job.locator('.tree .string').innerText()).toBe('"bob"')
-    expect(await rows().last().locator('.json .string').innerText()).toBe('"<b>eve</b>"')
-    expect(await page.locator('main b').count()).toBe(0)
-    await expectAccessibleLayout(page, 'failed-job')
-    await click('Retry this job')
-    await job.getByText('The job was queued for retry.').waitFor()
-    expect(await call('POST', `${QUEUE}/receive?limit=10`)).toMatchObject({ records: [{ value: { to: 'bob' } }] })
+  await rows().filter({ hasText: 'bob' }).click()
+  const job = page.getByRole('complementary', { name: 'Job' })
+  await job.getByText('no <b>such</b> user\\u202e').waitFor()
+  expect(await job.locator('.tree .string').innerText()).toBe('"bob"')
+  expect(await rows().last().locator('.json .string').innerText()).toBe('"<b>eve</b>"')
+  expect(await page.locator('main b').count()).toBe(0)
+  await expectAccessibleLayout(page, 'failed-job')
+  await click('Retry this job')
+  await job.getByText('The job was queued for retry.').waitFor()
+  expect(await call('POST', `${QUEUE}/receive?limit=10`)).toMatchObject({ records: [{ value: { to: 'bob' } }] })
 
-    await rows().filter({ hasText: 'eve' }).click()
-    await click('Discard this job…')
-    await click('Discard')
-    await job.getByText('The job was discarded.').waitFor()
-    expect(await call('GET', `${QUEUE}/records?state=dead`)).toMatchObject({ records: [{ value: { to: 'ann' } }] })
-  },
-  TEST_TIMEOUT_MS,
-)
+  await rows().filter({ hasText: 'eve' }).click()
+  await click('Discard this job…')
+  await click('Discard')
+  await job.getByText('The job was discarded.').waitFor()
+  expect(await call('GET', `${QUEUE}/records?state=dead`)).toMatchObject({ records: [{ value: { to: 'ann' } }] })
+})
 
-test(
-  'the list of dead jobs continues from one partition to the next',
-  async () => {
-    await call('PUT', '/v1/topics/wide', { partitions: 3 })
-    await call('PUT', '/v1/topics/wide/queues/all', { deadLetter: null })
-    for (const [partition, length] of [
-      [0, 200],
-      [2, 1],
-    ]) {
-      const records = Array.from({ length }, (_, value) => ({ value }))
-      await call('POST', `/v1/topics/wide/partitions/${partition}/records`, { records })
-    }
-    await failJobs('/v1/topics/wide/queues/all', 201, 'failed')
-    await open('queues/wide/all')
-    await page.getByRole('link', { name: 'Next page' }).dispatchEvent('click')
-    await page.getByRole('link', { name: '2 · 0' }).waitFor()
-    expect(await page.getByRole('link', { name: 'Next page' }).count()).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the list of dead jobs continues from one partition to the next', async () => {
+  await call('PUT', '/v1/topics/wide', { partitions: 3 })
+  await call('PUT', '/v1/topics/wide/queues/all', { deadLetter: null })
+  for (const [partition, length] of [
+    [0, 200],
+    [2, 1],
+  ]) {
+    const records = Array.from({ length }, (_, value) => ({ value }))
+    await call('POST', `/v1/topics/wide/partitions/${partition}/records`, { records })
+  }
+  await failJobs('/v1/topics/wide/queues/all', 201, 'failed')
+  await open('queues/wide/all')
+  await page.getByRole('link', { name: 'Next page' }).dispatchEvent('click')
+  await page.getByRole('link', { name: '2 · 0' }).waitFor()
+  expect(await page.getByRole('link', { name: 'Next page' }).count()).toBe(0)
+})
 
-test(
-  'a user enables push, sees the state of the endpoint, and gets a working signing secret once and after a rotation',
-  async () => {
-    using endpoint = new PushEndpoint()
-    await call('PUT', '/v1/topics/events/queues/out', {})
-    const readSecretAndVerifyPush = async (): Promise<string> => {
-      const secret = await page.getByLabel('The signing secret', { exact: true }).innerText()
-      await click('Done')
-      const count = endpoint.requests.length
-      await call('POST', '/v1/topics/events/records', { value: count })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => endpoint.requests.length > count)
-      expect(hasValidSignature(endpoint.requests[count], secret)).toBe(true)
-      expect(endpoint.requests[count].headers['x-token']).toBe('a:b')
-      expect(await page.content()).not.toContain(secret)
-      return secret
-    }
-    await open('queues/events/out/push')
-    await click('Push to a URL…')
-    await fill('URL', `${endpoint.url}/jobs`)
-    await fill('Headers', 'x-token: a:b')
-    await expectAccessibleLayout(page, 'push-dialog')
-    await click('Save')
-    const first = await readSecretAndVerifyPush()
+test('a user enables push, sees the state of the endpoint, and gets a working signing secret once and after a rotation', async () => {
+  using endpoint = new PushEndpoint()
+  await call('PUT', '/v1/topics/events/queues/out', {})
+  const readSecretAndVerifyPush = async (): Promise<string> => {
+    const secret = await page.getByLabel('The signing secret', { exact: true }).innerText()
+    await click('Done')
+    const count = endpoint.requests.length
+    await call('POST', '/v1/topics/events/records', { value: count })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => endpoint.requests.length > count)
+    expect(hasValidSignature(endpoint.requests[count], secret)).toBe(true)
+    expect(endpoint.requests[count].headers['x-token']).toBe('a:b')
+    expect(await page.content()).not.toContain(secret)
+    return secret
+  }
+  await open('queues/events/out/push')
+  await click('Push to a URL…')
+  await fill('URL', `${endpoint.url}/jobs`)
+  await fill('Headers', 'x-token: a:b')
+  await expectAccessibleLayout(page, 'push-dialog')
+  await click('Save')
+  const first = await readSecretAndVerifyPush()
 
-    // Editing another field keeps the stored header.
-    await click('Edit…')
-    await fill('Concurrency', '2')
-    await click('Save')
-    endpoint.respond = () => new Response(null, { status: 500 })
-    await click('Rotate secret…')
-    await page.getByLabel('The previous signing secret expires').selectOption('Immediately')
-    await click('Rotate')
-    await readSecretAndVerifyPush()
-    expect(hasValidSignature(endpoint.requests[1], first)).toBe(false)
-    await page.getByText('Last failure: HTTP 500').waitFor()
-    await expectAccessibleLayout(page, 'push')
+  // Editing another field keeps the stored header.
+  await click('Edit…')
+  await fill('Concurrency', '2')
+  await click('Save')
+  endpoint.respond = () => new Response(null, { status: 500 })
+  await click('Rotate secret…')
+  await page.getByLabel('The previous signing secret expires').selectOption('Immediately')
+  await click('Rotate')
+  await readSecretAndVerifyPush()
+  expect(hasValidSignature(endpoint.requests[1], first)).toBe(false)
+  await page.getByText('Last failure: HTTP 500').waitFor()
+  await expectAccessibleLayout(page, 'push')
 
-    await click('Stop pushing…')
-    await click('Stop pushing')
-    await page.getByRole('heading', { name: 'Push delivery is not configured for this queue' }).waitFor()
-  },
-  TEST_TIMEOUT_MS,
-)
+  await click('Stop pushing…')
+  await click('Stop pushing')
+  await page.getByRole('heading', { name: 'Push delivery is not configured for this queue' }).waitFor()
+})
 
-test(
-  'a user creates an inbound webhook, sees its URL once, rotates the URL and revokes the webhook',
-  async () => {
-    const readUrl = async (): Promise<string> => {
-      const url = await page.getByLabel('The webhook URL', { exact: true }).innerText()
-      await click('Done')
-      return url
-    }
-    const isAccepted = async (url: string): Promise<boolean> => (await fetch(url, { method: 'POST', body: 'hello' })).ok
-    await open('topics/events/webhooks')
-    await click('New webhook')
-    await fill('Name', 'shop')
-    await page.getByText('Keys, tags and headers').click()
-    await fill('keyPointer', '/<b>id')
-    await click('Create')
-    await page.getByText('It is shown only once.').waitFor()
-    await expectAccessibleLayout(page, 'webhook-url')
-    const first = await readUrl()
-    expect(await isAccepted(first)).toBe(true)
-    await page.getByText('keyPointer /<b>id').waitFor()
-    expect(await page.content()).not.toContain(first)
-    await expectAccessibleLayout(page, 'webhooks')
+test('a user creates an inbound webhook, sees its URL once, rotates the URL and revokes the webhook', async () => {
+  const readUrl = async (): Promise<string> => {
+    const url = await page.getByLabel('The webhook URL', { exact: true }).innerText()
+    await click('Done')
+    return url
+  }
+  const isAccepted = async (url: string): Promise<boolean> => (await fetch(url, { method: 'POST', body: 'hello' })).ok
+  await open('topics/events/webhooks')
+  await click('New webhook')
+  await fill('Name', 'shop')
+  await page.getByText('Keys, tags and headers').click()
+  await fill('keyPointer', '/<b>id')
+  await click('Create')
+  await page.getByText('It is shown only once.').waitFor()
+  await expectAccessibleLayout(page, 'webhook-url')
+  const first = await readUrl()
+  expect(await isAccepted(first)).toBe(true)
+  await page.getByText('keyPointer /<b>id').waitFor()
+  expect(await page.content()).not.toContain(first)
+  await expectAccessibleLayout(page, 'webhooks')
 
-    await page.getByRole('button', { name: 'Rotate…' }).click()
-    await page.getByLabel('The previous webhook URL expires').selectOption('Immediately')
-    await click('Rotate')
-    const second = await readUrl()
-    expect([await isAccepted(first), await isAccepted(second)]).toEqual([false, true])
+  await page.getByRole('button', { name: 'Rotate…' }).click()
+  await page.getByLabel('The previous webhook URL expires').selectOption('Immediately')
+  await click('Rotate')
+  const second = await readUrl()
+  expect([await isAccepted(first), await isAccepted(second)]).toEqual([false, true])
 
-    await page.getByRole('button', { name: 'Revoke…' }).click()
-    await page.getByLabel(/^Type/).fill('shop')
-    await click('Revoke webhook')
-    await page.getByRole('heading', { name: 'No webhooks on this topic' }).waitFor()
-    expect(await isAccepted(second)).toBe(false)
-  },
-  TEST_TIMEOUT_MS,
-)
+  await page.getByRole('button', { name: 'Revoke…' }).click()
+  await page.getByLabel(/^Type/).fill('shop')
+  await click('Revoke webhook')
+  await page.getByRole('heading', { name: 'No webhooks on this topic' }).waitFor()
+  expect(await isAccepted(second)).toBe(false)
+})
 
-test(
-  'the Connect commands authenticate with the key in the environment, and the topic then lists the group they join',
-  async () => {
-    await call('PUT', '/v1/groups/unrelated/members/one', { topics: ['events'] })
-    await open('topics/mail/connect')
-    const command = await page.getByLabel('Consume in a consumer group', { exact: true }).innerText()
-    expect(await page.content()).not.toContain(adminKey)
-    const env = { PATH: process.env['PATH'], NARU_API_KEY: adminKey }
-    expect(await Bun.spawn(['sh', '-c', command], { env, stderr: 'ignore' }).stdout.text()).toContain('"to":"ann"')
-    await page.getByRole('navigation', { name: 'Topic sections' }).getByRole('link', { name: 'Groups' }).click()
-    await rows().first().waitFor()
-    expect(await rows().locator('td.name').allInnerTexts()).toEqual(['billing'])
-    await open('topics/mail/settings')
-    await page.getByText('How long records are retained.').waitFor()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the Connect commands authenticate with the key in the environment, and the topic then lists the group they join', async () => {
+  await call('PUT', '/v1/groups/unrelated/members/one', { topics: ['events'] })
+  await open('topics/mail/connect')
+  const command = await page.getByLabel('Consume in a consumer group', { exact: true }).innerText()
+  expect(await page.content()).not.toContain(adminKey)
+  const env = { PATH: process.env['PATH'], NARU_API_KEY: adminKey }
+  expect(await Bun.spawn(['sh', '-c', command], { env, stderr: 'ignore' }).stdout.text()).toContain('"to":"ann"')
+  await page.getByRole('navigation', { name: 'Topic sections' }).getByRole('link', { name: 'Groups' }).click()
+  await rows().first().waitFor()
+  expect(await rows().locator('td.name').allInnerTexts()).toEqual(['billing'])
+  await open('topics/mail/settings')
+  await page.getByText('How long records are retained.').waitFor()
+})
 
-test(
-  'signing out discards the key, a read-only key gets no queue controls, and a revoked key returns to the sign-in form',
-  async () => {
-    const grants = [{ actions: ['describe', 'read'], topics: ['mail'] }]
-    const reader = await call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'reader', grants })
-    await open('queues/mail/send?at=0.0')
-    await click('Sign out')
-    await signIn(reader.key)
-    await page.getByRole('heading', { name: 'Failure reason' }).waitFor()
-    await page.getByRole('button', { name: 'Sign out' }).waitFor()
-    expect(await page.getByRole('button', { name: /Pause|Retry|Discard/ }).count()).toBe(0)
-    await call('DELETE', `/v1/keys/${reader.id}`)
-    await page.getByText('You were signed out.').waitFor()
-    expect(await page.evaluate<number>('sessionStorage.length')).toBe(0)
-    expect(pageErrors).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('signing out discards the key, a read-only key gets no queue controls, and a revoked key returns to the sign-in form', async () => {
+  const grants = [{ actions: ['describe', 'read'], topics: ['mail'] }]
+  const reader = await call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'reader', grants })
+  await open('queues/mail/send?at=0.0')
+  await click('Sign out')
+  await signIn(reader.key)
+  await page.getByRole('heading', { name: 'Failure reason' }).waitFor()
+  await page.getByRole('button', { name: 'Sign out' }).waitFor()
+  expect(await page.getByRole('button', { name: /Pause|Retry|Discard/ }).count()).toBe(0)
+  await call('DELETE', `/v1/keys/${reader.id}`)
+  await page.getByText('You were signed out.').waitFor()
+  expect(await page.evaluate<number>('sessionStorage.length')).toBe(0)
+  expect(pageErrors).toEqual([])
+})

@@ -6,7 +6,6 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const TOPICS = ['hurt', 'other', 'whole']
 const RECORDS = 20
@@ -98,28 +97,24 @@ const TRUNCATIONS: Record<string, (bytes: number) => number> = {
 }
 
 for (const [name, sizeOf] of Object.entries(TRUNCATIONS))
-  test(
-    `a running broker returns no wrong record and reuses no offset if its segment file is ${name}`,
-    async () => {
-      const path = findSegmentFile(await partitionFolderOf('hurt'))
-      truncateSync(path, sizeOf(statSync(path).size))
-      // Write concurrently to the truncated topic and to another one, so that the writes go through the journal.
-      const later = Array.from({ length: 50 }, (_, i) => produce(i % 2 === 0 ? 'hurt' : 'whole', `later ${i}`))
-      for (const answer of await Promise.all(later)) expect([200, 500]).toContain(answer.status)
-      // Recent records may be served from memory. In that case the corruption is reported only after the restart.
+  test(`a running broker returns no wrong record and reuses no offset if its segment file is ${name}`, async () => {
+    const path = findSegmentFile(await partitionFolderOf('hurt'))
+    truncateSync(path, sizeOf(statSync(path).size))
+    // Write concurrently to the truncated topic and to another one, so that the writes go through the journal.
+    const later = Array.from({ length: 50 }, (_, i) => produce(i % 2 === 0 ? 'hurt' : 'whole', `later ${i}`))
+    for (const answer of await Promise.all(later)) expect([200, 500]).toContain(answer.status)
+    // Recent records may be served from memory. In that case the corruption is reported only after the restart.
+    await expectNoSilentCorruption('hurt')
+    await expectTopicIntact('whole')
+    await expectTopicIntact('other')
+    // The journal still holds the data that the segment lost, so crash recovery may restore the segment.
+    for (const end of ['kill', 'stop'] as const) {
+      await broker[end]()
+      broker = await BrokerProcess.start({ data: scratch.folder })
       await expectNoSilentCorruption('hurt')
       await expectTopicIntact('whole')
-      await expectTopicIntact('other')
-      // The journal still holds the data that the segment lost, so crash recovery may restore the segment.
-      for (const end of ['kill', 'stop'] as const) {
-        await broker[end]()
-        broker = await BrokerProcess.start({ data: scratch.folder })
-        await expectNoSilentCorruption('hurt')
-        await expectTopicIntact('whole')
-      }
-    },
-    TEST_TIMEOUT_MS,
-  )
+    }
+  })
 
 async function expectOffline(topic: string): Promise<void> {
   expect(await readAll(topic)).toEqual({ values: new Map(), isDamaged: true })
@@ -134,44 +129,36 @@ function swapFolders(a: string, b: string): void {
   renameSync(aside, b)
 }
 
-test(
-  'a broker takes two partitions offline if their folders are swapped, and serves them once the folders are restored',
-  async () => {
-    const [hurt, other] = [await partitionFolderOf('hurt'), await partitionFolderOf('other')]
-    for (const end of ['stop', 'kill'] as const) {
-      await broker[end]()
-      swapFolders(hurt, other)
-      broker = await BrokerProcess.start({ data: scratch.folder })
-      for (const topic of ['hurt', 'other']) await expectOffline(topic)
-      await expectTopicIntact('whole')
-      await broker.stop()
-      swapFolders(hurt, other)
-      broker = await BrokerProcess.start({ data: scratch.folder })
-      for (const topic of TOPICS) await expectTopicIntact(topic)
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a broker takes two partitions offline if their folders are swapped, and serves them once the folders are restored', async () => {
+  const [hurt, other] = [await partitionFolderOf('hurt'), await partitionFolderOf('other')]
+  for (const end of ['stop', 'kill'] as const) {
+    await broker[end]()
+    swapFolders(hurt, other)
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    for (const topic of ['hurt', 'other']) await expectOffline(topic)
+    await expectTopicIntact('whole')
+    await broker.stop()
+    swapFolders(hurt, other)
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    for (const topic of TOPICS) await expectTopicIntact(topic)
+  }
+})
 
-test(
-  'a broker takes a partition offline if its folder was copied from another broker',
-  async () => {
-    const elsewhere = createScratchFolder('elsewhere')
-    try {
-      const hurt = await partitionFolderOf('hurt')
-      expect(await broker.stop()).toBe(0)
-      await startPopulatedBroker(elsewhere.folder)
-      expect(await broker.stop()).toBe(0)
-      const [topicId] = readdirSync(join(elsewhere.folder, 'topics'))
-      rmSync(hurt, { recursive: true })
-      cpSync(join(elsewhere.folder, 'topics', topicId, '0'), hurt, { recursive: true })
-      broker = await BrokerProcess.start({ data: scratch.folder })
-      await expectOffline('hurt')
-      await expectTopicIntact('whole')
-      await expectTopicIntact('other')
-    } finally {
-      elsewhere.remove()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a broker takes a partition offline if its folder was copied from another broker', async () => {
+  const elsewhere = createScratchFolder('elsewhere')
+  try {
+    const hurt = await partitionFolderOf('hurt')
+    expect(await broker.stop()).toBe(0)
+    await startPopulatedBroker(elsewhere.folder)
+    expect(await broker.stop()).toBe(0)
+    const [topicId] = readdirSync(join(elsewhere.folder, 'topics'))
+    rmSync(hurt, { recursive: true })
+    cpSync(join(elsewhere.folder, 'topics', topicId, '0'), hurt, { recursive: true })
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    await expectOffline('hurt')
+    await expectTopicIntact('whole')
+    await expectTopicIntact('other')
+  } finally {
+    elsewhere.remove()
+  }
+})

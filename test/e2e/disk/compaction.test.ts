@@ -5,7 +5,6 @@ import { afterAll, expect, test } from 'bun:test'
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const scratch = createScratchFolder('compaction')
 let broker: BrokerProcess | null = null
@@ -87,46 +86,42 @@ async function produce(to: BrokerProcess, view: Map<string, unknown>, count: num
   }
 }
 
-test(
-  'compaction removes superseded values and retains the latest value of each key across kill -9 and restart',
-  async () => {
-    const view = new Map<string, unknown>()
-    let running = await start()
-    await running.call('PUT', '/v1/topics/facts', { partitions: 1, config: CONFIG })
+test('compaction removes superseded values and retains the latest value of each key across kill -9 and restart', async () => {
+  const view = new Map<string, unknown>()
+  let running = await start()
+  await running.call('PUT', '/v1/topics/facts', { partitions: 1, config: CONFIG })
 
-    const refused = await fetch(`${running.url}/v1/topics/facts/records`, {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: '{"value":"of no key"}',
-    })
-    expect([refused.status, ((await refused.json()) as { code: string }).code]).toEqual([422, 'key-required'])
+  const refused = await fetch(`${running.url}/v1/topics/facts/records`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: '{"value":"of no key"}',
+  })
+  expect([refused.status, ((await refused.json()) as { code: string }).code]).toEqual([422, 'key-required'])
 
-    for (let i = 0; i < 20; i++) await produce(running, view, 100)
-    // The log has 2,000 records of more than 200 bytes each, and only 60 of them are the latest for their key.
-    await pollUntilTrue(Date.now() + 20 * SECONDS, async () => storedBytes() < 40_000)
-    const left = await readAll(running)
-    expect(latestValuesByKey(left)).toEqual(view)
-    expect(left.length).toBeLessThanOrEqual(KEYS)
-    expect(left.map(({ offset }) => offset)).toEqual(left.map(({ offset }) => offset).toSorted((a, b) => a - b))
+  for (let i = 0; i < 20; i++) await produce(running, view, 100)
+  // The log has 2,000 records of more than 200 bytes each, and only 60 of them are the latest for their key.
+  await pollUntilTrue(Date.now() + 20 * SECONDS, async () => storedBytes() < 40_000)
+  const left = await readAll(running)
+  expect(latestValuesByKey(left)).toEqual(view)
+  expect(left.length).toBeLessThanOrEqual(KEYS)
+  expect(left.map(({ offset }) => offset)).toEqual(left.map(({ offset }) => offset).toSorted((a, b) => a - b))
 
-    for (let kills = 0; kills < 5; kills++) {
-      const quiet = Date.now() + 200 + Math.random() * 1_200
-      while (Date.now() < quiet) await produce(running, view, 100)
-      if (kills % 2 === 0) await Bun.sleep(Math.random() * 1_500)
-      await running.kill()
-      running = await start()
-      expect(latestValuesByKey(await readAll(running))).toEqual(view)
-    }
-
-    // A slow host may have written little data, so wait until the superseded values and the tombstones are gone
-    // instead of checking the size.
-    await pollUntilTrue(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length === view.size)
-    const last = await readAll(running)
-    expect(latestValuesByKey(last)).toEqual(view)
-    expect(view.size).toBeLessThan(KEYS)
-    expect(await running.stop()).toBe(0)
+  for (let kills = 0; kills < 5; kills++) {
+    const quiet = Date.now() + 200 + Math.random() * 1_200
+    while (Date.now() < quiet) await produce(running, view, 100)
+    if (kills % 2 === 0) await Bun.sleep(Math.random() * 1_500)
+    await running.kill()
     running = await start()
-    expect(await readAll(running)).toEqual(last)
-  },
-  TEST_TIMEOUT_MS,
-)
+    expect(latestValuesByKey(await readAll(running))).toEqual(view)
+  }
+
+  // A slow host may have written little data, so wait until the superseded values and the tombstones are gone
+  // instead of checking the size.
+  await pollUntilTrue(Date.now() + 20 * SECONDS, async () => (await readAll(running)).length === view.size)
+  const last = await readAll(running)
+  expect(latestValuesByKey(last)).toEqual(view)
+  expect(view.size).toBeLessThan(KEYS)
+  expect(await running.stop()).toBe(0)
+  running = await start()
+  expect(await readAll(running)).toEqual(last)
+})

@@ -7,7 +7,6 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/record/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const RECORDS = 600
 const PADDING = 'f'.repeat(900)
@@ -93,92 +92,76 @@ const CORRUPTION_SITES = [
 
 describe('corruption in a sealed segment', () => {
   for (const { name, into } of CORRUPTION_SITES) {
-    test(
-      `a broker reports a flipped bit in ${name} and serves the records before and after the corruption`,
-      async () => {
-        let damaged!: CorruptRange
-        await whileStopped((files) => {
-          const segments = segmentsOf(files)
-          expect(segments.length).toBeGreaterThan(4)
-          damaged = corruptSecondBatch(segments[2], into)
-        })
-        const before = await readFrom(0)
-        expect(before.next).toBe(damaged.base)
-        expect(before.status).toBe(500)
-        expect(before.problem).toMatchObject({ code: 'damaged', outcome: 'none' })
-        const resumeAt = before.problem!['nextReadableOffset'] as number
-        expect(resumeAt).toBeGreaterThanOrEqual(damaged.next)
-        const after = await readFrom(resumeAt)
-        expect(after).toEqual({ next: RECORDS, status: 200, problem: null })
-      },
-      TEST_TIMEOUT_MS,
-    )
+    test(`a broker reports a flipped bit in ${name} and serves the records before and after the corruption`, async () => {
+      let damaged!: CorruptRange
+      await whileStopped((files) => {
+        const segments = segmentsOf(files)
+        expect(segments.length).toBeGreaterThan(4)
+        damaged = corruptSecondBatch(segments[2], into)
+      })
+      const before = await readFrom(0)
+      expect(before.next).toBe(damaged.base)
+      expect(before.status).toBe(500)
+      expect(before.problem).toMatchObject({ code: 'damaged', outcome: 'none' })
+      const resumeAt = before.problem!['nextReadableOffset'] as number
+      expect(resumeAt).toBeGreaterThanOrEqual(damaged.next)
+      const after = await readFrom(resumeAt)
+      expect(after).toEqual({ next: RECORDS, status: 200, problem: null })
+    })
   }
 })
 
 describe('corruption in the synced part of the active segment', () => {
   for (const { name, into } of CORRUPTION_SITES) {
-    test(
-      `a broker reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`,
-      async () => {
-        let damaged!: CorruptRange
-        await whileStopped((files) => {
-          damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, into)
-        })
-        const before = await readFrom(0)
-        expect(before.next).toBe(damaged.base)
-        expect(before.problem).toMatchObject({ code: 'damaged' })
-        const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/d/partitions/0')
-        expect(highWatermark).toBe(RECORDS)
-        const produced = await fetch(`${broker.url}/v1/topics/d/records`, { method: 'POST', body: 'more' })
-        expect(produced.status).toBe(500)
-        expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
-      },
-      TEST_TIMEOUT_MS,
-    )
+    test(`a broker reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`, async () => {
+      let damaged!: CorruptRange
+      await whileStopped((files) => {
+        damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, into)
+      })
+      const before = await readFrom(0)
+      expect(before.next).toBe(damaged.base)
+      expect(before.problem).toMatchObject({ code: 'damaged' })
+      const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/d/partitions/0')
+      expect(highWatermark).toBe(RECORDS)
+      const produced = await fetch(`${broker.url}/v1/topics/d/records`, { method: 'POST', body: 'more' })
+      expect(produced.status).toBe(500)
+      expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
+    })
   }
 })
 
-test(
-  'health reports the corrupt offsets, and its suggested commands restore reads and writes',
-  async () => {
-    let damaged!: CorruptRange
-    await whileStopped((files) => {
-      damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, 200)
-    })
-    // The broker detects the corruption only when it reads the batch.
-    await readFrom(0)
-    const health = (): Promise<{ findings: { code: string; what: string; doNext: string }[] }> =>
-      broker.call('GET', '/v1/health')
-    const [{ code, what, doNext }] = (await health()).findings
-    const places = `The corruption starts at offset ${damaged.base}, and the next readable offset is ${damaged.next}`
-    const closed = 'The partition has no other replica with these records and rejects writes'
-    expect([code, what]).toEqual([
-      'damaged',
-      `Broker 1 has corrupt records in partition 0 of topic d. ${places}. ${closed}`,
-    ])
-    const run = (line: string, ...more: readonly string[]): string =>
-      Bun.spawnSync([binaryPath(), ...line.split(' '), ...more, '--server', broker.url]).stdout.toString()
-    const [consume, , trim] = [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)
-    const read = run(consume, '--json').trim().split('\n')
-    expect(read).toHaveLength(RECORDS - damaged.next)
-    expect(run(trim, '--yes')).toBe(`d partition 0 now starts at offset ${damaged.next}\n`)
-    expect((await fetch(`${broker.url}/v1/topics/d/records`, { method: 'POST', body: 'more' })).status).toBe(200)
-    expect((await health()).findings).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('health reports the corrupt offsets, and its suggested commands restore reads and writes', async () => {
+  let damaged!: CorruptRange
+  await whileStopped((files) => {
+    damaged = corruptSecondBatch(segmentsOf(files).at(-1)!, 200)
+  })
+  // The broker detects the corruption only when it reads the batch.
+  await readFrom(0)
+  const health = (): Promise<{ findings: { code: string; what: string; doNext: string }[] }> =>
+    broker.call('GET', '/v1/health')
+  const [{ code, what, doNext }] = (await health()).findings
+  const places = `The corruption starts at offset ${damaged.base}, and the next readable offset is ${damaged.next}`
+  const closed = 'The partition has no other replica with these records and rejects writes'
+  expect([code, what]).toEqual([
+    'damaged',
+    `Broker 1 has corrupt records in partition 0 of topic d. ${places}. ${closed}`,
+  ])
+  const run = (line: string, ...more: readonly string[]): string =>
+    Bun.spawnSync([binaryPath(), ...line.split(' '), ...more, '--server', broker.url]).stdout.toString()
+  const [consume, , trim] = [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)
+  const read = run(consume, '--json').trim().split('\n')
+  expect(read).toHaveLength(RECORDS - damaged.next)
+  expect(run(trim, '--yes')).toBe(`d partition 0 now starts at offset ${damaged.next}\n`)
+  expect((await fetch(`${broker.url}/v1/topics/d/records`, { method: 'POST', body: 'more' })).status).toBe(200)
+  expect((await health()).findings).toEqual([])
+})
 
-test(
-  'a broker loses no records if bits are flipped in the offset and time indexes',
-  async () => {
-    await whileStopped((files) => {
-      const derived = files.filter((path) => /\.(index|timeindex)$/.test(path))
-      expect(derived.length).toBeGreaterThan(0)
-      for (const path of derived) if (readFileSync(path).length > 0) flipBit(path, 2)
-    })
-    expect(await readFrom(0)).toEqual({ next: RECORDS, status: 200, problem: null })
-    for (let from = 0; from < RECORDS; from += 37) expect((await readFrom(from)).next).toBe(RECORDS)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a broker loses no records if bits are flipped in the offset and time indexes', async () => {
+  await whileStopped((files) => {
+    const derived = files.filter((path) => /\.(index|timeindex)$/.test(path))
+    expect(derived.length).toBeGreaterThan(0)
+    for (const path of derived) if (readFileSync(path).length > 0) flipBit(path, 2)
+  })
+  expect(await readFrom(0)).toEqual({ next: RECORDS, status: 200, problem: null })
+  for (let from = 0; from < RECORDS; from += 37) expect((await readFrom(from)).next).toBe(RECORDS)
+})

@@ -6,7 +6,6 @@ import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess | null = null
@@ -87,7 +86,6 @@ test.skipIf(!isPosix)(
     await check()
     expect(await broker!.stop()).toBe(0)
   },
-  TEST_TIMEOUT_MS,
 )
 
 test.skipIf(!isPosix)(
@@ -151,7 +149,6 @@ test.skipIf(!isPosix)(
     }
     expect(await broker!.stop()).toBe(0)
   },
-  TEST_TIMEOUT_MS,
 )
 
 /** Data that a connection can send without ever completing a request. */
@@ -164,49 +161,45 @@ const INCOMPLETE_REQUESTS: Readonly<Record<string, string>> = {
 describe.skipIf(process.platform !== 'linux').each(Object.keys(INCOMPLETE_REQUESTS))(
   'more idle connections than file descriptors, each sending %s',
   (sent) => {
-    test(
-      'the broker closes idle connections and keeps serving requests even if the idle clients keep reconnecting',
-      async () => {
-        const { port, url } = await startWithDescriptorLimit(200)
-        await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
-        const crowd = new Set<Bun.Socket>()
-        let isOver = false
-        let closedCount = 0
-        const join = async (): Promise<void> => {
-          const closed = (socket: Bun.Socket): void => {
-            if (!crowd.delete(socket)) return
-            closedCount++
-            if (!isOver) void join().catch(() => {})
-          }
-          const socket = { data: () => {}, error: closed, close: closed }
-          const one = await Bun.connect({ hostname: '127.0.0.1', port, socket })
-          crowd.add(one)
-          one.write(INCOMPLETE_REQUESTS[sent])
+    test('the broker closes idle connections and keeps serving requests even if the idle clients keep reconnecting', async () => {
+      const { port, url } = await startWithDescriptorLimit(200)
+      await broker!.call('PUT', '/v1/topics/t', { partitions: 1 })
+      const crowd = new Set<Bun.Socket>()
+      let isOver = false
+      let closedCount = 0
+      const join = async (): Promise<void> => {
+        const closed = (socket: Bun.Socket): void => {
+          if (!crowd.delete(socket)) return
+          closedCount++
+          if (!isOver) void join().catch(() => {})
         }
-        // An earlier connection with a pending long poll must not be treated as idle.
-        const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=60s`)
-        await pollUntilTrue(Date.now() + 20_000, async () => (await metric('naru_fetch_waiting')) === 1)
-        await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
-        // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle
-        // connections, it may also close a legitimate one, so these requests are retried.
-        const isTaken = async (method: string, path: string, body?: string): Promise<boolean> => {
-          const headers = { connection: 'close', 'idempotency-key': `one ${body}` }
-          const signal = AbortSignal.timeout(2_000)
-          return (await fetch(`${url}${path}`, { method, headers, signal, ...(body && { body }) })).ok
-        }
-        await pollUntilTrue(Date.now() + 10_000, () => isTaken('GET', '/healthz'))
-        await pollUntilTrue(Date.now() + 10_000, async () => closedCount > 0)
-        isOver = true
-        const over = [...crowd]
-        crowd.clear()
-        for (const socket of over) socket.end()
-        await pollUntilTrue(Date.now() + 20_000, () => isTaken('POST', '/v1/topics/t/records', 'stored'))
-        const { records } = (await (await poll).json()) as { records: { value: string }[] }
-        expect(records.map(({ value }) => value)).toEqual(['stored'])
-        expect(await broker!.stop()).toBe(0)
-      },
-      TEST_TIMEOUT_MS,
-    )
+        const socket = { data: () => {}, error: closed, close: closed }
+        const one = await Bun.connect({ hostname: '127.0.0.1', port, socket })
+        crowd.add(one)
+        one.write(INCOMPLETE_REQUESTS[sent])
+      }
+      // An earlier connection with a pending long poll must not be treated as idle.
+      const poll = fetch(`${url}/v1/topics/t/partitions/0/records?from=0&wait=60s`)
+      await pollUntilTrue(Date.now() + 20_000, async () => (await metric('naru_fetch_waiting')) === 1)
+      await Promise.all(Array.from({ length: CONNECTION_COUNT }, join))
+      // Bun alone would close no connection for twelve seconds. While the broker accepts and closes the idle
+      // connections, it may also close a legitimate one, so these requests are retried.
+      const isTaken = async (method: string, path: string, body?: string): Promise<boolean> => {
+        const headers = { connection: 'close', 'idempotency-key': `one ${body}` }
+        const signal = AbortSignal.timeout(2_000)
+        return (await fetch(`${url}${path}`, { method, headers, signal, ...(body && { body }) })).ok
+      }
+      await pollUntilTrue(Date.now() + 10_000, () => isTaken('GET', '/healthz'))
+      await pollUntilTrue(Date.now() + 10_000, async () => closedCount > 0)
+      isOver = true
+      const over = [...crowd]
+      crowd.clear()
+      for (const socket of over) socket.end()
+      await pollUntilTrue(Date.now() + 20_000, () => isTaken('POST', '/v1/topics/t/records', 'stored'))
+      const { records } = (await (await poll).json()) as { records: { value: string }[] }
+      expect(records.map(({ value }) => value)).toEqual(['stored'])
+      expect(await broker!.stop()).toBe(0)
+    })
   },
 )
 
@@ -238,7 +231,6 @@ test.skipIf(process.platform !== 'linux')(
     isOver = true
     expect(await broker!.stop()).toBe(0)
   },
-  TEST_TIMEOUT_MS,
 )
 
 test.skipIf(!isPosix)(
@@ -270,7 +262,6 @@ test.skipIf(!isPosix)(
     expect([made.status, await made.json()]).toEqual([422, expect.objectContaining(full)])
     expect(await broker!.stop(60_000)).toBe(0)
   },
-  TEST_TIMEOUT_MS,
 )
 
 test.skipIf(!isPosix)(
@@ -294,5 +285,4 @@ test.skipIf(!isPosix)(
     await expectAlive()
     expect(await broker!.stop(60_000)).toBe(0)
   },
-  TEST_TIMEOUT_MS,
 )

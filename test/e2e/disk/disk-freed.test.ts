@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterEach, beforeEach, test } = suiteRequiring('mount')
 
@@ -60,34 +59,26 @@ const REMEDIES: Record<string, () => Promise<unknown>> = {
 }
 
 for (const [name, mend] of Object.entries(REMEDIES))
-  test(
-    `a broker accepts writes again on a full volume after ${name}`,
-    async () => {
-      const count = await produceUntilFull()
-      const full = volume.freeBlocks
-      await mend()
-      await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
-      const freed = (volume.freeBlocks - full) * 4096
-      expect(freed).toBeGreaterThan((count * VALUE.length) / 2)
-    },
-    TEST_TIMEOUT_MS,
-  )
-
-test(
-  'a broker deletes the active segment on a full volume once all of its records have expired',
-  async () => {
-    const count = 500
-    for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
-    // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
-    // close the active segment.
-    volume.fill(REMAINING_FREE_BYTES)
+  test(`a broker accepts writes again on a full volume after ${name}`, async () => {
+    const count = await produceUntilFull()
     const full = volume.freeBlocks
-    await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small', 'tiny')) === 503, 50)
-    await broker.call('PATCH', '/v1/topics/large', { config: { retentionMs: 1_000 } })
+    await mend()
     await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
-    expect((volume.freeBlocks - full) * 4096).toBeGreaterThan((count * VALUE.length) / 2)
-    const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/large/records')
-    expect(records).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+    const freed = (volume.freeBlocks - full) * 4096
+    expect(freed).toBeGreaterThan((count * VALUE.length) / 2)
+  })
+
+test('a broker deletes the active segment on a full volume once all of its records have expired', async () => {
+  const count = 500
+  for (let i = 0; i < count; i++) expect(await produce('large')).toBe(200)
+  // Leave a little space, so that the broker rejects writes before one fails with a full disk. A failed write would
+  // close the active segment.
+  volume.fill(REMAINING_FREE_BYTES)
+  const full = volume.freeBlocks
+  await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small', 'tiny')) === 503, 50)
+  await broker.call('PATCH', '/v1/topics/large', { config: { retentionMs: 1_000 } })
+  await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce('small')) === 200, 50)
+  expect((volume.freeBlocks - full) * 4096).toBeGreaterThan((count * VALUE.length) / 2)
+  const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/large/records')
+  expect(records).toEqual([])
+})

@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, test } = suiteRequiring('mount')
 
@@ -72,45 +71,41 @@ async function waitUntilProduceSucceeds(): Promise<void> {
   await pollUntilTrue(Date.now() + RECOVERY_TIMEOUT_MS, async () => (await produce()).status === 200, 50)
 }
 
-test(
-  'a broker rejects writes but serves reads on a full volume, and recovers automatically when space is freed',
-  async () => {
-    broker = await BrokerProcess.start({ data })
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1, config: { segmentBytes: 1 << 20 } })
-    for (let i = 0; i < 20; i++) expect((await produce()).status).toBe(200)
+test('a broker rejects writes but serves reads on a full volume, and recovers automatically when space is freed', async () => {
+  broker = await BrokerProcess.start({ data })
+  await broker.call('PUT', '/v1/topics/t', { partitions: 1, config: { segmentBytes: 1 << 20 } })
+  for (let i = 0; i < 20; i++) expect((await produce()).status).toBe(200)
 
-    // Fill the volume externally, so that the next writes fail before the broker checks its free-space threshold.
-    volume.fill()
-    for (let i = 0; i < 5; i++) expectRefusal(await produce())
-    expect(await readStoredNumbers()).toEqual(acked)
-    volume.free()
-    await waitUntilProduceSucceeds()
-    expect(await readStoredNumbers()).toEqual(acked)
+  // Fill the volume externally, so that the next writes fail before the broker checks its free-space threshold.
+  volume.fill()
+  for (let i = 0; i < 5; i++) expectRefusal(await produce())
+  expect(await readStoredNumbers()).toEqual(acked)
+  volume.free()
+  await waitUntilProduceSucceeds()
+  expect(await readStoredNumbers()).toEqual(acked)
 
-    // Fill the volume by producing until the free-space threshold is reached. This takes less than the one second
-    // between periodic free-space checks.
-    let last = await produce(LARGE_VALUE_BYTES)
-    for (let i = 0; i < VOLUME_BYTES / LARGE_VALUE_BYTES && last.status === 200; i++)
-      last = await produce(LARGE_VALUE_BYTES)
-    expectRefusal(last)
-    expect(last.problem.freeBytes).toBeGreaterThan(LARGE_VALUE_BYTES)
-    expect(await readStoredNumbers()).toEqual(acked)
+  // Fill the volume by producing until the free-space threshold is reached. This takes less than the one second
+  // between periodic free-space checks.
+  let last = await produce(LARGE_VALUE_BYTES)
+  for (let i = 0; i < VOLUME_BYTES / LARGE_VALUE_BYTES && last.status === 200; i++)
+    last = await produce(LARGE_VALUE_BYTES)
+  expectRefusal(last)
+  expect(last.problem.freeBytes).toBeGreaterThan(LARGE_VALUE_BYTES)
+  expect(await readStoredNumbers()).toEqual(acked)
 
-    // Acknowledged records survive a stop or kill and a restart while the volume is full.
-    volume.fill()
-    expect(await broker.stop()).toBe(0)
-    broker = await BrokerProcess.start({ data })
-    expect(await readStoredNumbers()).toEqual(acked)
-    await broker.kill()
-    broker = await BrokerProcess.start({ data })
-    expect(await readStoredNumbers()).toEqual(acked)
-    expectRefusal(await produce())
-    volume.free()
+  // Acknowledged records survive a stop or kill and a restart while the volume is full.
+  volume.fill()
+  expect(await broker.stop()).toBe(0)
+  broker = await BrokerProcess.start({ data })
+  expect(await readStoredNumbers()).toEqual(acked)
+  await broker.kill()
+  broker = await BrokerProcess.start({ data })
+  expect(await readStoredNumbers()).toEqual(acked)
+  expectRefusal(await produce())
+  volume.free()
 
-    // Trimming the topic also frees space.
-    const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/t/partitions/0')
-    await broker.call('POST', '/v1/topics/t/trim', { partition: 0, beforeOffset: highWatermark })
-    await waitUntilProduceSucceeds()
-  },
-  TEST_TIMEOUT_MS,
-)
+  // Trimming the topic also frees space.
+  const { highWatermark } = await broker.call<{ highWatermark: number }>('GET', '/v1/topics/t/partitions/0')
+  await broker.call('POST', '/v1/topics/t/trim', { partition: 0, beforeOffset: highWatermark })
+  await waitUntilProduceSucceeds()
+})

@@ -12,7 +12,6 @@ import { FIRST_PRODUCER, KEYED, NUMBERED, numbersOf, picture, sent } from './gol
 import { type Begun, shootAgain } from './golden/transactions.ts'
 import { fakeClockEnvironment } from '../../support/fake-time.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const GOLDEN = join(import.meta.dir, 'golden')
 const folders: string[] = []
@@ -71,7 +70,6 @@ for (const archive of [...new Glob('*.tar.gz').scanSync(GOLDEN)].sort()) {
         await second.stop()
       }
     },
-    TEST_TIMEOUT_MS,
   )
 }
 
@@ -108,6 +106,5 @@ for (const archive of [...new Glob('transactions/*.tar.gz').scanSync(GOLDEN)].so
         await broker.stop()
       }
     },
-    TEST_TIMEOUT_MS,
   )
 }

@@ -5,7 +5,6 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const RECORDS = 31
 
@@ -100,54 +99,46 @@ function offsetOfPath(): number {
 }
 
 for (const { name, place } of CORRUPTION_SITES) {
-  test(
-    `a broker loses only one record and reports corruption if a bit is flipped in ${name} of a write-ahead journal entry`,
-    async () => {
-      await powerLossAfter(async () => {
-        for (let i = 0; i < RECORDS; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
-      })
-      const { value, distance } = place()
-      flipBitAt(value, distance)
-      broker = await BrokerProcess.start({ data: scratch.folder })
-      const { values, refusal } = await readAll('t')
-      const expected = [
-        'first',
-        'second',
-        ...Array.from({ length: RECORDS }, (_, i) => (i === 15 ? undefined : `rec-${i}`)),
-      ]
-      expect(values).toEqual(expected as string[])
-      expect(refusal).toMatchObject({ code: 'damaged', nextReadableOffset: 18 })
-      expect(broker.output).toContain('journal-damaged')
-      const produced = await produce('t', 'more')
-      expect(produced.status).toBe(500)
-      expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
-      expect((await produce('quiet', 'more')).status).toBe(200)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test(`a broker loses only one record and reports corruption if a bit is flipped in ${name} of a write-ahead journal entry`, async () => {
+    await powerLossAfter(async () => {
+      for (let i = 0; i < RECORDS; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
+    })
+    const { value, distance } = place()
+    flipBitAt(value, distance)
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    const { values, refusal } = await readAll('t')
+    const expected = [
+      'first',
+      'second',
+      ...Array.from({ length: RECORDS }, (_, i) => (i === 15 ? undefined : `rec-${i}`)),
+    ]
+    expect(values).toEqual(expected as string[])
+    expect(refusal).toMatchObject({ code: 'damaged', nextReadableOffset: 18 })
+    expect(broker.output).toContain('journal-damaged')
+    const produced = await produce('t', 'more')
+    expect(produced.status).toBe(500)
+    expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
+    expect((await produce('quiet', 'more')).status).toBe(200)
+  })
 }
 
-test(
-  'a partition rejects writes, also after a restart, if its last record is corrupt in the write-ahead journal',
-  async () => {
-    await powerLossAfter(async () => {
-      for (let i = 0; i < 10; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
-      for (let i = 0; i < 10; i++) expect((await produce('quiet', `other-${i}`)).status).toBe(200)
-    })
-    flipBitAt('rec-9', 1)
-    for (let starts = 0; starts < 2; starts++) {
-      broker = await BrokerProcess.start({ data: scratch.folder })
-      expect((await readAll('t')).values.slice(0, 11)).toEqual([
-        'first',
-        'second',
-        ...Array.from({ length: 9 }, (_, i) => `rec-${i}`),
-      ])
-      const produced = await produce('t', 'more')
-      expect(produced.status).toBe(500)
-      expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
-      expect((await produce('quiet', 'more')).status).toBe(200)
-      await broker.stop()
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a partition rejects writes, also after a restart, if its last record is corrupt in the write-ahead journal', async () => {
+  await powerLossAfter(async () => {
+    for (let i = 0; i < 10; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
+    for (let i = 0; i < 10; i++) expect((await produce('quiet', `other-${i}`)).status).toBe(200)
+  })
+  flipBitAt('rec-9', 1)
+  for (let starts = 0; starts < 2; starts++) {
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    expect((await readAll('t')).values.slice(0, 11)).toEqual([
+      'first',
+      'second',
+      ...Array.from({ length: 9 }, (_, i) => `rec-${i}`),
+    ])
+    const produced = await produce('t', 'more')
+    expect(produced.status).toBe(500)
+    expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
+    expect((await produce('quiet', 'more')).status).toBe(200)
+    await broker.stop()
+  }
+})

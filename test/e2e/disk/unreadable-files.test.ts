@@ -5,7 +5,6 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'bun:te
 import { cpSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const RECORDS = ['one', 'two', 'three']
 
@@ -101,24 +100,20 @@ const DATA_FILE_FAULTS: Record<string, () => void> = {
 }
 
 for (const [name, lose] of Object.entries(DATA_FILE_FAULTS))
-  test(
-    `a broker keeps only the affected partition offline, across restarts, if ${name}`,
-    async () => {
-      lose()
-      for (let starts = 0; starts < 2; starts++) {
-        broker = await BrokerProcess.start({ data: scratch.folder })
-        await expectOffline('hurt')
-        if (starts === 0) await expectTopicIntact('whole')
-        expect((await fetch(`${broker.url}/readyz`)).status).toBe(200)
-        if (starts === 0) expect(await broker.stop()).toBe(0)
-      }
-      expect((await fetch(`${broker.url}/v1/topics/hurt`, { method: 'DELETE' })).status).toBe(200)
-      await broker.call('PUT', '/v1/topics/hurt', { partitions: 1 })
-      expect((await produce('hurt', 'anew')).status).toBe(200)
-      expect((await read('hurt')).values).toEqual(['anew'])
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test(`a broker keeps only the affected partition offline, across restarts, if ${name}`, async () => {
+    lose()
+    for (let starts = 0; starts < 2; starts++) {
+      broker = await BrokerProcess.start({ data: scratch.folder })
+      await expectOffline('hurt')
+      if (starts === 0) await expectTopicIntact('whole')
+      expect((await fetch(`${broker.url}/readyz`)).status).toBe(200)
+      if (starts === 0) expect(await broker.stop()).toBe(0)
+    }
+    expect((await fetch(`${broker.url}/v1/topics/hurt`, { method: 'DELETE' })).status).toBe(200)
+    await broker.call('PUT', '/v1/topics/hurt', { partitions: 1 })
+    expect((await produce('hurt', 'anew')).status).toBe(200)
+    expect((await read('hurt')).values).toEqual(['anew'])
+  })
 
 const DERIVED_FILE_FAULTS: Record<string, () => void> = {
   'the epochs are a folder': () => replaceWithFolder(join(folder, 'epochs')),
@@ -128,14 +123,10 @@ const DERIVED_FILE_FAULTS: Record<string, () => void> = {
 }
 
 for (const [name, lose] of Object.entries(DERIVED_FILE_FAULTS))
-  test(
-    `a broker loses no records if ${name}, because that file is derived from the log`,
-    async () => {
-      lose()
-      broker = await BrokerProcess.start({ data: scratch.folder })
-      await expectTopicIntact('hurt')
-      await expectTopicIntact('whole')
-      expect(await broker.stop()).toBe(0)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test(`a broker loses no records if ${name}, because that file is derived from the log`, async () => {
+    lose()
+    broker = await BrokerProcess.start({ data: scratch.folder })
+    await expectTopicIntact('hurt')
+    await expectTopicIntact('whole')
+    expect(await broker.stop()).toBe(0)
+  })

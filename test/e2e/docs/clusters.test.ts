@@ -8,7 +8,6 @@ import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '.
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { runShellScript } from '../../support/shell.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 60_000
 
@@ -92,75 +91,67 @@ beforeEach(async () => {
   expect(await runExample('cluster')).toBe(readDocExampleOutput('cluster'))
   await Promise.all([...brokers.values()].map((broker) => broker.ready(WAIT_TIMEOUT_MS)))
   await produce()
-}, TEST_TIMEOUT_MS)
+})
 
 afterEach(async () => {
   await Promise.all([...brokers.keys()].map((name) => stop(name, 'kill')))
   scratch.remove()
 })
 
-test(
-  'the documented commands add a broker and remove two without losing a record',
-  async () => {
-    await runExample('cluster-changes', async (line) => {
-      const isRetirement = line.includes('broker 2')
-      // The quorum survives the loss of a voter only if it has three.
-      await waitForThreeVoters(isRetirement ? ['one', 'two', 'three'] : ['one', 'three', 'four'])
-      await (isRetirement ? stop('two', 'stop') : stop('three', 'kill'))
-      // If the stopped broker was the controller, the next command needs its successor.
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { controller } = await brokers.get('one')!.call<{ controller: number | null }>('GET', '/v1/cluster')
-        return controller !== null && controller !== (isRetirement ? 2 : 3)
-      })
+test('the documented commands add a broker and remove two without losing a record', async () => {
+  await runExample('cluster-changes', async (line) => {
+    const isRetirement = line.includes('broker 2')
+    // The quorum survives the loss of a voter only if it has three.
+    await waitForThreeVoters(isRetirement ? ['one', 'two', 'three'] : ['one', 'three', 'four'])
+    await (isRetirement ? stop('two', 'stop') : stop('three', 'kill'))
+    // If the stopped broker was the controller, the next command needs its successor.
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { controller } = await brokers.get('one')!.call<{ controller: number | null }>('GET', '/v1/cluster')
+      return controller !== null && controller !== (isRetirement ? 2 : 3)
     })
-    await expectAllRecordsOn('four')
-    const status = await brokers.get('one')!.call<{ brokers: { id: number }[] }>('GET', '/v1/cluster')
-    expect(status.brokers.map(({ id }) => id).toSorted((a, b) => a - b)).toEqual([1, 4])
-  },
-  TEST_TIMEOUT_MS,
-)
+  })
+  await expectAllRecordsOn('four')
+  const status = await brokers.get('one')!.call<{ brokers: { id: number }[] }>('GET', '/v1/cluster')
+  expect(status.brokers.map(({ id }) => id).toSorted((a, b) => a - b)).toEqual([1, 4])
+})
 
-test(
-  'the documented commands recover from an old snapshot, corruption, a lost disk and a lost quorum',
-  async () => {
-    await stop('three', 'stop')
-    cpSync(path('three'), path('snapshot'), { recursive: true })
-    start('three')
-    await produce()
-    await expectAllRecordsOn('three')
-    await stop('three', 'stop')
-    rmSync(path('three'), { recursive: true })
-    renameSync(path('snapshot'), path('three'))
-    start('three')
-    await runExample('old-snapshot')
-    await expectAllRecordsOn('three')
-    expect(brokers.get('three')!.output).toContain('data-folder-rolled-back')
+test('the documented commands recover from an old snapshot, corruption, a lost disk and a lost quorum', async () => {
+  await stop('three', 'stop')
+  cpSync(path('three'), path('snapshot'), { recursive: true })
+  start('three')
+  await produce()
+  await expectAllRecordsOn('three')
+  await stop('three', 'stop')
+  rmSync(path('three'), { recursive: true })
+  renameSync(path('snapshot'), path('three'))
+  start('three')
+  await runExample('old-snapshot')
+  await expectAllRecordsOn('three')
+  expect(brokers.get('three')!.output).toContain('data-folder-rolled-back')
 
-    const segments = [...new Glob('topics/*/0/*.log').scanSync({ cwd: path('two'), absolute: true })]
-    const segment = segments.find((file) => readFileSync(file).includes('record-0'))!
-    const intact = readFileSync(segment)
-    writeFileSync(segment, intact.with(intact.indexOf('record-0'), 0), { flag: 'r+' })
-    await runExample('corruption')
-    expect(readFileSync(segment)).toEqual(intact)
+  const segments = [...new Glob('topics/*/0/*.log').scanSync({ cwd: path('two'), absolute: true })]
+  const segment = segments.find((file) => readFileSync(file).includes('record-0'))!
+  const intact = readFileSync(segment)
+  writeFileSync(segment, intact.with(intact.indexOf('record-0'), 0), { flag: 'r+' })
+  await runExample('corruption')
+  expect(readFileSync(segment)).toEqual(intact)
 
-    await stop('three', 'kill')
-    rmSync(path('three'), { recursive: true })
-    start('three')
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-      brokers.get('three')!.output.includes('replacement-required'),
-    )
-    await runExample('lost-disk')
-    await produce()
-    await expectAllRecordsOn('three')
+  await stop('three', 'kill')
+  rmSync(path('three'), { recursive: true })
+  start('three')
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+    brokers.get('three')!.output.includes('replacement-required'),
+  )
+  await runExample('lost-disk')
+  await produce()
+  await expectAllRecordsOn('three')
 
-    for (const name of ['two', 'three']) await stop(name, 'kill')
-    await stop('one', 'stop')
-    for (const name of ['two', 'three']) rmSync(path(name), { recursive: true })
-    await runExample('lost-quorum')
-    for (const name of ['one', 'two', 'three']) start(name)
-    await runExample('old-snapshot')
-    await produce()
-    for (const name of ['one', 'two', 'three']) await expectAllRecordsOn(name)
-  },
-  TEST_TIMEOUT_MS,
-)
+  for (const name of ['two', 'three']) await stop(name, 'kill')
+  await stop('one', 'stop')
+  for (const name of ['two', 'three']) rmSync(path(name), { recursive: true })
+  await runExample('lost-quorum')
+  for (const name of ['one', 'two', 'three']) start(name)
+  await runExample('old-snapshot')
+  await produce()
+  for (const name of ['one', 'two', 'three']) await expectAllRecordsOn(name)
+})

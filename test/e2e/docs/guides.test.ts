@@ -8,7 +8,6 @@ import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '.
 import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const test = testRequiring('curl', 'jq')
 
@@ -41,38 +40,31 @@ async function withBroker(run: (broker: BrokerProcess, folder: string) => Promis
   }
 }
 
-test.each(scripts)(
-  'the shell examples of %s print the documented output',
-  (_, steps) =>
-    withBroker(async (broker, folder) => {
-      const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
-      for (const [, script, output = ''] of steps) {
-        const printed = await runShellScript(
-          `set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`,
-          folder,
-          environment,
-        )
-        expect(normalizeOutput(printed), script).toBe(normalizeOutput(output))
-      }
-    }),
-  TEST_TIMEOUT_MS,
+test.each(scripts)('the shell examples of %s print the documented output', (_, steps) =>
+  withBroker(async (broker, folder) => {
+    const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
+    for (const [, script, output = ''] of steps) {
+      const printed = await runShellScript(
+        `set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`,
+        folder,
+        environment,
+      )
+      expect(normalizeOutput(printed), script).toBe(normalizeOutput(output))
+    }
+  }),
 )
 
-test(
-  'the shell consumer retries a record whose processing failed and skips none',
-  () =>
-    withBroker(async (broker, folder) => {
-      await broker.call('POST', '/v1/topics/orders/records', { value: 'rudder' })
-      const work = '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\njq -r .value >> billed\n'
-      writeFileSync(join(folder, 'work'), work, { mode: 0o755 })
-      const loop = new ShellRun(readDocExample('group').replace('7070', String(broker.port)), folder)
-      const file = join(folder, 'billed')
-      const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
-      await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('rudder'))
-      await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
-      await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('sail'))
-      await loop.end()
-      expect(billed()).toBe('rudder\nsail\n')
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('the shell consumer retries a record whose processing failed and skips none', () =>
+  withBroker(async (broker, folder) => {
+    await broker.call('POST', '/v1/topics/orders/records', { value: 'rudder' })
+    const work = '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\njq -r .value >> billed\n'
+    writeFileSync(join(folder, 'work'), work, { mode: 0o755 })
+    const loop = new ShellRun(readDocExample('group').replace('7070', String(broker.port)), folder)
+    const file = join(folder, 'billed')
+    const billed = (): string => (existsSync(file) ? readFileSync(file, 'utf8') : '')
+    await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('rudder'))
+    await broker.call('POST', '/v1/topics/orders/records', { value: 'sail' })
+    await pollUntilTrue(Date.now() + 10_000, async () => billed().includes('sail'))
+    await loop.end()
+    expect(billed()).toBe('rudder\nsail\n')
+  }))

@@ -7,7 +7,6 @@ import { BrokerProcess, createScratchFolder } from '../../support/broker-process
 import { startChromium } from '../../support/chromium.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
@@ -26,49 +25,41 @@ const site = Bun.serve({
 beforeAll(async () => {
   const flags = ['--allow-origins', site.url.origin]
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder, flags }), startChromium()])
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser?.close()
   await site.stop(true)
   await broker?.kill()
   data.remove()
-}, TEST_TIMEOUT_MS)
+})
 
-test(
-  'the example chat page and the WebSocket example exchange messages when they are served from a different origin than the broker',
-  async () => {
-    const page = await browser.newPage()
-    await page.goto(site.url.href, { waitUntil: 'load' })
-    await page.waitForFunction('document.querySelector("form").onsubmit !== null')
-    const joined = page.waitForEvent('console', (message) => message.text() === 'joined')
-    await page.addScriptTag({ content: exampleWithBrokerAddress('socket-page') })
-    await joined
-    const received = page.waitForEvent('console', (message) => message.text() === '<b>hello</b>')
-    await page.getByLabel('Message').fill('<b>hello</b>')
-    await page.getByText('Send').click()
-    await received
-    await page.locator('li').nth(1).waitFor()
-    expect(await page.locator('li').allTextContents()).toEqual(['joined', '<b>hello</b>'])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the example chat page and the WebSocket example exchange messages when they are served from a different origin than the broker', async () => {
+  const page = await browser.newPage()
+  await page.goto(site.url.href, { waitUntil: 'load' })
+  await page.waitForFunction('document.querySelector("form").onsubmit !== null')
+  const joined = page.waitForEvent('console', (message) => message.text() === 'joined')
+  await page.addScriptTag({ content: exampleWithBrokerAddress('socket-page') })
+  await joined
+  const received = page.waitForEvent('console', (message) => message.text() === '<b>hello</b>')
+  await page.getByLabel('Message').fill('<b>hello</b>')
+  await page.getByText('Send').click()
+  await received
+  await page.locator('li').nth(1).waitFor()
+  expect(await page.locator('li').allTextContents()).toEqual(['joined', '<b>hello</b>'])
+})
 
-test(
-  'the manual is searchable, accessible, and loads nothing from other hosts',
-  async () => {
-    const page = await browser.newPage()
-    const complaints: string[] = []
-    page.on('console', (message) => complaints.push(message.text()))
-    page.on('request', (request) => void (request.url().startsWith(broker.url) || complaints.push(request.url())))
-    await page.goto(`${broker.url}/docs/manual`)
-    await page.getByRole('searchbox').fill('dead records')
-    await page.getByRole('link', { name: /^Queues › Dead records/ }).click()
-    await page.waitForURL(`${broker.url}/docs/manual/queues#dead-records`)
-    expect(await page.locator('nav [aria-current]').textContent()).toBe('Queues')
-    await page.evaluate(axe.source)
-    const { violations } = await page.evaluate<axe.AxeResults>('axe.run()')
-    expect([violations.map(({ id }) => id), complaints]).toEqual([[], []])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the manual is searchable, accessible, and loads nothing from other hosts', async () => {
+  const page = await browser.newPage()
+  const complaints: string[] = []
+  page.on('console', (message) => complaints.push(message.text()))
+  page.on('request', (request) => void (request.url().startsWith(broker.url) || complaints.push(request.url())))
+  await page.goto(`${broker.url}/docs/manual`)
+  await page.getByRole('searchbox').fill('dead records')
+  await page.getByRole('link', { name: /^Queues › Dead records/ }).click()
+  await page.waitForURL(`${broker.url}/docs/manual/queues#dead-records`)
+  expect(await page.locator('nav [aria-current]').textContent()).toBe('Queues')
+  await page.evaluate(axe.source)
+  const { violations } = await page.evaluate<axe.AxeResults>('axe.run()')
+  expect([violations.map(({ id }) => id), complaints]).toEqual([[], []])
+})

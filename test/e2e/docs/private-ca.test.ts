@@ -6,7 +6,6 @@ import { binaryPath, createScratchFolder } from '../../support/broker-process.ts
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 testRequiring('openssl')(
   'the documented commands start a healthy cluster of three brokers with a private CA',
@@ -26,5 +25,4 @@ testRequiring('openssl')(
       remove()
     }
   },
-  TEST_TIMEOUT_MS,
 )

@@ -11,51 +11,45 @@ import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { ShellRun } from '../../support/shell.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const test = testRequiring('chromium', 'node')
 
-test(
-  'the chat example shows each user only the messages of their room, each with its authenticated author',
-  async () => {
-    await using cleanup = new AsyncDisposableStack()
-    const { folder, remove } = createScratchFolder('private-chat')
-    cleanup.defer(remove)
-    writeFileSync(join(folder, 'admin.key'), generateApiKey(randomFillSync), { mode: 0o600 })
-    writeFileSync(join(folder, 'chat.mjs'), readDocExample('private-chat'))
-    const port = await findFreePort()
-    const site = `http://127.0.0.1:${port}`
-    const flags = ['--admin-key-file', join(folder, 'admin.key'), '--allow-origins', site]
-    const broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
-    cleanup.defer(() => broker.kill())
-    const environment = `export PATH="${dirname(binaryPath())}:$PATH" NARU_SERVER=${broker.url} PORT=${port}`
-    const backend = new ShellRun(`${environment}\n${readDocExample('private-chat-start')}`, folder)
-    cleanup.defer(async () => void (await backend.end()))
-    const browser = await startChromium()
-    cleanup.defer(() => browser.close())
-    await pollUntilTrue(Date.now() + 30_000, () =>
-      fetch(site, { proxy: '' }).then(
-        ({ ok }) => ok,
-        () => false,
-      ),
-    )
+test('the chat example shows each user only the messages of their room, each with its authenticated author', async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const { folder, remove } = createScratchFolder('private-chat')
+  cleanup.defer(remove)
+  writeFileSync(join(folder, 'admin.key'), generateApiKey(randomFillSync), { mode: 0o600 })
+  writeFileSync(join(folder, 'chat.mjs'), readDocExample('private-chat'))
+  const port = await findFreePort()
+  const site = `http://127.0.0.1:${port}`
+  const flags = ['--admin-key-file', join(folder, 'admin.key'), '--allow-origins', site]
+  const broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
+  cleanup.defer(() => broker.kill())
+  const environment = `export PATH="${dirname(binaryPath())}:$PATH" NARU_SERVER=${broker.url} PORT=${port}`
+  const backend = new ShellRun(`${environment}\n${readDocExample('private-chat-start')}`, folder)
+  cleanup.defer(async () => void (await backend.end()))
+  const browser = await startChromium()
+  cleanup.defer(() => browser.close())
+  await pollUntilTrue(Date.now() + 30_000, () =>
+    fetch(site, { proxy: '' }).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
 
-    const enter = async (user: string, room: string, text: string) => {
-      const page = await browser.newPage()
-      await page.goto(`${site}/?user=${user}&room=${room}`)
-      await page.waitForFunction('document.querySelector("form").onsubmit !== null')
-      await page.getByLabel('Message').fill(text)
-      await page.getByText('Send').click()
-      await page.getByText(`${user}: ${text}`).waitFor()
-      return page.locator('li')
-    }
-    const ann = await enter('ann', 'deck', '<b>hello</b>')
-    const eve = await enter('eve', 'galley', 'anyone?')
-    const bob = await enter('bob', 'deck', 'hi')
-    await ann.nth(1).waitFor()
-    for (const messages of [ann, bob])
-      expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
-    expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
-  },
-  TEST_TIMEOUT_MS,
-)
+  const enter = async (user: string, room: string, text: string) => {
+    const page = await browser.newPage()
+    await page.goto(`${site}/?user=${user}&room=${room}`)
+    await page.waitForFunction('document.querySelector("form").onsubmit !== null')
+    await page.getByLabel('Message').fill(text)
+    await page.getByText('Send').click()
+    await page.getByText(`${user}: ${text}`).waitFor()
+    return page.locator('li')
+  }
+  const ann = await enter('ann', 'deck', '<b>hello</b>')
+  const eve = await enter('eve', 'galley', 'anyone?')
+  const bob = await enter('bob', 'deck', 'hi')
+  await ann.nth(1).waitFor()
+  for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
+  expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
+})

@@ -11,7 +11,6 @@ import { Producer } from '../../../src/client/index.ts'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { readMarkedDocSection } from '../../support/doc-examples.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import type { DeliveryWorkerOptions } from './delivery-worker.ts'
 
 const WORKER = join(import.meta.dir, 'delivery-worker.ts')
@@ -183,7 +182,7 @@ describe.each(PRODUCERS.map((kind) => [kind]))('records produced with %s', (prod
     }
     await Promise.all(orders.map((each) => spawnWorker(each).exited))
     for (const [i, kind] of consumers.entries()) counts.set(kind, await countOutputs(orders[i]))
-  }, TEST_TIMEOUT_MS)
+  })
 
   test.each(consumers.map((kind) => [kind]))('match the documented delivery guarantee when consumed %s', (consumer) => {
     expect(classifyGuarantee(counts.get(consumer)!)).toBe(documentedGuarantee(producer, consumer) as DeliveryGuarantee)

@@ -2,7 +2,6 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 10_000
 
@@ -135,66 +134,62 @@ test('consume --group --follow resumes at its position after a broker restart', 
   expect((await naru('consume', 'steady', '--group', 'steady')).out).toBe('')
 })
 
-test(
-  'naru group lists, describes, resets and deletes consumer groups',
-  async () => {
-    await produce('reads', ['0', '1', '2', '3'])
-    await naru('consume', 'reads', '--group', 'reader', '--limit', '3')
-    expect((await naru('group', 'list', '--prefix', 'read')).out).toMatch(
-      /^GROUP +STATE +MEMBERS +LAG +LAG TIME\nreader +empty +0 +1 +\d+s\n$/,
-    )
-    expect(JSON.parse((await naru('group', 'list', '--prefix', 'read', '--json')).out)).toMatchObject([
-      { group: 'reader', state: 'empty', members: 0, stats: { lagRecords: 1 } },
-    ])
-    const described = await naru('group', 'describe', 'reader')
-    expect(described.out).toMatch(/^reader +empty /)
-    expect(described.out).toMatch(/^reads +0 +3 +4 +1 +-$/m)
-    const member = startCommand('consume', 'reads', '--group', 'reader', '--member', 'me', '--follow')
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => member.lines().length === 1)
-    expect((await naru('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
-    const early = await naru('group', 'reset', 'reader', '--to', 'earliest', '--yes')
-    expect(early).toMatchObject({
-      code: 1,
-      out: '',
-      err: expect.stringContaining('still has members (member count: 1)'),
-    })
-    member.child.kill('SIGINT')
-    await member.child.exited
+test('naru group lists, describes, resets and deletes consumer groups', async () => {
+  await produce('reads', ['0', '1', '2', '3'])
+  await naru('consume', 'reads', '--group', 'reader', '--limit', '3')
+  expect((await naru('group', 'list', '--prefix', 'read')).out).toMatch(
+    /^GROUP +STATE +MEMBERS +LAG +LAG TIME\nreader +empty +0 +1 +\d+s\n$/,
+  )
+  expect(JSON.parse((await naru('group', 'list', '--prefix', 'read', '--json')).out)).toMatchObject([
+    { group: 'reader', state: 'empty', members: 0, stats: { lagRecords: 1 } },
+  ])
+  const described = await naru('group', 'describe', 'reader')
+  expect(described.out).toMatch(/^reader +empty /)
+  expect(described.out).toMatch(/^reads +0 +3 +4 +1 +-$/m)
+  const member = startCommand('consume', 'reads', '--group', 'reader', '--member', 'me', '--follow')
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => member.lines().length === 1)
+  expect((await naru('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
+  const early = await naru('group', 'reset', 'reader', '--to', 'earliest', '--yes')
+  expect(early).toMatchObject({
+    code: 1,
+    out: '',
+    err: expect.stringContaining('still has members (member count: 1)'),
+  })
+  member.child.kill('SIGINT')
+  await member.child.exited
 
-    const dry = await naru('group', 'reset', 'reader', '--to', '-2', '--dry-run')
-    expect(dry.out).toMatch(/^TOPIC +PARTITION +OLD OFFSET +NEW OFFSET \(DRY RUN\)\nreads +0 +4 +2\n$/)
-    expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
-    const done = await naru(
-      'group',
-      'reset',
-      'reader',
-      '--to',
-      '1',
-      '--topic',
-      'reads',
-      '--partition',
-      '0',
-      '--json',
-      '--yes',
-    )
-    expect(JSON.parse(done.out)).toMatchObject({ dryRun: false, offsets: [{ before: 4, nextOffset: 1 }] })
-    expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('1\n2\n3\n')
-    await produce('others', ['0'])
-    await naru('consume', 'others', '--group', 'reader')
-    expect((await naru('group', 'delete', 'reader', '--topic', 'others', '--yes')).out).toBe(
-      'deleted 1 offsets of others\n',
-    )
-    expect((await naru('group', 'describe', 'reader')).out).not.toContain('others')
-    expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
-    expect(await naru('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 2, out: '' })
-    expect((await naru('group', 'delete', 'reader', '--yes')).out).toBe('deleted reader\n')
-    expect(await naru('group', 'describe', 'reader')).toMatchObject({
-      code: 1,
-      err: expect.stringContaining('Consumer group "reader" does not exist'),
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+  const dry = await naru('group', 'reset', 'reader', '--to', '-2', '--dry-run')
+  expect(dry.out).toMatch(/^TOPIC +PARTITION +OLD OFFSET +NEW OFFSET \(DRY RUN\)\nreads +0 +4 +2\n$/)
+  expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
+  const done = await naru(
+    'group',
+    'reset',
+    'reader',
+    '--to',
+    '1',
+    '--topic',
+    'reads',
+    '--partition',
+    '0',
+    '--json',
+    '--yes',
+  )
+  expect(JSON.parse(done.out)).toMatchObject({ dryRun: false, offsets: [{ before: 4, nextOffset: 1 }] })
+  expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('1\n2\n3\n')
+  await produce('others', ['0'])
+  await naru('consume', 'others', '--group', 'reader')
+  expect((await naru('group', 'delete', 'reader', '--topic', 'others', '--yes')).out).toBe(
+    'deleted 1 offsets of others\n',
+  )
+  expect((await naru('group', 'describe', 'reader')).out).not.toContain('others')
+  expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
+  expect(await naru('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 2, out: '' })
+  expect((await naru('group', 'delete', 'reader', '--yes')).out).toBe('deleted reader\n')
+  expect(await naru('group', 'describe', 'reader')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('Consumer group "reader" does not exist'),
+  })
+})
 
 test('group commands exit with code 2 on conflicting flags, a missing flag or an unknown subcommand', async () => {
   const apart = await naru('consume', 'orders', '--group', 'g', '--partition', '0')

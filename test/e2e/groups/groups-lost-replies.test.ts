@@ -5,7 +5,6 @@
 import { afterAll, expect, test } from 'bun:test'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { LossyProxy, type ProxyFault } from '../../support/lossy-proxy.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { GroupMember, ProcessedRecordLedger, type GroupMemberDeps } from '../soak/group-member.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
 import { RestartableBroker } from '../soak/restartable-broker.ts'
@@ -38,58 +37,54 @@ async function fetchCommittedOffsets(group: string): Promise<number[]> {
   return places
 }
 
-test(
-  'skips no record and commits only processed records if polls are dropped, truncated, duplicated or delayed',
-  async () => {
-    const random = new SeededRandom(5)
-    await site.start()
-    await site.broker.call('PUT', '/v1/topics/lossy', { partitions: PARTITIONS })
-    const line = Array.from({ length: RECORDS_PER_PARTITION }, (_, i) => `${i}\n`).join('')
-    for (let partition = 0; partition < PARTITIONS; partition++) {
-      const path = `/v1/topics/lossy/partitions/${partition}/records`
-      const headers = { 'content-type': 'application/x-ndjson' }
-      expect((await fetch(site.broker.url + path, { method: 'POST', body: line, headers })).status).toBe(200)
-    }
-    proxy = await LossyProxy.start(
-      () => site.urlToRead(),
-      (path) => (path.includes('/poll') && random.chance(0.4) ? random.pick(PROXY_FAULTS) : 'none'),
-    )
-    const ledger = new ProcessedRecordLedger(PARTITIONS)
-    const world: GroupMemberDeps = {
-      group: 'lossy',
-      topic: 'lossy',
-      ledger,
-      join: { topics: ['lossy'] },
-      random: random.fork(),
-      url: async () => proxy!.url,
-      restMsMax: 5,
-      wait: '100ms',
-      pollRecordsMax: 20,
-    }
-    for (let i = 0; i < MEMBERS; i++) members.push(new GroupMember(`m${i}`, world))
-    const handledBehindCommitted = async (): Promise<number[]> => {
-      const places = await fetchCommittedOffsets('lossy')
-      const missed = places.flatMap((end, partition) => ledger.missedBelow(partition, end))
-      expect(missed).toEqual([])
-      return places
-    }
-    const allOf = (share: number) => async (): Promise<boolean> => {
-      const places = await handledBehindCommitted()
-      return places.reduce((sum, place) => sum + place, 0) >= share * PARTITIONS * RECORDS_PER_PARTITION
-    }
-    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, allOf(0.3))
-    const acknowledged = [...ledger.acknowledged]
-    await site.kill()
-    await site.start()
-    const after = await fetchCommittedOffsets('lossy')
-    expect(after.every((place, partition) => place >= acknowledged[partition])).toBe(true)
-    await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, allOf(1))
-    await Promise.all(members.map((member) => member.leave()))
-    for (let partition = 0; partition < PARTITIONS; partition++) {
-      expect(ledger.missedBelow(partition, RECORDS_PER_PARTITION)).toEqual([])
-    }
-    for (const kind of ['cut', 'half', 'twice', 'late'] as const) expect(proxy.done[kind]).toBeGreaterThan(3)
-    expect(members.map(({ fencings }) => fencings)).toEqual(members.map(() => 0))
-  },
-  TEST_TIMEOUT_MS,
-)
+test('skips no record and commits only processed records if polls are dropped, truncated, duplicated or delayed', async () => {
+  const random = new SeededRandom(5)
+  await site.start()
+  await site.broker.call('PUT', '/v1/topics/lossy', { partitions: PARTITIONS })
+  const line = Array.from({ length: RECORDS_PER_PARTITION }, (_, i) => `${i}\n`).join('')
+  for (let partition = 0; partition < PARTITIONS; partition++) {
+    const path = `/v1/topics/lossy/partitions/${partition}/records`
+    const headers = { 'content-type': 'application/x-ndjson' }
+    expect((await fetch(site.broker.url + path, { method: 'POST', body: line, headers })).status).toBe(200)
+  }
+  proxy = await LossyProxy.start(
+    () => site.urlToRead(),
+    (path) => (path.includes('/poll') && random.chance(0.4) ? random.pick(PROXY_FAULTS) : 'none'),
+  )
+  const ledger = new ProcessedRecordLedger(PARTITIONS)
+  const world: GroupMemberDeps = {
+    group: 'lossy',
+    topic: 'lossy',
+    ledger,
+    join: { topics: ['lossy'] },
+    random: random.fork(),
+    url: async () => proxy!.url,
+    restMsMax: 5,
+    wait: '100ms',
+    pollRecordsMax: 20,
+  }
+  for (let i = 0; i < MEMBERS; i++) members.push(new GroupMember(`m${i}`, world))
+  const handledBehindCommitted = async (): Promise<number[]> => {
+    const places = await fetchCommittedOffsets('lossy')
+    const missed = places.flatMap((end, partition) => ledger.missedBelow(partition, end))
+    expect(missed).toEqual([])
+    return places
+  }
+  const allOf = (share: number) => async (): Promise<boolean> => {
+    const places = await handledBehindCommitted()
+    return places.reduce((sum, place) => sum + place, 0) >= share * PARTITIONS * RECORDS_PER_PARTITION
+  }
+  await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, allOf(0.3))
+  const acknowledged = [...ledger.acknowledged]
+  await site.kill()
+  await site.start()
+  const after = await fetchCommittedOffsets('lossy')
+  expect(after.every((place, partition) => place >= acknowledged[partition])).toBe(true)
+  await pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, allOf(1))
+  await Promise.all(members.map((member) => member.leave()))
+  for (let partition = 0; partition < PARTITIONS; partition++) {
+    expect(ledger.missedBelow(partition, RECORDS_PER_PARTITION)).toEqual([])
+  }
+  for (const kind of ['cut', 'half', 'twice', 'late'] as const) expect(proxy.done[kind]).toBeGreaterThan(3)
+  expect(members.map(({ fencings }) => fencings)).toEqual(members.map(() => 0))
+})

@@ -2,7 +2,6 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 interface ProblemBody {
   detail: string
@@ -15,7 +14,7 @@ let broker: BrokerProcess
 beforeAll(async () => {
   broker = await BrokerProcess.start({ data: scratch.folder, readyMs: 60_000 })
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await broker.kill()
@@ -91,21 +90,17 @@ test.each([
   })
 })
 
-test(
-  'producing one record completes every long poll on a topic with 300 partitions',
-  async () => {
-    await broker.call('PUT', '/v1/topics/wide', { partitions: 300 })
-    const poll = () => broker.call<{ records: unknown[] }>('GET', '/v1/topics/wide/records?from=earliest&wait=50s')
-    const polls = Array.from({ length: 200 }, poll)
-    await pollUntilTrue(
-      Date.now() + 40_000,
-      async () => {
-        return (await (await fetch(`${broker.url}/metrics`)).text()).includes('\nnaru_fetch_waiting 200\n')
-      },
-      200,
-    )
-    await broker.call('POST', '/v1/topics/wide/records', { value: 1 })
-    expect((await Promise.all(polls)).map(({ records }) => records.length)).toEqual(repeatItem(200, 1))
-  },
-  TEST_TIMEOUT_MS,
-)
+test('producing one record completes every long poll on a topic with 300 partitions', async () => {
+  await broker.call('PUT', '/v1/topics/wide', { partitions: 300 })
+  const poll = () => broker.call<{ records: unknown[] }>('GET', '/v1/topics/wide/records?from=earliest&wait=50s')
+  const polls = Array.from({ length: 200 }, poll)
+  await pollUntilTrue(
+    Date.now() + 40_000,
+    async () => {
+      return (await (await fetch(`${broker.url}/metrics`)).text()).includes('\nnaru_fetch_waiting 200\n')
+    },
+    200,
+  )
+  await broker.call('POST', '/v1/topics/wide/records', { value: 1 })
+  expect((await Promise.all(polls)).map(({ records }) => records.length)).toEqual(repeatItem(200, 1))
+})

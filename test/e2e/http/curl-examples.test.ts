@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('curl', 'jq')
 
@@ -79,44 +78,36 @@ describe('introductory curl examples of the API contract', () => {
     })
   })
 
-  test(
-    'the curl example for piped logs stores the lines of a log file as they are written',
-    async () => {
-      writeFileSync(appLog, '')
-      pipe = start(PIPE)
-      for (const until_ of [4, LINES.length]) {
-        const from = until_ === 4 ? 0 : 4
-        appendFileSync(
-          appLog,
-          LINES.slice(from, until_)
-            .map((line) => `${line}\n`)
-            .join(''),
-        )
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await logLines()).length === until_)
-      }
-      expect(await logLines()).toEqual(LINES)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('the curl example for piped logs stores the lines of a log file as they are written', async () => {
+    writeFileSync(appLog, '')
+    pipe = start(PIPE)
+    for (const until_ of [4, LINES.length]) {
+      const from = until_ === 4 ? 0 : 4
+      appendFileSync(
+        appLog,
+        LINES.slice(from, until_)
+          .map((line) => `${line}\n`)
+          .join(''),
+      )
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await logLines()).length === until_)
+    }
+    expect(await logLines()).toEqual(LINES)
+  })
 
-  test(
-    'the curl example for retries returns the first result and appends nothing if the Idempotency-Key is repeated',
-    async () => {
-      writeFileSync(join(scratch.folder, 'report.json'), '{"records":[{"value":{"total":12.50}},{"value":2}]}')
-      const first = await run(RETRY_SAFE)
-      expect(JSON.parse(first)).toMatchObject({
-        topic: 'reports',
-        count: 2,
-        partitions: [{ baseOffset: 0, lastOffset: 1 }],
-      })
-      expect(JSON.parse(await run(RETRY_SAFE))).toMatchObject({
-        count: 2,
-        partitions: [{ baseOffset: 0, lastOffset: 1 }],
-      })
-      expect(await run('curl -sS $T/reports/records | jq ".records | length"')).toBe('2\n')
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('the curl example for retries returns the first result and appends nothing if the Idempotency-Key is repeated', async () => {
+    writeFileSync(join(scratch.folder, 'report.json'), '{"records":[{"value":{"total":12.50}},{"value":2}]}')
+    const first = await run(RETRY_SAFE)
+    expect(JSON.parse(first)).toMatchObject({
+      topic: 'reports',
+      count: 2,
+      partitions: [{ baseOffset: 0, lastOffset: 1 }],
+    })
+    expect(JSON.parse(await run(RETRY_SAFE))).toMatchObject({
+      count: 2,
+      partitions: [{ baseOffset: 0, lastOffset: 1 }],
+    })
+    expect(await run('curl -sS $T/reports/records | jq ".records | length"')).toBe('2\n')
+  })
 
   test('the curl example for time ranges fetches the records of the last 24 hours', async () => {
     const lines = (await run(YESTERDAY)).trimEnd().split('\n')
@@ -129,69 +120,57 @@ describe('introductory curl examples of the API contract', () => {
     expect(records).toMatchObject([{ offset: 1, value: { id: 2 }, tags: ['vip'] }])
   })
 
-  test(
-    'the curl example for consumer groups commits records only after it has processed them',
-    async () => {
-      // The script fails on its first run, so the same records must be delivered again.
-      writeFileSync(
-        join(scratch.folder, 'work'),
-        '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\ncat >> done.ndjson\n',
-        {
-          mode: 0o755,
-        },
-      )
-      writeFileSync(processedFile, '')
-      group = start(GROUP)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 2)
-      await run(`curl -fsS --json '[{"value":{"id":3}},{"value":{"id":4}}]' $T/orders/records`)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 4)
-      expect(readProcessedRecords()).toMatchObject([1, 2, 3, 4].map((id) => ({ topic: 'orders', value: { id } })))
-      // The next poll commits the processed records.
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await lagOf('bill')) === 0)
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('the curl example for consumer groups commits records only after it has processed them', async () => {
+    // The script fails on its first run, so the same records must be delivered again.
+    writeFileSync(
+      join(scratch.folder, 'work'),
+      '#!/bin/sh\n[ -e tried ] || { touch tried; exit 1; }\ncat >> done.ndjson\n',
+      {
+        mode: 0o755,
+      },
+    )
+    writeFileSync(processedFile, '')
+    group = start(GROUP)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 2)
+    await run(`curl -fsS --json '[{"value":{"id":3}},{"value":{"id":4}}]' $T/orders/records`)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 4)
+    expect(readProcessedRecords()).toMatchObject([1, 2, 3, 4].map((id) => ({ topic: 'orders', value: { id } })))
+    // The next poll commits the processed records.
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await lagOf('bill')) === 0)
+  })
 
-  test(
-    'the curl example for administration describes a group and adds partitions, which the group then consumes',
-    async () => {
-      const [described, grown] = (await run(OPERATE)).split(/(?<=\})(?=\{)/)
-      expect(JSON.parse(described)).toMatchObject({
-        group: 'bill',
-        state: 'stable',
-        members: [{ member: 'me', topics: ['orders'] }],
-        partitions: [{ topic: 'orders', partition: 0, member: 'me', nextOffset: 4, lag: 0 }],
-      })
-      expect((JSON.parse(grown) as { partitions: unknown[] }).partitions.length).toBe(8)
-      await run(`for p in 1 7; do curl -fsS --json '{"value":{"id":5}}' $T/orders/partitions/$p/records; done`)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 6)
-      const grownInto = readProcessedRecords().slice(4)
-      expect(new Set(grownInto.map(({ partition }) => partition))).toEqual(new Set([1, 7]))
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('the curl example for administration describes a group and adds partitions, which the group then consumes', async () => {
+    const [described, grown] = (await run(OPERATE)).split(/(?<=\})(?=\{)/)
+    expect(JSON.parse(described)).toMatchObject({
+      group: 'bill',
+      state: 'stable',
+      members: [{ member: 'me', topics: ['orders'] }],
+      partitions: [{ topic: 'orders', partition: 0, member: 'me', nextOffset: 4, lag: 0 }],
+    })
+    expect((JSON.parse(grown) as { partitions: unknown[] }).partitions.length).toBe(8)
+    await run(`for p in 1 7; do curl -fsS --json '{"value":{"id":5}}' $T/orders/partitions/$p/records; done`)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => readProcessedRecords().length === 6)
+    const grownInto = readProcessedRecords().slice(4)
+    expect(new Set(grownInto.map(({ partition }) => partition))).toEqual(new Set([1, 7]))
+  })
 
-  test(
-    'the curl example for live reads follows a topic until the broker shuts down',
-    async () => {
-      tail = start(TAIL)
-      const fresh = 'written while somebody watches'
-      // The fourth column of curl's progress meter is the number of bytes received.
-      const isReceiving = async (): Promise<boolean> => /\r\s*\d+\s+\S+\s+\d+\s+[1-9]/.test(tail.errSoFar)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isReceiving)
-      appendFileSync(appLog, `${fresh}\n`)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await logLines()).length === LINES.length + 1)
-      // jq flushes its buffered output only when its input ends.
-      expect(await broker.stop()).toBe(0)
-      const { out } = await tail.result
-      const seen = out
-        .trimEnd()
-        .split('\n')
-        .map((line) => JSON.parse(line) as unknown)
-      expect(seen.at(-1)).toBe(fresh)
-      expect(seen.length).toBeGreaterThanOrEqual(10)
-      expect(seen).toEqual([...LINES, fresh].slice(-seen.length))
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('the curl example for live reads follows a topic until the broker shuts down', async () => {
+    tail = start(TAIL)
+    const fresh = 'written while somebody watches'
+    // The fourth column of curl's progress meter is the number of bytes received.
+    const isReceiving = async (): Promise<boolean> => /\r\s*\d+\s+\S+\s+\d+\s+[1-9]/.test(tail.errSoFar)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isReceiving)
+    appendFileSync(appLog, `${fresh}\n`)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await logLines()).length === LINES.length + 1)
+    // jq flushes its buffered output only when its input ends.
+    expect(await broker.stop()).toBe(0)
+    const { out } = await tail.result
+    const seen = out
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line) as unknown)
+    expect(seen.at(-1)).toBe(fresh)
+    expect(seen.length).toBeGreaterThanOrEqual(10)
+    expect(seen).toEqual([...LINES, fresh].slice(-seen.length))
+  })
 })

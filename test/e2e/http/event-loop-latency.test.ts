@@ -8,7 +8,6 @@ import { bunCodec } from '../../../src/edge/host/index.ts'
 import { encodeHttpRequest } from '../../bench/load.ts'
 import { PendingLongPolls } from '../../bench/parked-polls.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { ARE_TIME_LIMITS_ENFORCED, expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const BATCHES = ARE_TIME_LIMITS_ENFORCED ? 40 : 3
@@ -73,52 +72,44 @@ function taggedBatch(): Uint8Array {
   return builder.finish({ compression: 'zstd', attributes: 0 }).slice()
 }
 
-test(
-  '/healthz stays responsive while a tag filter scans large compressed batches',
-  async () => {
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-    const batch = taggedBatch() as Uint8Array<ArrayBuffer>
-    for (let i = 0; i < BATCHES; i++) {
-      const sent = await fetch(`${broker.url}/v1/topics/t/partitions/0/batches`, {
-        method: 'POST',
-        body: batch,
-        headers: { 'content-type': 'application/vnd.naru.batch' },
-      })
-      expect(sent.status).toBe(200)
-      await sent.text()
-    }
-    let found = 0
-    const read = async (): Promise<void> => {
-      const answer = await fetch(`${broker.url}/v1/topics/t/records?tags=x&maxBytes=8MiB`)
-      found = ((await answer.json()) as { records: unknown[] }).records.length
-    }
-    // Other processes can only add latency, so the minimum of several runs is the broker's own cost.
-    let lateMs = Infinity
-    for (let i = 0; i < READS; i++) lateMs = Math.min(lateMs, await maxHealthLatencyDuring(read()))
-    expect(found).toBe(BATCHES)
-    expectWithinTimeLimit(lateMs, idleMs + EXTRA_LATENCY_MS_MAX)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('/healthz stays responsive while a tag filter scans large compressed batches', async () => {
+  await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
+  const batch = taggedBatch() as Uint8Array<ArrayBuffer>
+  for (let i = 0; i < BATCHES; i++) {
+    const sent = await fetch(`${broker.url}/v1/topics/t/partitions/0/batches`, {
+      method: 'POST',
+      body: batch,
+      headers: { 'content-type': 'application/vnd.naru.batch' },
+    })
+    expect(sent.status).toBe(200)
+    await sent.text()
+  }
+  let found = 0
+  const read = async (): Promise<void> => {
+    const answer = await fetch(`${broker.url}/v1/topics/t/records?tags=x&maxBytes=8MiB`)
+    found = ((await answer.json()) as { records: unknown[] }).records.length
+  }
+  // Other processes can only add latency, so the minimum of several runs is the broker's own cost.
+  let lateMs = Infinity
+  for (let i = 0; i < READS; i++) lateMs = Math.min(lateMs, await maxHealthLatencyDuring(read()))
+  expect(found).toBe(BATCHES)
+  expectWithinTimeLimit(lateMs, idleMs + EXTRA_LATENCY_MS_MAX)
+})
 
-test(
-  '/healthz stays responsive while one record wakes many long polls on a topic with many partitions',
-  async () => {
-    await broker.call('PUT', '/v1/topics/w', { partitions: PARTITIONS })
-    let lateMs = Infinity
-    for (let i = 0; i < READS; i++) {
-      const poll = encodeHttpRequest('GET', '/v1/topics/w/records?from=latest&wait=60s')
-      const polls = await PendingLongPolls.open(broker.port, () => poll, POLLS)
-      await pollUntilTrue(Date.now() + POLL_WAKE_TIMEOUT_MS, async () => (await waitingReads()) === POLLS)
-      const answered = polls.answered(POLL_WAKE_TIMEOUT_MS)
-      await broker.call('POST', '/v1/topics/w/records', { value: i })
-      lateMs = Math.min(lateMs, await maxHealthLatencyDuring(answered))
-      polls.close()
-    }
-    expectWithinTimeLimit(lateMs, idleMs + EXTRA_LATENCY_MS_MAX)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('/healthz stays responsive while one record wakes many long polls on a topic with many partitions', async () => {
+  await broker.call('PUT', '/v1/topics/w', { partitions: PARTITIONS })
+  let lateMs = Infinity
+  for (let i = 0; i < READS; i++) {
+    const poll = encodeHttpRequest('GET', '/v1/topics/w/records?from=latest&wait=60s')
+    const polls = await PendingLongPolls.open(broker.port, () => poll, POLLS)
+    await pollUntilTrue(Date.now() + POLL_WAKE_TIMEOUT_MS, async () => (await waitingReads()) === POLLS)
+    const answered = polls.answered(POLL_WAKE_TIMEOUT_MS)
+    await broker.call('POST', '/v1/topics/w/records', { value: i })
+    lateMs = Math.min(lateMs, await maxHealthLatencyDuring(answered))
+    polls.close()
+  }
+  expectWithinTimeLimit(lateMs, idleMs + EXTRA_LATENCY_MS_MAX)
+})
 
 async function waitingReads(): Promise<number> {
   const page = await (await fetch(`${broker.url}/metrics`)).text()

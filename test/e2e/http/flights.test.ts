@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, test } = suiteRequiring('jq')
 
@@ -52,60 +51,56 @@ interface FlightRecord {
   value: { seq: number; distance: number }
 }
 
-test(
-  'a retried upload stores every record once and in key order after kill -9 interrupts the first attempt',
-  async () => {
-    broker = await BrokerProcess.start({ data })
-    await runShellScript(NUMBER_FLIGHTS_COMMAND, scratch.folder, shellEnvironment())
-    await broker.call('PUT', '/v1/topics/flights', { partitions: PARTITIONS })
+test('a retried upload stores every record once and in key order after kill -9 interrupts the first attempt', async () => {
+  broker = await BrokerProcess.start({ data })
+  await runShellScript(NUMBER_FLIGHTS_COMMAND, scratch.folder, shellEnvironment())
+  await broker.call('PUT', '/v1/topics/flights', { partitions: PARTITIONS })
 
-    const first = new ShellRun(UPLOAD_COMMAND, scratch.folder, shellEnvironment())
-    await pollUntilTrue(
-      Date.now() + UPLOAD_PROGRESS_TIMEOUT_MS,
-      async () => (await countStoredRecords()) >= RECORDS_BEFORE_KILL,
-      20,
-    )
-    await broker.kill()
-    expect((await first.result).code).not.toBe(0)
+  const first = new ShellRun(UPLOAD_COMMAND, scratch.folder, shellEnvironment())
+  await pollUntilTrue(
+    Date.now() + UPLOAD_PROGRESS_TIMEOUT_MS,
+    async () => (await countStoredRecords()) >= RECORDS_BEFORE_KILL,
+    20,
+  )
+  await broker.kill()
+  expect((await first.result).code).not.toBe(0)
 
-    broker = await BrokerProcess.start({ data })
-    const kept = await countStoredRecords()
-    expect(kept).toBeGreaterThanOrEqual(RECORDS_BEFORE_KILL)
-    expect(kept).toBeLessThan(FLIGHT_COUNT)
-    const answer = JSON.parse(await runShellScript(UPLOAD_COMMAND, scratch.folder, shellEnvironment())) as {
-      count: number
+  broker = await BrokerProcess.start({ data })
+  const kept = await countStoredRecords()
+  expect(kept).toBeGreaterThanOrEqual(RECORDS_BEFORE_KILL)
+  expect(kept).toBeLessThan(FLIGHT_COUNT)
+  const answer = JSON.parse(await runShellScript(UPLOAD_COMMAND, scratch.folder, shellEnvironment())) as {
+    count: number
+  }
+  expect(answer.count).toBe(FLIGHT_COUNT)
+  expect(await countStoredRecords()).toBe(FLIGHT_COUNT)
+
+  await runShellScript(READ_BACK_COMMAND, scratch.folder, shellEnvironment())
+  const lines = (await Bun.file(join(scratch.folder, 'back.ndjson')).text()).trimEnd().split('\n')
+  expect(lines.length).toBe(FLIGHT_COUNT)
+  const seen = new Uint8Array(FLIGHT_COUNT)
+  const lastOfKey = new Map<string, FlightRecord>()
+  for (const line of lines) {
+    const record = JSON.parse(line) as FlightRecord
+    const { seq, distance } = record.value
+    if (seen[seq] !== 0) throw new Error(`flight ${seq} is there twice`)
+    seen[seq] = 1
+    if (record.key !== String(distance)) throw new Error(`flight ${seq} has key ${record.key}, not ${distance}`)
+    const last = lastOfKey.get(record.key)
+    if (last !== undefined && (last.partition !== record.partition || last.value.seq >= seq)) {
+      throw new Error(`key ${record.key}: flight ${seq} comes after ${last.value.seq}`)
     }
-    expect(answer.count).toBe(FLIGHT_COUNT)
-    expect(await countStoredRecords()).toBe(FLIGHT_COUNT)
+    lastOfKey.set(record.key, record)
+  }
+  expect(seen.every((count) => count === 1)).toBe(true)
 
-    await runShellScript(READ_BACK_COMMAND, scratch.folder, shellEnvironment())
-    const lines = (await Bun.file(join(scratch.folder, 'back.ndjson')).text()).trimEnd().split('\n')
-    expect(lines.length).toBe(FLIGHT_COUNT)
-    const seen = new Uint8Array(FLIGHT_COUNT)
-    const lastOfKey = new Map<string, FlightRecord>()
-    for (const line of lines) {
-      const record = JSON.parse(line) as FlightRecord
-      const { seq, distance } = record.value
-      if (seen[seq] !== 0) throw new Error(`flight ${seq} is there twice`)
-      seen[seq] = 1
-      if (record.key !== String(distance)) throw new Error(`flight ${seq} has key ${record.key}, not ${distance}`)
-      const last = lastOfKey.get(record.key)
-      if (last !== undefined && (last.partition !== record.partition || last.value.seq >= seq)) {
-        throw new Error(`key ${record.key}: flight ${seq} comes after ${last.value.seq}`)
-      }
-      lastOfKey.set(record.key, record)
-    }
-    expect(seen.every((count) => count === 1)).toBe(true)
-
-    // A third upload is a complete replay and appends nothing.
-    const replayed = await runShellScript(
-      UPLOAD_COMMAND.replace('curl ', 'curl -D replay.txt '),
-      scratch.folder,
-      shellEnvironment(),
-    )
-    expect((JSON.parse(replayed) as { count: number }).count).toBe(FLIGHT_COUNT)
-    expect(await Bun.file(join(scratch.folder, 'replay.txt')).text()).toMatch(/^idempotency-replayed: true/im)
-    expect(await countStoredRecords()).toBe(FLIGHT_COUNT)
-  },
-  TEST_TIMEOUT_MS,
-)
+  // A third upload is a complete replay and appends nothing.
+  const replayed = await runShellScript(
+    UPLOAD_COMMAND.replace('curl ', 'curl -D replay.txt '),
+    scratch.folder,
+    shellEnvironment(),
+  )
+  expect((JSON.parse(replayed) as { count: number }).count).toBe(FLIGHT_COUNT)
+  expect(await Bun.file(join(scratch.folder, 'replay.txt')).text()).toMatch(/^idempotency-replayed: true/im)
+  expect(await countStoredRecords()).toBe(FLIGHT_COUNT)
+})

@@ -3,7 +3,6 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 /** Deadline for the broker to close an idle connection. Its idle timeout is 32 s. */
 const CLOSED_WITHIN_MS = 50_000
@@ -58,35 +57,31 @@ function isResponseComplete(answer: string): boolean {
   return answer.length - answer.indexOf('\r\n\r\n') - 4 === length
 }
 
-test(
-  'a broker closes an idle connection after its long poll or streaming request has finished',
-  async () => {
-    const answers = new Map<string, string>()
-    const closed = new Set<string>()
-    for (const name of Object.keys(REQUESTS)) {
-      const socket = await Bun.connect({
-        hostname: '127.0.0.1',
-        port: broker.port,
-        socket: {
-          data: (_, bytes) => void answers.set(name, (answers.get(name) ?? '') + bytes.toString('latin1')),
-          close: () => void closed.add(name),
-          error: () => {},
-        },
-      })
-      socket.write(buildRawRequest(name))
-    }
-    await pollUntilTrue(
-      Date.now() + 10_000,
-      async () => answers.get('a stream of events')?.includes('event: position') === true,
-    )
-    await broker.call('DELETE', '/v1/topics/gone')
-    const names = Object.keys(REQUESTS)
-    await pollUntilTrue(Date.now() + 10_000, async () =>
-      names.every((name) => isResponseComplete(answers.get(name) ?? '')),
-    )
-    expect([...answers.values()].filter((answer) => !answer.startsWith('HTTP/1.1 200'))).toEqual([])
-    await pollUntilTrue(Date.now() + CLOSED_WITHIN_MS, async () => closed.size === names.length, 100).catch(() => {})
-    expect(names.filter((name) => !closed.has(name))).toEqual([])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a broker closes an idle connection after its long poll or streaming request has finished', async () => {
+  const answers = new Map<string, string>()
+  const closed = new Set<string>()
+  for (const name of Object.keys(REQUESTS)) {
+    const socket = await Bun.connect({
+      hostname: '127.0.0.1',
+      port: broker.port,
+      socket: {
+        data: (_, bytes) => void answers.set(name, (answers.get(name) ?? '') + bytes.toString('latin1')),
+        close: () => void closed.add(name),
+        error: () => {},
+      },
+    })
+    socket.write(buildRawRequest(name))
+  }
+  await pollUntilTrue(
+    Date.now() + 10_000,
+    async () => answers.get('a stream of events')?.includes('event: position') === true,
+  )
+  await broker.call('DELETE', '/v1/topics/gone')
+  const names = Object.keys(REQUESTS)
+  await pollUntilTrue(Date.now() + 10_000, async () =>
+    names.every((name) => isResponseComplete(answers.get(name) ?? '')),
+  )
+  expect([...answers.values()].filter((answer) => !answer.startsWith('HTTP/1.1 200'))).toEqual([])
+  await pollUntilTrue(Date.now() + CLOSED_WITHIN_MS, async () => closed.size === names.length, 100).catch(() => {})
+  expect(names.filter((name) => !closed.has(name))).toEqual([])
+})

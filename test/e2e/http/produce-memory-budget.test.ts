@@ -5,7 +5,6 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { connect, type Socket } from 'node:net'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 /** Number of `BODY_BYTES` uploads that exhaust the budget for large bodies. */
 const UPLOADS = 4
@@ -48,29 +47,25 @@ function sendAllButLastByte(): Promise<void> {
   return new Promise((resolve) => socket.write(Buffer.alloc(BODY_BYTES - 1), () => resolve()))
 }
 
-test(
-  'a broker low on request body memory rejects large bodies, accepts small ones and recovers when an upload disconnects',
-  async () => {
-    expect((await post(LARGE_BYTES)).status).toBe(200)
-    await Promise.all(Array.from({ length: UPLOADS }, sendAllButLastByte))
-    let refusal!: Response
-    await pollUntilTrue(Date.now() + 15_000, async () => {
-      refusal = await post(LARGE_BYTES)
-      return refusal.status !== 200
-    })
-    expect(refusal.status).toBe(503)
-    expect(refusal.headers.get('retry-after')).not.toBeNull()
-    expect(await refusal.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
-    expect((await post(SMALL_BYTES)).status).toBe(200)
-    expect((await fetch(`${broker.url}/v1/topics/t/records`)).status).toBe(200)
+test('a broker low on request body memory rejects large bodies, accepts small ones and recovers when an upload disconnects', async () => {
+  expect((await post(LARGE_BYTES)).status).toBe(200)
+  await Promise.all(Array.from({ length: UPLOADS }, sendAllButLastByte))
+  let refusal!: Response
+  await pollUntilTrue(Date.now() + 15_000, async () => {
+    refusal = await post(LARGE_BYTES)
+    return refusal.status !== 200
+  })
+  expect(refusal.status).toBe(503)
+  expect(refusal.headers.get('retry-after')).not.toBeNull()
+  expect(await refusal.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
+  expect((await post(SMALL_BYTES)).status).toBe(200)
+  expect((await fetch(`${broker.url}/v1/topics/t/records`)).status).toBe(200)
 
-    const waiting = post(LARGE_BYTES)
-    sockets[0].destroy()
-    expect((await waiting).status).toBe(200)
-    expect((await post(LARGE_BYTES)).status).toBe(200)
-  },
-  TEST_TIMEOUT_MS,
-)
+  const waiting = post(LARGE_BYTES)
+  sockets[0].destroy()
+  expect((await waiting).status).toBe(200)
+  expect((await post(LARGE_BYTES)).status).toBe(200)
+})
 
 const RECORD = JSON.stringify({ value: 'v'.repeat(128 << 10) })
 const BODY_RECORDS = 110
@@ -116,17 +111,13 @@ async function fetchHighWatermark(): Promise<number> {
   return highWatermark
 }
 
-test(
-  'if concurrent large bodies exceed the budget, stores those that fit and rejects the rest without storing records',
-  async () => {
-    const before = await fetchHighWatermark()
-    const uploads = Array.from({ length: 3 * UPLOADS }, () => new PiecewiseUpload())
-    for (let piece = 0; piece < PIECES; piece++) await Promise.all(uploads.map((upload) => upload.send(piece)))
-    const statuses = await Promise.all(uploads.map(({ status }) => status))
-    const taken = statuses.filter((status) => status === '200').length
-    expect(taken).toBeGreaterThanOrEqual(UPLOADS - 1)
-    expect(statuses.filter((status) => !['200', '503', CLOSED].includes(status))).toEqual([])
-    expect(await fetchHighWatermark()).toBe(before + taken * BODY_RECORDS)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('if concurrent large bodies exceed the budget, stores those that fit and rejects the rest without storing records', async () => {
+  const before = await fetchHighWatermark()
+  const uploads = Array.from({ length: 3 * UPLOADS }, () => new PiecewiseUpload())
+  for (let piece = 0; piece < PIECES; piece++) await Promise.all(uploads.map((upload) => upload.send(piece)))
+  const statuses = await Promise.all(uploads.map(({ status }) => status))
+  const taken = statuses.filter((status) => status === '200').length
+  expect(taken).toBeGreaterThanOrEqual(UPLOADS - 1)
+  expect(statuses.filter((status) => !['200', '503', CLOSED].includes(status))).toEqual([])
+  expect(await fetchHighWatermark()).toBe(before + taken * BODY_RECORDS)
+})

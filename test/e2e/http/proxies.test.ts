@@ -10,7 +10,6 @@ import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { findProgram } from '../../support/host.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 
@@ -195,25 +194,17 @@ for (const proxy of PROXIES) {
   const program = findProgram(proxy.name)
   const test = testRequiring(proxy.name)
   describe(proxy.name, () => {
-    test(
-      'streaming responses reach the client through a reverse proxy with a minimal configuration',
-      async () => {
-        await withReverseProxy(proxy, program!, proxy.stock, expectStreamsDelivered)
-      },
-      TEST_TIMEOUT_MS,
-    )
+    test('streaming responses reach the client through a reverse proxy with a minimal configuration', async () => {
+      await withReverseProxy(proxy, program!, proxy.stock, expectStreamsDelivered)
+    })
 
-    test(
-      'streams, WebSockets, uploads and same-origin writes work through a reverse proxy configured as documented',
-      async () => {
-        await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url) => {
-          await expectStreamsDelivered(url)
-          await expectSameOriginWriteAllowed(url)
-          await expectWebSocketOpens(url)
-          await (proxy.duplexNeedsHttp2 === true ? expectStreamingAcksOverHttp2(url) : expectStreamingAcks(url))
-        })
-      },
-      TEST_TIMEOUT_MS,
-    )
+    test('streams, WebSockets, uploads and same-origin writes work through a reverse proxy configured as documented', async () => {
+      await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url) => {
+        await expectStreamsDelivered(url)
+        await expectSameOriginWriteAllowed(url)
+        await expectWebSocketOpens(url)
+        await (proxy.duplexNeedsHttp2 === true ? expectStreamingAcksOverHttp2(url) : expectStreamingAcks(url))
+      })
+    })
   })
 }

@@ -7,7 +7,6 @@ import { connect, type Socket } from 'node:net'
 import { randomBytes } from 'node:crypto'
 import { limits } from '../../../src/core/base/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const RECORDS_PATH = '/v1/topics/large/records?maxBytes=8MiB&limit=100000'
 const BATCHES_PATH = '/v1/topics/large/partitions/0/batches?maxBytes=8MiB'
@@ -78,38 +77,34 @@ async function expectSmallReadSucceeds(): Promise<void> {
 }
 
 for (const path of [RECORDS_PATH, BATCHES_PATH]) {
-  test(
-    `a broker bounds response memory and returns 503 if many clients request ${path} and do not read`,
-    async () => {
-      await expectSmallReadSucceeds()
-      const before = await residentBytes()
-      const refusedBefore = await refusedCount()
-      for (let i = 0; i < READERS; i++) sockets.push(await openStalledReader(path))
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => (await refusedCount()) > refusedBefore && (await inFlightRequestCount()) <= 1,
-      )
-      expect(await usedBytes()).toBeLessThanOrEqual(limits.ANSWER_BYTES_MAX + limits.FETCH_BYTES_MAX)
-      expect((await residentBytes()) - before).toBeLessThan(limits.ANSWER_BYTES_MAX + MARGIN_BYTES)
+  test(`a broker bounds response memory and returns 503 if many clients request ${path} and do not read`, async () => {
+    await expectSmallReadSucceeds()
+    const before = await residentBytes()
+    const refusedBefore = await refusedCount()
+    for (let i = 0; i < READERS; i++) sockets.push(await openStalledReader(path))
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await refusedCount()) > refusedBefore && (await inFlightRequestCount()) <= 1,
+    )
+    expect(await usedBytes()).toBeLessThanOrEqual(limits.ANSWER_BYTES_MAX + limits.FETCH_BYTES_MAX)
+    expect((await residentBytes()) - before).toBeLessThan(limits.ANSWER_BYTES_MAX + MARGIN_BYTES)
 
-      const refused = await fetch(broker.url + path)
-      expect(refused.status).toBe(503)
-      expect(refused.headers.get('retry-after')).not.toBeNull()
-      expect(await refused.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
+    const refused = await fetch(broker.url + path)
+    expect(refused.status).toBe(503)
+    expect(refused.headers.get('retry-after')).not.toBeNull()
+    expect(await refused.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
 
-      // A client that starts to read receives its response.
-      const received = countReceivedBytes(sockets[0])
-      sockets[0].resume()
-      expect(await received).toBeGreaterThan(7 << 20)
-      for (const socket of sockets) socket.destroy()
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
-      await expectSmallReadSucceeds()
-      const again = await fetch(broker.url + path)
-      expect(again.status).toBe(200)
-      expect((await again.bytes()).length).toBeGreaterThan(7 << 20)
-    },
-    TEST_TIMEOUT_MS,
-  )
+    // A client that starts to read receives its response.
+    const received = countReceivedBytes(sockets[0])
+    sockets[0].resume()
+    expect(await received).toBeGreaterThan(7 << 20)
+    for (const socket of sockets) socket.destroy()
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
+    await expectSmallReadSucceeds()
+    const again = await fetch(broker.url + path)
+    expect(again.status).toBe(200)
+    expect((await again.bytes()).length).toBeGreaterThan(7 << 20)
+  })
 }
 
 /** Resolves to the number of bytes received, once it exceeds 7 MiB or the connection ends. */
@@ -124,61 +119,53 @@ function countReceivedBytes(socket: Socket): Promise<number> {
   })
 }
 
-test(
-  'concurrent slow readers each receive their own complete response',
-  async () => {
-    await broker.call('PUT', '/v1/topics/several', { partitions: 8 })
-    const values = Array.from({ length: 8 }, (_, p) => `${p}`.repeat(500_000))
-    for (const [p, value] of values.entries()) {
-      for (let i = 0; i < 14; i++) {
-        const init = { method: 'POST', body: value, headers: { 'content-type': 'text/plain' } }
-        expect((await fetch(`${broker.url}/v1/topics/several/partitions/${p}/records`, init)).status).toBe(200)
-      }
+test('concurrent slow readers each receive their own complete response', async () => {
+  await broker.call('PUT', '/v1/topics/several', { partitions: 8 })
+  const values = Array.from({ length: 8 }, (_, p) => `${p}`.repeat(500_000))
+  for (const [p, value] of values.entries()) {
+    for (let i = 0; i < 14; i++) {
+      const init = { method: 'POST', body: value, headers: { 'content-type': 'text/plain' } }
+      expect((await fetch(`${broker.url}/v1/topics/several/partitions/${p}/records`, init)).status).toBe(200)
     }
-    const read = async (p: number): Promise<void> => {
-      const answer = await fetch(`${broker.url}/v1/topics/several/partitions/${p}/records?maxBytes=8MiB`)
-      let text = ''
-      const decoder = new TextDecoder()
-      for await (const piece of answer.body!) {
-        text += decoder.decode(piece, { stream: true })
-        await new Promise(setImmediate)
-      }
-      const { records } = JSON.parse(text) as { records: { value: string }[] }
-      expect(records).toHaveLength(14)
-      for (const { value } of records) expect(value === values[p]).toBe(true)
+  }
+  const read = async (p: number): Promise<void> => {
+    const answer = await fetch(`${broker.url}/v1/topics/several/partitions/${p}/records?maxBytes=8MiB`)
+    let text = ''
+    const decoder = new TextDecoder()
+    for await (const piece of answer.body!) {
+      text += decoder.decode(piece, { stream: true })
+      await new Promise(setImmediate)
     }
-    for (let round = 0; round < 3; round++) await Promise.all(values.map((_, p) => read(p)))
-  },
-  TEST_TIMEOUT_MS,
-)
+    const { records } = JSON.parse(text) as { records: { value: string }[] }
+    expect(records).toHaveLength(14)
+    for (const { value } of records) expect(value === values[p]).toBe(true)
+  }
+  for (let round = 0; round < 3; round++) await Promise.all(values.map((_, p) => read(p)))
+})
 
-test(
-  'an HTTP/2 connection whose flow-control windows are zero stays within the per-connection limit on response memory',
-  async () => {
-    await expectSmallReadSucceeds()
-    const before = await residentBytes()
-    const session: ClientHttp2Session = connectHttp2(broker.url, { settings: { initialWindowSize: 0 } })
-    session.on('error', () => {})
-    const statuses: number[] = []
-    for (let i = 0; i < STREAMS; i++) {
-      const stream = session.request({ ':path': BATCHES_PATH })
-      stream.on('error', () => {})
-      stream.on('response', (headers) => void statuses.push(Number(headers[':status'])))
-      stream.pause()
-    }
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => statuses.length === STREAMS)
-    expect(statuses.filter((status) => status === 200).length).toBeGreaterThan(0)
-    expect(statuses.filter((status) => status === 503).length).toBeGreaterThan(STREAMS / 2)
-    expect(await usedBytes()).toBeLessThanOrEqual(limits.CONNECTION_ANSWER_BYTES_MAX + UNSTREAMED_RESPONSE_BYTES_MAX)
-    expect((await residentBytes()) - before).toBeLessThan(limits.CONNECTION_ANSWER_BYTES_MAX + MARGIN_BYTES)
-    const other = await fetch(broker.url + BATCHES_PATH)
-    expect(other.status).toBe(200)
-    await other.bytes()
-    session.destroy()
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('an HTTP/2 connection whose flow-control windows are zero stays within the per-connection limit on response memory', async () => {
+  await expectSmallReadSucceeds()
+  const before = await residentBytes()
+  const session: ClientHttp2Session = connectHttp2(broker.url, { settings: { initialWindowSize: 0 } })
+  session.on('error', () => {})
+  const statuses: number[] = []
+  for (let i = 0; i < STREAMS; i++) {
+    const stream = session.request({ ':path': BATCHES_PATH })
+    stream.on('error', () => {})
+    stream.on('response', (headers) => void statuses.push(Number(headers[':status'])))
+    stream.pause()
+  }
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => statuses.length === STREAMS)
+  expect(statuses.filter((status) => status === 200).length).toBeGreaterThan(0)
+  expect(statuses.filter((status) => status === 503).length).toBeGreaterThan(STREAMS / 2)
+  expect(await usedBytes()).toBeLessThanOrEqual(limits.CONNECTION_ANSWER_BYTES_MAX + UNSTREAMED_RESPONSE_BYTES_MAX)
+  expect((await residentBytes()) - before).toBeLessThan(limits.CONNECTION_ANSWER_BYTES_MAX + MARGIN_BYTES)
+  const other = await fetch(broker.url + BATCHES_PATH)
+  expect(other.status).toBe(200)
+  await other.bytes()
+  session.destroy()
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
+})
 
 test('a broker reports the response memory limits in /v1/limits and in the metrics', async () => {
   expect(await broker.call('GET', '/v1/limits')).toMatchObject({

@@ -10,7 +10,6 @@ import { cryptoRandom } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
 
@@ -33,14 +32,14 @@ beforeAll(async () => {
     '--disable-features=LocalNetworkAccessChecks,BlockInsecurePrivateNetworkRequests,PrivateNetworkAccessSendPreflights',
   ])
   await fetch(`${openAccessBroker.url}/v1/topics/there`, { method: 'PUT' })
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser?.close()
   await openAccessBroker?.kill()
   await authenticatingBroker?.kill()
   scratch.remove()
-}, TEST_TIMEOUT_MS)
+})
 
 /** Opens a placeholder page at `origin`. */
 async function openPageAt(origin: string): Promise<Page> {
@@ -58,78 +57,66 @@ const canOpenConnection = (page: Page, kind: 'WebSocket' | 'EventSource', addres
     it.onerror = () => resolve(false)
   })`)
 
-test(
-  'a broker blocks DNS rebinding by rejecting an unknown host name over HTTP, WebSocket and EventSource',
-  async () => {
-    const { port } = new URL(openAccessBroker.url)
-    const page = await openPageAt(`http://evil.example:${port}`)
-    for (const [method, path] of [
-      ['GET', '/v1/topics'],
-      ['GET', '/v1/topics/there/records'],
-      ['POST', '/v1/topics/there/records'],
-      ['DELETE', '/v1/topics/there'],
-    ]) {
-      const ask = `fetch('${path}', { method: '${method}' }).then(async (it) => [it.status, (await it.json()).code])`
-      expect([method, path, await page.evaluate(ask)]).toEqual([method, path, [403, 'forbidden-host']])
-    }
-    expect(await canOpenConnection(page, 'WebSocket', `ws://evil.example:${port}/v1/ws`)).toBe(false)
-    expect(await canOpenConnection(page, 'WebSocket', `ws://evil.example:${port}/v1/peer`)).toBe(false)
-    expect(await canOpenConnection(page, 'EventSource', '/v1/records/stream?topics=there')).toBe(false)
-    expect((await fetch(`${openAccessBroker.url}/v1/topics/there`)).status).toBe(200)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a broker blocks DNS rebinding by rejecting an unknown host name over HTTP, WebSocket and EventSource', async () => {
+  const { port } = new URL(openAccessBroker.url)
+  const page = await openPageAt(`http://evil.example:${port}`)
+  for (const [method, path] of [
+    ['GET', '/v1/topics'],
+    ['GET', '/v1/topics/there/records'],
+    ['POST', '/v1/topics/there/records'],
+    ['DELETE', '/v1/topics/there'],
+  ]) {
+    const ask = `fetch('${path}', { method: '${method}' }).then(async (it) => [it.status, (await it.json()).code])`
+    expect([method, path, await page.evaluate(ask)]).toEqual([method, path, [403, 'forbidden-host']])
+  }
+  expect(await canOpenConnection(page, 'WebSocket', `ws://evil.example:${port}/v1/ws`)).toBe(false)
+  expect(await canOpenConnection(page, 'WebSocket', `ws://evil.example:${port}/v1/peer`)).toBe(false)
+  expect(await canOpenConnection(page, 'EventSource', '/v1/records/stream?topics=there')).toBe(false)
+  expect((await fetch(`${openAccessBroker.url}/v1/topics/there`)).status).toBe(200)
+})
 
-test(
-  'a cross-origin page cannot open a WebSocket, write records or detect whether a topic exists',
-  async () => {
-    const page = await openPageAt('http://foreign.example')
-    const address = openAccessBroker.url.replace('http', 'ws')
-    expect(await canOpenConnection(page, 'WebSocket', `${address}/v1/ws`)).toBe(false)
-    expect(await canOpenConnection(page, 'WebSocket', `${address}/v1/peer`)).toBe(false)
-    const sent = `fetch('${openAccessBroker.url}/v1/topics/there/records', { method: 'POST', mode: 'no-cors', body: 'x' }).then(() => 1, () => 0)`
-    expect(await page.evaluate(sent)).toBe(0)
-    const { records } = (await (await fetch(`${openAccessBroker.url}/v1/topics/there/records`)).json()) as {
-      records: unknown[]
-    }
-    expect(records).toEqual([])
-    for (const [tag, member] of [
-      ['img', 'src'],
-      ['script', 'src'],
-      ['iframe', 'src'],
-      ['object', 'data'],
-    ]) {
-      const seen = (topic: string): Promise<unknown> =>
-        page.evaluate(`new Promise((resolve) => {
+test('a cross-origin page cannot open a WebSocket, write records or detect whether a topic exists', async () => {
+  const page = await openPageAt('http://foreign.example')
+  const address = openAccessBroker.url.replace('http', 'ws')
+  expect(await canOpenConnection(page, 'WebSocket', `${address}/v1/ws`)).toBe(false)
+  expect(await canOpenConnection(page, 'WebSocket', `${address}/v1/peer`)).toBe(false)
+  const sent = `fetch('${openAccessBroker.url}/v1/topics/there/records', { method: 'POST', mode: 'no-cors', body: 'x' }).then(() => 1, () => 0)`
+  expect(await page.evaluate(sent)).toBe(0)
+  const { records } = (await (await fetch(`${openAccessBroker.url}/v1/topics/there/records`)).json()) as {
+    records: unknown[]
+  }
+  expect(records).toEqual([])
+  for (const [tag, member] of [
+    ['img', 'src'],
+    ['script', 'src'],
+    ['iframe', 'src'],
+    ['object', 'data'],
+  ]) {
+    const seen = (topic: string): Promise<unknown> =>
+      page.evaluate(`new Promise((resolve) => {
           const it = document.createElement('${tag}')
           it.onload = () => resolve('load')
           it.onerror = () => resolve('error')
           it.${member} = '${openAccessBroker.url}/v1/topics/${topic}'
           document.body.append(it)
         })`)
-      expect([tag, await seen('there')]).toEqual([tag, await seen('nowhere')])
-    }
-    // Check that the broker, and not the browser, rejected the socket, the write and the embedded resources.
-    const metrics = await (await fetch(`${openAccessBroker.url}/metrics`)).text()
-    const refused = /naru_http_refusals_total\{code="forbidden-origin"\} (\d+)/.exec(metrics)?.[1]
-    expect(Number(refused)).toBeGreaterThanOrEqual(10)
-  },
-  TEST_TIMEOUT_MS,
-)
+    expect([tag, await seen('there')]).toEqual([tag, await seen('nowhere')])
+  }
+  // Check that the broker, and not the browser, rejected the socket, the write and the embedded resources.
+  const metrics = await (await fetch(`${openAccessBroker.url}/metrics`)).text()
+  const refused = /naru_http_refusals_total\{code="forbidden-origin"\} (\d+)/.exec(metrics)?.[1]
+  expect(Number(refused)).toBeGreaterThanOrEqual(10)
+})
 
-test(
-  'a page from an allowed origin gets 200 with an API key and 401 without, and other origins are blocked',
-  async () => {
-    const page = await openPageAt(ALLOWED_ORIGIN)
-    const status = (headers: object): Promise<unknown> =>
-      page.evaluate(
-        `fetch('${authenticatingBroker.url}/v1/whoami', { headers: ${JSON.stringify(headers)} }).then((it) => it.status)`,
-      )
-    expect(await status({ authorization: `Bearer ${admin}` })).toBe(200)
-    expect(await status({})).toBe(401)
-    const other = await openPageAt('http://foreign.example')
-    const asked = `fetch('${authenticatingBroker.url}/v1/whoami', { headers: { authorization: 'Bearer x' } }).then(() => 1, () => 0)`
-    expect(await other.evaluate(asked)).toBe(0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('a page from an allowed origin gets 200 with an API key and 401 without, and other origins are blocked', async () => {
+  const page = await openPageAt(ALLOWED_ORIGIN)
+  const status = (headers: object): Promise<unknown> =>
+    page.evaluate(
+      `fetch('${authenticatingBroker.url}/v1/whoami', { headers: ${JSON.stringify(headers)} }).then((it) => it.status)`,
+    )
+  expect(await status({ authorization: `Bearer ${admin}` })).toBe(200)
+  expect(await status({})).toBe(401)
+  const other = await openPageAt('http://foreign.example')
+  const asked = `fetch('${authenticatingBroker.url}/v1/whoami', { headers: { authorization: 'Bearer x' } }).then(() => 1, () => 0)`
+  expect(await other.evaluate(asked)).toBe(0)
+})

@@ -40,7 +40,7 @@ beforeAll(async () => {
   ;[broker, browser] = await Promise.all([startBroker(), startChromium()])
   proxy = await DisconnectingProxy.start(broker.port)
   origin = `http://127.0.0.1:${proxy.port}`
-}, TEST_TIMEOUT_MS)
+})
 
 afterAll(async () => {
   await browser?.close()
@@ -48,7 +48,7 @@ afterAll(async () => {
   await broker?.stop()
   await pages.stop(true)
   data.remove()
-}, TEST_TIMEOUT_MS)
+})
 
 async function newBrowserContext(options: Parameters<Browser['newContext']>[0] = {}): Promise<BrowserContext> {
   const context = await browser.newContext(options)
@@ -140,59 +140,55 @@ async function expectAllRecordsInOrder(topic: Topic, seen: () => Promise<Browser
 }
 
 describe('browser subscriptions', () => {
-  test(
-    'browser tabs receive every record once and in order despite a disconnect, a broker crash, a restart and going offline',
-    async () => {
-      const topic = await Topic.create('through-it-all', 3)
-      const context = await newBrowserContext()
-      const [socket, stream, own] = await Promise.all([
-        openSubscriberPage(context, 'WebSocket', topic),
-        openSubscriberPage(context, 'EventSource', topic),
-        context.newPage(),
+  test('browser tabs receive every record once and in order despite a disconnect, a broker crash, a restart and going offline', async () => {
+    const topic = await Topic.create('through-it-all', 3)
+    const context = await newBrowserContext()
+    const [socket, stream, own] = await Promise.all([
+      openSubscriberPage(context, 'WebSocket', topic),
+      openSubscriberPage(context, 'EventSource', topic),
+      context.newPage(),
+    ])
+    await openConsoleLiveView(own, topic)
+    const expectEverywhere = async () => {
+      await Promise.all([
+        expectAllRecordsInOrder(topic, () => readReceivedRecords(socket)),
+        expectAllRecordsInOrder(topic, () => readReceivedRecords(stream)),
+        expectAllRecordsInOrder(topic, () => readDisplayedRecords(own)),
       ])
-      await openConsoleLiveView(own, topic)
-      const expectEverywhere = async () => {
-        await Promise.all([
-          expectAllRecordsInOrder(topic, () => readReceivedRecords(socket)),
-          expectAllRecordsInOrder(topic, () => readReceivedRecords(stream)),
-          expectAllRecordsInOrder(topic, () => readDisplayedRecords(own)),
-        ])
-      }
-      await topic.produce(20)
-      await expectEverywhere()
+    }
+    await topic.produce(20)
+    await expectEverywhere()
 
-      await topic.produce(20)
-      proxy.cutAll()
-      await topic.produce(20)
-      proxy.cutAll()
-      await topic.produce(20)
-      await expectEverywhere()
+    await topic.produce(20)
+    proxy.cutAll()
+    await topic.produce(20)
+    proxy.cutAll()
+    await topic.produce(20)
+    await expectEverywhere()
 
-      await topic.produce(20)
-      await broker.kill()
-      broker = await startBroker()
-      proxy.target = broker.port
-      await topic.produce(20)
-      await expectEverywhere()
+    await topic.produce(20)
+    await broker.kill()
+    broker = await startBroker()
+    proxy.target = broker.port
+    await topic.produce(20)
+    await expectEverywhere()
 
-      await topic.produce(20)
-      expect(await broker.stop()).toBe(0)
-      broker = await startBroker()
-      proxy.target = broker.port
-      await topic.produce(20)
-      await expectEverywhere()
+    await topic.produce(20)
+    expect(await broker.stop()).toBe(0)
+    broker = await startBroker()
+    proxy.target = broker.port
+    await topic.produce(20)
+    await expectEverywhere()
 
-      await context.setOffline(true)
-      proxy.cutAll()
-      await topic.produce(20)
-      await context.setOffline(false)
-      await expectEverywhere()
-      expect(await socket.evaluate<string[]>('told')).toContain('drain')
-      expect(await stream.evaluate<string[]>('told')).toContain('drain')
-      await context.close()
-    },
-    TEST_TIMEOUT_MS,
-  )
+    await context.setOffline(true)
+    proxy.cutAll()
+    await topic.produce(20)
+    await context.setOffline(false)
+    await expectEverywhere()
+    expect(await socket.evaluate<string[]>('told')).toContain('drain')
+    expect(await stream.evaluate<string[]>('told')).toContain('drain')
+    await context.close()
+  })
 
   test.each(['WebSocket', 'EventSource'] as const)(
     'six concurrent browser tabs each receive every record over %s',
@@ -204,92 +200,81 @@ describe('browser subscriptions', () => {
       await Promise.all(tabs.map((page) => expectAllRecordsInOrder(topic, () => readReceivedRecords(page))))
       await context.close()
     },
-    TEST_TIMEOUT_MS,
   )
 
-  test(
-    'six concurrent console tabs can follow a topic and publish to it',
-    async () => {
-      const topic = await Topic.create('six-pages', 2)
-      const context = await newBrowserContext()
-      const tabs = await Promise.all(Array.from({ length: 6 }, () => context.newPage()))
-      await Promise.all(tabs.map((page) => openConsoleLiveView(page, topic)))
-      await topic.produce(30)
-      for (const page of tabs) {
-        await page.getByRole('textbox', { name: 'Value' }).fill(String(topic.count++))
-        // Use the keyboard, because a click waits for animation frames and a background tab gets only one per second.
-        await page.getByRole('textbox', { name: 'Value' }).press('Control+Enter')
-      }
-      await Promise.all(tabs.map((page) => expectAllRecordsInOrder(topic, () => readDisplayedRecords(page))))
-      await context.close()
-    },
-    TEST_TIMEOUT_MS,
-  )
+  test('six concurrent console tabs can follow a topic and publish to it', async () => {
+    const topic = await Topic.create('six-pages', 2)
+    const context = await newBrowserContext()
+    const tabs = await Promise.all(Array.from({ length: 6 }, () => context.newPage()))
+    await Promise.all(tabs.map((page) => openConsoleLiveView(page, topic)))
+    await topic.produce(30)
+    for (const page of tabs) {
+      await page.getByRole('textbox', { name: 'Value' }).fill(String(topic.count++))
+      // Use the keyboard, because a click waits for animation frames and a background tab gets only one per second.
+      await page.getByRole('textbox', { name: 'Value' }).press('Control+Enter')
+    }
+    await Promise.all(tabs.map((page) => expectAllRecordsInOrder(topic, () => readDisplayedRecords(page))))
+    await context.close()
+  })
 })
 
-test(
-  'a page from a foreign origin cannot read, write or open a WebSocket',
-  async () => {
-    const topic = await Topic.create('guarded', 1)
-    await topic.produce(1)
-    const context = await newBrowserContext()
-    const page = await context.newPage()
-    await page.goto(foreignOrigin)
-    const records = `${origin}/v1/topics/${topic.name}/records`
-    const attempt = (script: string): Promise<unknown> => page.evaluate(`(async () => ${script})()`)
-    // The page can read the 403. A request that needs a preflight is not sent at all.
-    expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(403)
-    expect(await attempt(`fetch('${records}', { method: 'DELETE' }).then(() => 'sent', () => 'refused')`)).toBe(
-      'refused',
-    )
-    for (const path of [records, `${origin}/v1/topics/new/records`]) {
-      const sent = `fetch('${path}', { method: 'POST', mode: 'no-cors', body: 'x' }).then(() => 'sent', () => 'refused')`
-      expect(await attempt(sent)).toBe('refused')
-    }
-    // Embedded resources must behave the same whether or not the topic exists.
-    const embedded = (element: string, attribute: string, name: string): Promise<unknown> =>
-      attempt(`new Promise((resolve) => {
+test('a page from a foreign origin cannot read, write or open a WebSocket', async () => {
+  const topic = await Topic.create('guarded', 1)
+  await topic.produce(1)
+  const context = await newBrowserContext()
+  const page = await context.newPage()
+  await page.goto(foreignOrigin)
+  const records = `${origin}/v1/topics/${topic.name}/records`
+  const attempt = (script: string): Promise<unknown> => page.evaluate(`(async () => ${script})()`)
+  // The page can read the 403. A request that needs a preflight is not sent at all.
+  expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(403)
+  expect(await attempt(`fetch('${records}', { method: 'DELETE' }).then(() => 'sent', () => 'refused')`)).toBe('refused')
+  for (const path of [records, `${origin}/v1/topics/new/records`]) {
+    const sent = `fetch('${path}', { method: 'POST', mode: 'no-cors', body: 'x' }).then(() => 'sent', () => 'refused')`
+    expect(await attempt(sent)).toBe('refused')
+  }
+  // Embedded resources must behave the same whether or not the topic exists.
+  const embedded = (element: string, attribute: string, name: string): Promise<unknown> =>
+    attempt(`new Promise((resolve) => {
       const element = document.createElement('${element}')
       element.onload = () => resolve('loaded')
       element.onerror = () => resolve('failed')
       element.${attribute} = '${origin}/v1/topics/${name}'
       document.body.append(element)
     })`)
-    for (const [element, attribute] of [
-      ['object', 'data'],
-      ['iframe', 'src'],
-      ['img', 'src'],
-      ['script', 'src'],
-    ]) {
-      const there = await embedded(element, attribute, topic.name)
-      expect([element, await embedded(element, attribute, 'new')]).toEqual([element, there])
-    }
-    expect(await attempt(`fetch('${records}').then(() => 'read', () => 'refused')`)).toBe('refused')
-    expect(
-      await attempt(`new Promise((resolve) => {
+  for (const [element, attribute] of [
+    ['object', 'data'],
+    ['iframe', 'src'],
+    ['img', 'src'],
+    ['script', 'src'],
+  ]) {
+    const there = await embedded(element, attribute, topic.name)
+    expect([element, await embedded(element, attribute, 'new')]).toEqual([element, there])
+  }
+  expect(await attempt(`fetch('${records}').then(() => 'read', () => 'refused')`)).toBe('refused')
+  expect(
+    await attempt(`new Promise((resolve) => {
       const socket = new WebSocket('${origin.replace('http', 'ws')}/v1/ws', 'naru.v1.json')
       socket.onopen = () => resolve('open')
       socket.onclose = ({ code }) => resolve(code)
     })`),
-    ).toBe(1006)
-    expect(
-      await attempt(`new Promise((resolve) => {
+  ).toBe(1006)
+  expect(
+    await attempt(`new Promise((resolve) => {
       const stream = new EventSource('${records}/stream')
       stream.onopen = () => resolve('open')
       stream.onerror = () => resolve(stream.readyState === EventSource.CLOSED ? 'refused' : 'again')
     })`),
-    ).toBe('refused')
-    const kept = await broker.call<{ records: unknown[] }>('GET', `/v1/topics/${topic.name}/records`)
-    expect(kept.records).toHaveLength(1)
-    expect((await fetch(`${broker.url}/v1/topics/new`)).status).toBe(404)
+  ).toBe('refused')
+  const kept = await broker.call<{ records: unknown[] }>('GET', `/v1/topics/${topic.name}/records`)
+  expect(kept.records).toHaveLength(1)
+  expect((await fetch(`${broker.url}/v1/topics/new`)).status).toBe(404)
 
-    // The same request succeeds from the allowed origin.
-    await page.goto(allowedOrigin)
-    expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(200)
-    await context.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+  // The same request succeeds from the allowed origin.
+  await page.goto(allowedOrigin)
+  expect(await attempt(`(await fetch('${records}', { method: 'POST', body: 'x' })).status`)).toBe(200)
+  await context.close()
+})
 
 test(
   'the API reference at /docs loads without external resources and executes a request',

@@ -3,7 +3,6 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { encodeWebSocketFrame, WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
 
 const FRAME_BYTES_MAX = 2 << 20
@@ -154,35 +153,31 @@ for (const [what, flood] of [
   ['ping operations', encodeWebSocketFrame(WebSocketOpcode.text, JSON.stringify({ op: 'ping', id: 'p'.repeat(64) }))],
   ['wrong operations', encodeWebSocketFrame(WebSocketOpcode.text, '{"op":"x"}')],
 ] as const) {
-  test(
-    `the WebSocket server bounds memory and disconnects a client that sends a flood of ${what} and never reads`,
-    async () => {
-      const raw = await connectRawSocket()
-      const bystander = await connectRawSocket()
-      raw.socket.pause()
-      const before = residentBytes()
-      const block = Buffer.concat(Array.from({ length: 2_000 }, () => flood))
-      let written = 0
-      let isOver = false
-      raw.socket.on('close', () => (isOver = true))
-      const pour = (): void => {
-        while (!isOver && written < 100 << 20) {
-          written += block.length
-          if (!raw.socket.write(block)) return void raw.socket.once('drain', pour)
-        }
+  test(`the WebSocket server bounds memory and disconnects a client that sends a flood of ${what} and never reads`, async () => {
+    const raw = await connectRawSocket()
+    const bystander = await connectRawSocket()
+    raw.socket.pause()
+    const before = residentBytes()
+    const block = Buffer.concat(Array.from({ length: 2_000 }, () => flood))
+    let written = 0
+    let isOver = false
+    raw.socket.on('close', () => (isOver = true))
+    const pour = (): void => {
+      while (!isOver && written < 100 << 20) {
+        written += block.length
+        if (!raw.socket.write(block)) return void raw.socket.once('drain', pour)
       }
-      pour()
-      await expectAlive(bystander)
-      let peak = 0
-      await pollUntilTrue(Date.now() + 15_000, async () => {
-        peak = Math.max(peak, residentBytes())
-        return (await countOpenSockets()) === 1
-      })
-      await expectAlive(bystander)
-      expect(peak - before).toBeLessThan(150 << 20)
-    },
-    TEST_TIMEOUT_MS,
-  )
+    }
+    pour()
+    await expectAlive(bystander)
+    let peak = 0
+    await pollUntilTrue(Date.now() + 15_000, async () => {
+      peak = Math.max(peak, residentBytes())
+      return (await countOpenSockets()) === 1
+    })
+    await expectAlive(bystander)
+    expect(peak - before).toBeLessThan(150 << 20)
+  })
 }
 
 function residentBytes(): number {

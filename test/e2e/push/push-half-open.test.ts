@@ -8,7 +8,6 @@ import { systemClock, bunCodec, FileSystemDisk, cryptoRandom } from '../../../sr
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { PushServer } from '../../../src/edge/push/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
 
 const scratch = createScratchFolder('half-open')
@@ -58,31 +57,27 @@ afterAll(async () => {
   scratch.remove()
 })
 
-test(
-  'the WebSocket server pings an idle WebSocket, closes it if no pong arrives, and keeps a responsive one open',
-  async () => {
-    await broker.submit({ kind: 'create-topic', name: 't', isAuto: false })
-    const [dead, alive] = await Promise.all([
-      RawWebSocketClient.open(server.port!),
-      RawWebSocketClient.open(server.port!),
-    ])
-    for (const raw of [dead, alive]) raw.say({ op: 'subscribe', id: 's', topics: ['t'] })
-    let answered = 0
-    const answering = setInterval(() => {
-      for (const { opcode, payload } of alive.frames.splice(0)) {
-        if (opcode !== WebSocketOpcode.ping) continue
-        alive.send(WebSocketOpcode.pong, payload)
-        answered++
-      }
-    }, 100)
-    await pollUntilTrue(Date.now() + 30_000, async () => dead.hasEnded, 100)
-    await pollUntilTrue(Date.now() + 30_000, async () => answered >= 2, 100)
-    clearInterval(answering)
-    expect(dead.frames.some(({ opcode }) => opcode === WebSocketOpcode.ping)).toBe(true)
-    expect(alive.hasEnded).toBe(false)
-    await pollUntilTrue(Date.now() + 30_000, async () => broker.status.waiters === 1)
-    alive.end()
-    await pollUntilTrue(Date.now() + 30_000, async () => broker.status.waiters === 0)
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the WebSocket server pings an idle WebSocket, closes it if no pong arrives, and keeps a responsive one open', async () => {
+  await broker.submit({ kind: 'create-topic', name: 't', isAuto: false })
+  const [dead, alive] = await Promise.all([
+    RawWebSocketClient.open(server.port!),
+    RawWebSocketClient.open(server.port!),
+  ])
+  for (const raw of [dead, alive]) raw.say({ op: 'subscribe', id: 's', topics: ['t'] })
+  let answered = 0
+  const answering = setInterval(() => {
+    for (const { opcode, payload } of alive.frames.splice(0)) {
+      if (opcode !== WebSocketOpcode.ping) continue
+      alive.send(WebSocketOpcode.pong, payload)
+      answered++
+    }
+  }, 100)
+  await pollUntilTrue(Date.now() + 30_000, async () => dead.hasEnded, 100)
+  await pollUntilTrue(Date.now() + 30_000, async () => answered >= 2, 100)
+  clearInterval(answering)
+  expect(dead.frames.some(({ opcode }) => opcode === WebSocketOpcode.ping)).toBe(true)
+  expect(alive.hasEnded).toBe(false)
+  await pollUntilTrue(Date.now() + 30_000, async () => broker.status.waiters === 1)
+  alive.end()
+  await pollUntilTrue(Date.now() + 30_000, async () => broker.status.waiters === 0)
+})

@@ -4,7 +4,6 @@
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { DisconnectingProxy } from '../../support/disconnecting-proxy.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import {
   type WebSocketLike,
   EventSourceSubscriber,
@@ -101,34 +100,27 @@ const clients = await loadWebSocketClients()
 
 describe('a subscriber receives every record once and in order across a disconnect, a restart and a crash', () => {
   for (const [name, open] of Object.entries(clients)) {
-    test(name, () => runResumeScenario((port, topics) => new WebSocketSubscriber(open, port, topics)), TEST_TIMEOUT_MS)
+    test(name, () => runResumeScenario((port, topics) => new WebSocketSubscriber(open, port, topics)))
   }
-  test(
-    'the standard EventSource client resumes after interruptions and receives every record once and in order',
-    () => runResumeScenario((port, topics) => new EventSourceSubscriber(port, topics)),
-    TEST_TIMEOUT_MS,
-  )
+  test('the standard EventSource client resumes after interruptions and receives every record once and in order', () =>
+    runResumeScenario((port, topics) => new EventSourceSubscriber(port, topics)))
 })
 
-test(
-  'one EventSource receives the records of several topics and resumes after a disconnect',
-  async () => {
-    for (const topic of ['a', 'b', 'c']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-    const follower = trackSubscriber(new EventSourceSubscriber(proxy.port, ['a', 'b', 'c']))
-    for (let i = 0; i < 3; i++) {
-      for (const topic of ['a', 'b', 'c'])
-        await broker.call('POST', `/v1/topics/${topic}/records`, { value: `${topic}${i}` })
-    }
-    await waitForRecordCount(follower, 9)
-    proxy.cutAll()
-    await broker.call('POST', '/v1/topics/b/records', { value: 'b3' })
-    await waitForRecordCount(follower, 10)
-    const values = follower.records.map(({ value }) => value as string)
-    expect(values.toSorted()).toEqual(['a0', 'a1', 'a2', 'b0', 'b1', 'b2', 'b3', 'c0', 'c1', 'c2'])
-    expect(values.filter((value) => value.startsWith('b'))).toEqual(['b0', 'b1', 'b2', 'b3'])
-  },
-  TEST_TIMEOUT_MS,
-)
+test('one EventSource receives the records of several topics and resumes after a disconnect', async () => {
+  for (const topic of ['a', 'b', 'c']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  const follower = trackSubscriber(new EventSourceSubscriber(proxy.port, ['a', 'b', 'c']))
+  for (let i = 0; i < 3; i++) {
+    for (const topic of ['a', 'b', 'c'])
+      await broker.call('POST', `/v1/topics/${topic}/records`, { value: `${topic}${i}` })
+  }
+  await waitForRecordCount(follower, 9)
+  proxy.cutAll()
+  await broker.call('POST', '/v1/topics/b/records', { value: 'b3' })
+  await waitForRecordCount(follower, 10)
+  const values = follower.records.map(({ value }) => value as string)
+  expect(values.toSorted()).toEqual(['a0', 'a1', 'a2', 'b0', 'b1', 'b2', 'b3', 'c0', 'c1', 'c2'])
+  expect(values.filter((value) => value.startsWith('b'))).toEqual(['b0', 'b1', 'b2', 'b3'])
+})
 
 interface SocketSession {
   socket: WebSocketLike
@@ -151,91 +143,79 @@ async function openSocketSession(open: WebSocketFactory, url: string): Promise<S
   return { socket, messages, closed }
 }
 
-test(
-  'the WebSocket server closes a slow subscriber with code 1013 without delaying others, and lets it resume from its cursor',
-  async () => {
-    await broker.kill()
-    broker = await start(['--slow-ms', '500'])
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-    const url = `ws://127.0.0.1:${broker.port}/v1/ws`
-    const slow = await openSocketSession(clients['ws'], url)
-    const quick = trackSubscriber(new WebSocketSubscriber(clients['undici'], broker.port, ['t']))
-    slow.socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['t'] }))
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => slow.messages.some(({ op }) => op === 'subscribed'))
-    const pausing = slow.socket as WebSocketLike & { pause(): void; resume(): void }
-    pausing.pause()
-    const filler = 'x'.repeat(100_000)
-    for (let i = 0; i < 200; i++) await broker.call('POST', '/v1/topics/t/records', { value: [i, filler] })
-    await waitForRecordCount(quick, 200)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-      /naru_push_sockets(\{[^}]*\})? 1\b/.test(await metrics()),
-    )
-    pausing.resume()
-    expect(await slow.closed).toMatchObject({ code: 1013 })
-    const frames = slow.messages.filter(({ op }) => op === 'records')
-    const first = frames.flatMap(({ records }) => (records as { value: [number] }[]).map(({ value }) => value[0]))
-    expect(first.length).toBeLessThan(200)
-    const again = await openSocketSession(clients['ws'], url)
-    const { cursor } = slow.messages.findLast((message) => message['cursor'] !== undefined)!
-    again.socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['t'], cursor }))
-    const rest = (): number[] =>
-      again.messages
-        .filter(({ op }) => op === 'records')
-        .flatMap(({ records }) => (records as { value: [number] }[]).map(({ value }) => value[0]))
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => first.length + rest().length >= 200)
-    expect([...first, ...rest()]).toEqual(Array.from({ length: 200 }, (_, i) => i))
-    again.socket.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the WebSocket server closes a slow subscriber with code 1013 without delaying others, and lets it resume from its cursor', async () => {
+  await broker.kill()
+  broker = await start(['--slow-ms', '500'])
+  await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
+  const url = `ws://127.0.0.1:${broker.port}/v1/ws`
+  const slow = await openSocketSession(clients['ws'], url)
+  const quick = trackSubscriber(new WebSocketSubscriber(clients['undici'], broker.port, ['t']))
+  slow.socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['t'] }))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => slow.messages.some(({ op }) => op === 'subscribed'))
+  const pausing = slow.socket as WebSocketLike & { pause(): void; resume(): void }
+  pausing.pause()
+  const filler = 'x'.repeat(100_000)
+  for (let i = 0; i < 200; i++) await broker.call('POST', '/v1/topics/t/records', { value: [i, filler] })
+  await waitForRecordCount(quick, 200)
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+    /naru_push_sockets(\{[^}]*\})? 1\b/.test(await metrics()),
+  )
+  pausing.resume()
+  expect(await slow.closed).toMatchObject({ code: 1013 })
+  const frames = slow.messages.filter(({ op }) => op === 'records')
+  const first = frames.flatMap(({ records }) => (records as { value: [number] }[]).map(({ value }) => value[0]))
+  expect(first.length).toBeLessThan(200)
+  const again = await openSocketSession(clients['ws'], url)
+  const { cursor } = slow.messages.findLast((message) => message['cursor'] !== undefined)!
+  again.socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: ['t'], cursor }))
+  const rest = (): number[] =>
+    again.messages
+      .filter(({ op }) => op === 'records')
+      .flatMap(({ records }) => (records as { value: [number] }[]).map(({ value }) => value[0]))
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => first.length + rest().length >= 200)
+  expect([...first, ...rest()]).toEqual(Array.from({ length: 200 }, (_, i) => i))
+  again.socket.close()
+})
 
 async function metrics(): Promise<string> {
   return (await fetch(`${broker.url}/metrics`)).text()
 }
 
-test(
-  "a broker rejects WebSocket upgrades from a disallowed origin, and omits CORS headers from that origin's SSE streams",
-  async () => {
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-    const upgrade = { connection: 'Upgrade', upgrade: 'websocket', 'sec-websocket-version': '13' }
-    const ask = async (headers: Record<string, string>, path = '/v1/ws'): Promise<number> => {
-      const key = { 'sec-websocket-key': 'dGhlIHNhbXBsZSBub25jZQ==' }
-      return (await fetch(broker.url + path, { headers: { ...upgrade, ...key, ...headers } })).status
-    }
-    expect(await ask({ origin: 'https://evil.example' })).toBe(403)
-    expect(await ask({ origin: 'null' })).toBe(403)
-    expect(await ask({ origin: 'https://evil.example' }, '/v1/ws?x=1')).toBe(403)
-    expect(await ask({ origin: broker.url.replace('127.0.0.1', 'localhost') })).toBe(403)
-    const own = await openSocketSession(
-      (url) => new WebSocket(url, { headers: { origin: broker.url } } as never) as unknown as WebSocketLike,
-      `ws://127.0.0.1:${broker.port}/v1/ws`,
-    )
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => own.messages.length > 0)
-    own.socket.close()
-    const stream = await fetch(`${broker.url}/v1/topics/t/records/stream`, {
-      headers: { origin: 'https://evil.example' },
-    })
-    expect(stream.headers.get('access-control-allow-origin')).toBe(null)
-    await stream.body!.cancel()
-  },
-  TEST_TIMEOUT_MS,
-)
+test("a broker rejects WebSocket upgrades from a disallowed origin, and omits CORS headers from that origin's SSE streams", async () => {
+  await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
+  const upgrade = { connection: 'Upgrade', upgrade: 'websocket', 'sec-websocket-version': '13' }
+  const ask = async (headers: Record<string, string>, path = '/v1/ws'): Promise<number> => {
+    const key = { 'sec-websocket-key': 'dGhlIHNhbXBsZSBub25jZQ==' }
+    return (await fetch(broker.url + path, { headers: { ...upgrade, ...key, ...headers } })).status
+  }
+  expect(await ask({ origin: 'https://evil.example' })).toBe(403)
+  expect(await ask({ origin: 'null' })).toBe(403)
+  expect(await ask({ origin: 'https://evil.example' }, '/v1/ws?x=1')).toBe(403)
+  expect(await ask({ origin: broker.url.replace('127.0.0.1', 'localhost') })).toBe(403)
+  const own = await openSocketSession(
+    (url) => new WebSocket(url, { headers: { origin: broker.url } } as never) as unknown as WebSocketLike,
+    `ws://127.0.0.1:${broker.port}/v1/ws`,
+  )
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => own.messages.length > 0)
+  own.socket.close()
+  const stream = await fetch(`${broker.url}/v1/topics/t/records/stream`, {
+    headers: { origin: 'https://evil.example' },
+  })
+  expect(stream.headers.get('access-control-allow-origin')).toBe(null)
+  await stream.body!.cancel()
+})
 
-test(
-  'records produced over a WebSocket survive kill -9',
-  async () => {
-    const { socket, messages } = await openSocketSession(clients['undici'], `ws://127.0.0.1:${broker.port}/v1/ws`)
-    for (let i = 0; i < 100; i++) {
-      socket.send(JSON.stringify({ op: 'produce', id: `${i}`, topic: 'made', records: [{ value: i }] }))
-    }
-    await pollUntilTrue(
-      Date.now() + WAIT_TIMEOUT_MS,
-      async () => messages.filter(({ op }) => op === 'produced').length === 100,
-    )
-    await restart('kill')
-    const { records } = await broker.call<{ records: { value: number }[] }>('GET', '/v1/topics/made/records')
-    expect(records.map(({ value }) => value)).toEqual(Array.from({ length: 100 }, (_, i) => i))
-    socket.close()
-  },
-  TEST_TIMEOUT_MS,
-)
+test('records produced over a WebSocket survive kill -9', async () => {
+  const { socket, messages } = await openSocketSession(clients['undici'], `ws://127.0.0.1:${broker.port}/v1/ws`)
+  for (let i = 0; i < 100; i++) {
+    socket.send(JSON.stringify({ op: 'produce', id: `${i}`, topic: 'made', records: [{ value: i }] }))
+  }
+  await pollUntilTrue(
+    Date.now() + WAIT_TIMEOUT_MS,
+    async () => messages.filter(({ op }) => op === 'produced').length === 100,
+  )
+  await restart('kill')
+  const { records } = await broker.call<{ records: { value: number }[] }>('GET', '/v1/topics/made/records')
+  expect(records.map(({ value }) => value)).toEqual(Array.from({ length: 100 }, (_, i) => i))
+  socket.close()
+})

@@ -4,7 +4,6 @@ import { expect, test } from 'bun:test'
 import { Producer, Worker } from '../../../src/client/index.ts'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const JOB_COUNT = 3_000
 const QUEUES = ['a', 'b', 'c', 'd']
@@ -91,76 +90,68 @@ async function probeWebSocketReceive(url: string): Promise<unknown> {
   }
 }
 
-test(
-  'queues are usable through any broker, and all jobs complete if the queue coordinator is killed',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      const brokers = cluster.up.map((id) => cluster.urlOf(id))
-      await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 3 })
-      // Several queues are created so that their coordinators are spread over the brokers.
-      for (const queue of QUEUES) await cluster.broker(2).call('PUT', `/v1/topics/jobs/queues/${queue}`)
-      const producer = new Producer({ brokers })
-      for (let n = 0; n < JOB_COUNT; n++) await producer.add('jobs', { value: n })
-      await producer.close()
-      for (const id of cluster.up) {
-        const { queues } = await cluster.broker(id).call<{ queues: QueueCounts[] }>('GET', '/v1/topics/jobs/queues')
-        expect(queues.map(({ queue, backlog }) => [queue, backlog])).toEqual(QUEUES.map((queue) => [queue, JOB_COUNT]))
-      }
-      await expectTopicCreationThroughEveryBroker(cluster)
-      await expectRetryThroughEveryBroker(cluster)
-      await expectReceiveThroughEveryBroker(cluster)
-      const done = new Set<unknown>()
-      const worker = { brokers, topic: 'jobs', queue: 'a', concurrency: 50, leaseMs: 5_000 }
-      const workers = [1, 2, 3].map(() => new Worker(worker))
-      const running = workers.map((one) => one.run(({ value }) => void done.add(value)))
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.size > JOB_COUNT / 10)
-      const asked = await fetch(`${cluster.urlOf(2)}/v1/topics/jobs/queues/a`)
-      const coordinator = cluster.up.find((id) => cluster.urlOf(id) === asked.headers.get('naru-leader')) ?? 2
-      await cluster.kill(coordinator)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.size === JOB_COUNT)
-      await Promise.all(workers.map((one) => one.close()))
-      await Promise.all(running)
-      const left = await cluster.broker(cluster.up[0]).call<QueueCounts>('GET', '/v1/topics/jobs/queues/a')
-      expect(left).toMatchObject({ backlog: 0, leased: 0 })
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('queues are usable through any broker, and all jobs complete if the queue coordinator is killed', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const brokers = cluster.up.map((id) => cluster.urlOf(id))
+    await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 3 })
+    // Several queues are created so that their coordinators are spread over the brokers.
+    for (const queue of QUEUES) await cluster.broker(2).call('PUT', `/v1/topics/jobs/queues/${queue}`)
+    const producer = new Producer({ brokers })
+    for (let n = 0; n < JOB_COUNT; n++) await producer.add('jobs', { value: n })
+    await producer.close()
+    for (const id of cluster.up) {
+      const { queues } = await cluster.broker(id).call<{ queues: QueueCounts[] }>('GET', '/v1/topics/jobs/queues')
+      expect(queues.map(({ queue, backlog }) => [queue, backlog])).toEqual(QUEUES.map((queue) => [queue, JOB_COUNT]))
+    }
+    await expectTopicCreationThroughEveryBroker(cluster)
+    await expectRetryThroughEveryBroker(cluster)
+    await expectReceiveThroughEveryBroker(cluster)
+    const done = new Set<unknown>()
+    const worker = { brokers, topic: 'jobs', queue: 'a', concurrency: 50, leaseMs: 5_000 }
+    const workers = [1, 2, 3].map(() => new Worker(worker))
+    const running = workers.map((one) => one.run(({ value }) => void done.add(value)))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.size > JOB_COUNT / 10)
+    const asked = await fetch(`${cluster.urlOf(2)}/v1/topics/jobs/queues/a`)
+    const coordinator = cluster.up.find((id) => cluster.urlOf(id) === asked.headers.get('naru-leader')) ?? 2
+    await cluster.kill(coordinator)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => done.size === JOB_COUNT)
+    await Promise.all(workers.map((one) => one.close()))
+    await Promise.all(running)
+    const left = await cluster.broker(cluster.up[0]).call<QueueCounts>('GET', '/v1/topics/jobs/queues/a')
+    expect(left).toMatchObject({ backlog: 0, leased: 0 })
+  })
+})
 
-test(
-  "every broker refuses to redrive or delete a queue's dead records while they cannot be copied to the dead-letter topic",
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      const one = cluster.broker(1)
-      await one.call('PUT', '/v1/topics/letters', { config: { minInSyncReplicas: 3 } })
-      await one.call('PUT', '/v1/topics/jobs')
-      const queue = '/v1/topics/jobs/queues/q'
-      await one.call('PUT', queue, { attemptsMax: 1, deadLetter: 'letters' })
-      await cluster.kill(3)
-      await one.call('POST', '/v1/topics/jobs/records', { value: 1 })
-      const received = await one.call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=20s`)
-      const receipts = received.records.map(({ receipt }) => receipt)
-      await one.call('POST', `${queue}/nack`, { receipts })
-      const asks = [
-        ['POST', '/redrive'],
-        ['DELETE', '/dead'],
-        ['DELETE', ''],
-      ] as const
-      const deadline = Date.now() + WAIT_TIMEOUT_MS
-      const answers = cluster.up.flatMap((id) =>
-        asks.map(async ([method, path]) => {
-          for (;;) {
-            const answer = await fetch(`${cluster.urlOf(id)}${queue}${path}`, { method })
-            const { code, outcome } = (await answer.json()) as { code?: string; outcome?: string }
-            // With one broker down, a stall of either survivor can cost the coordinator its lease for a moment.
-            const isTransient = code === 'not-coordinator' && outcome === 'none'
-            if (!isTransient || Date.now() > deadline) return [answer.status, code]
-            await Bun.sleep(100)
-          }
-        }),
-      )
-      expect(await Promise.all(answers)).toEqual(answers.map(() => [503, 'copies-pending']))
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test("every broker refuses to redrive or delete a queue's dead records while they cannot be copied to the dead-letter topic", async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const one = cluster.broker(1)
+    await one.call('PUT', '/v1/topics/letters', { config: { minInSyncReplicas: 3 } })
+    await one.call('PUT', '/v1/topics/jobs')
+    const queue = '/v1/topics/jobs/queues/q'
+    await one.call('PUT', queue, { attemptsMax: 1, deadLetter: 'letters' })
+    await cluster.kill(3)
+    await one.call('POST', '/v1/topics/jobs/records', { value: 1 })
+    const received = await one.call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?wait=20s`)
+    const receipts = received.records.map(({ receipt }) => receipt)
+    await one.call('POST', `${queue}/nack`, { receipts })
+    const asks = [
+      ['POST', '/redrive'],
+      ['DELETE', '/dead'],
+      ['DELETE', ''],
+    ] as const
+    const deadline = Date.now() + WAIT_TIMEOUT_MS
+    const answers = cluster.up.flatMap((id) =>
+      asks.map(async ([method, path]) => {
+        for (;;) {
+          const answer = await fetch(`${cluster.urlOf(id)}${queue}${path}`, { method })
+          const { code, outcome } = (await answer.json()) as { code?: string; outcome?: string }
+          // With one broker down, a stall of either survivor can cost the coordinator its lease for a moment.
+          const isTransient = code === 'not-coordinator' && outcome === 'none'
+          if (!isTransient || Date.now() > deadline) return [answer.status, code]
+          await Bun.sleep(100)
+        }
+      }),
+    )
+    expect(await Promise.all(answers)).toEqual(answers.map(() => [503, 'copies-pending']))
+  })
+})

@@ -5,7 +5,6 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FaultyProxy } from '../../client/faulty-proxy.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { restartWorkers } from './worker-restarts.ts'
 
 const { folder, remove } = createScratchFolder('work-cli')
@@ -179,15 +178,11 @@ test('the exit code of the command decides whether a job is marked dead, delayed
   expect(waiting.map(({ until }) => Math.round((Number(until) - Date.now()) / 3_600_000))).toEqual([10, 1])
 })
 
-test(
-  'restarting a worker nine times on a busy queue with attemptsMax 1 marks no job dead and runs no job twice',
-  async () => {
-    expect(await restartWorkers(broker, folder, 9)).toMatchObject({
-      dead: 0,
-      neverRan: 0,
-      ranTwice: 0,
-      restartsWithLeases: 0,
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('restarting a worker nine times on a busy queue with attemptsMax 1 marks no job dead and runs no job twice', async () => {
+  expect(await restartWorkers(broker, folder, 9)).toMatchObject({
+    dead: 0,
+    neverRan: 0,
+    ranTwice: 0,
+    restartsWithLeases: 0,
+  })
+})

@@ -4,7 +4,6 @@
 import { expect, test } from 'bun:test'
 import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 
@@ -47,122 +46,114 @@ async function partition(cluster: ClusterProcesses, number = 0): Promise<Replica
   return partitions[number]
 }
 
-test(
-  'an operator can move leaders, reassign replicas, and drain and remove a broker',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      const first = cluster.broker(1)
-      const operate = async (...words: string[]): Promise<string> => {
-        const { exitCode, stdout } = await naru('cluster', ...words, '--server', first.url)
-        expect([words, exitCode]).toEqual([words, 0])
-        return stdout
-      }
-      await first.call('PUT', '/v1/topics/t', { partitions: 4, replicationFactor: 3 })
-      await cluster.startBroker(4)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        return (await cluster.status(1)).brokers.some(({ id, state }) => id === 4 && state === 'live')
-      })
-      const shared = await first.call<{ moves: object[] }>('POST', '/v1/cluster/balance', { what: 'replicas' })
-      expect(shared.moves).toHaveLength(3)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { reassignments } = await first.call<{ reassignments: object[] }>('GET', '/v1/reassignments')
-        return reassignments.length === 0
-      })
-      expect(await operate('moves')).toBe('no reassignments in progress\n')
-      expect(await first.call<object>('GET', '/v1/brokers/4')).toMatchObject({ replicas: 3, moving: 0 })
-      const sent = await fetch(`${first.url}/v1/topics/t/partitions/0/records?acks=all`, {
-        method: 'POST',
-        body: 'kept',
-      })
-      expect(sent.status).toBe(200)
+test('an operator can move leaders, reassign replicas, and drain and remove a broker', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const first = cluster.broker(1)
+    const operate = async (...words: string[]): Promise<string> => {
+      const { exitCode, stdout } = await naru('cluster', ...words, '--server', first.url)
+      expect([words, exitCode]).toEqual([words, 0])
+      return stdout
+    }
+    await first.call('PUT', '/v1/topics/t', { partitions: 4, replicationFactor: 3 })
+    await cluster.startBroker(4)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      return (await cluster.status(1)).brokers.some(({ id, state }) => id === 4 && state === 'live')
+    })
+    const shared = await first.call<{ moves: object[] }>('POST', '/v1/cluster/balance', { what: 'replicas' })
+    expect(shared.moves).toHaveLength(3)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { reassignments } = await first.call<{ reassignments: object[] }>('GET', '/v1/reassignments')
+      return reassignments.length === 0
+    })
+    expect(await operate('moves')).toBe('no reassignments in progress\n')
+    expect(await first.call<object>('GET', '/v1/brokers/4')).toMatchObject({ replicas: 3, moving: 0 })
+    const sent = await fetch(`${first.url}/v1/topics/t/partitions/0/records?acks=all`, {
+      method: 'POST',
+      body: 'kept',
+    })
+    expect(sent.status).toBe(200)
 
-      const { leader, replicas } = await partition(cluster)
-      const next = replicas.find((id) => id !== leader)!
-      await operate('leader', 't', '0', String(next))
-      expect((await partition(cluster)).leader).toBe(next)
-      const balanced = await first.call<{ moves: object[] }>('POST', '/v1/cluster/balance')
-      expect(balanced.moves).toEqual([{ topic: 't', partition: 0, from: next, to: leader }])
-      expect((await partition(cluster)).leader).toBe(leader)
+    const { leader, replicas } = await partition(cluster)
+    const next = replicas.find((id) => id !== leader)!
+    await operate('leader', 't', '0', String(next))
+    expect((await partition(cluster)).leader).toBe(next)
+    const balanced = await first.call<{ moves: object[] }>('POST', '/v1/cluster/balance')
+    expect(balanced.moves).toEqual([{ topic: 't', partition: 0, from: next, to: leader }])
+    expect((await partition(cluster)).leader).toBe(leader)
 
-      const outside = [1, 2, 3, 4].find((id) => !replicas.includes(id))!
-      const target = [outside, ...replicas.slice(0, 2)]
-      const reassigned = JSON.parse(
-        await operate('reassign', 't', '0', target.join(), '--wait', '1m', '--json'),
-      ) as object
-      expect(reassigned).toMatchObject({ replicas: target, adding: [], removing: [] })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { replicas: now, removing, isr } = await partition(cluster)
-        return now.join() === target.join() && removing.length === 0 && isr.length === 3
-      })
-      const { leader: after } = await partition(cluster)
-      const kept = await fetch(`${cluster.urlOf(after!)}/v1/topics/t/partitions/0/records?from=0`)
-      expect(await kept.text()).toContain('kept')
+    const outside = [1, 2, 3, 4].find((id) => !replicas.includes(id))!
+    const target = [outside, ...replicas.slice(0, 2)]
+    const reassigned = JSON.parse(
+      await operate('reassign', 't', '0', target.join(), '--wait', '1m', '--json'),
+    ) as object
+    expect(reassigned).toMatchObject({ replicas: target, adding: [], removing: [] })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { replicas: now, removing, isr } = await partition(cluster)
+      return now.join() === target.join() && removing.length === 0 && isr.length === 3
+    })
+    const { leader: after } = await partition(cluster)
+    const kept = await fetch(`${cluster.urlOf(after!)}/v1/topics/t/partitions/0/records?from=0`)
+    expect(await kept.text()).toContain('kept')
 
-      const factor = ['--replication-factor', '2', '--server', first.url]
-      expect((await naru('topic', 'alter', 't', ...factor)).exitCode).toBe(0)
-      expect((await partition(cluster)).replicas).toEqual(target.slice(0, 2))
-      await first.call('PATCH', '/v1/topics/t', { replicationFactor: 3 })
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partition(cluster)).isr.length === 3)
+    const factor = ['--replication-factor', '2', '--server', first.url]
+    expect((await naru('topic', 'alter', 't', ...factor)).exitCode).toBe(0)
+    expect((await partition(cluster)).replicas).toEqual(target.slice(0, 2))
+    await first.call('PATCH', '/v1/topics/t', { replicationFactor: 3 })
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partition(cluster)).isr.length === 3)
 
-      await first.call('DELETE', '/v1/topics/t/partitions/0/replicas')
-      const drain = '/v1/brokers/4/drain'
-      expect(await first.call<object>('POST', drain)).toMatchObject({ drains: 'leaders', leads: 0 })
-      expect(await first.call<object>('DELETE', drain)).toMatchObject({ drains: 'none' })
-      const drained = await operate('drain', '4', '--replicas', '--wait', '1m')
-      expect(drained).toBe('broker 4 (draining: replicas) leads 0 partitions and has 0 replicas\n')
-      expect(await first.call<object>('GET', '/v1/reassignments')).toEqual({ reassignments: [] })
-      expect(await sendRequest(cluster, 'DELETE', '/v1/brokers/4')).toMatchObject({
-        status: 409,
-        body: { why: 'broker-is-live' },
-      })
-      expect(await cluster.broker(4).stop()).toBe(0)
-      await cluster.kill(4)
-      await first.call('DELETE', '/v1/brokers/4')
-      expect(new Set((await cluster.status(1)).brokers.map(({ id }) => id))).toEqual(new Set([1, 2, 3]))
-    }),
-  TEST_TIMEOUT_MS,
-)
+    await first.call('DELETE', '/v1/topics/t/partitions/0/replicas')
+    const drain = '/v1/brokers/4/drain'
+    expect(await first.call<object>('POST', drain)).toMatchObject({ drains: 'leaders', leads: 0 })
+    expect(await first.call<object>('DELETE', drain)).toMatchObject({ drains: 'none' })
+    const drained = await operate('drain', '4', '--replicas', '--wait', '1m')
+    expect(drained).toBe('broker 4 (draining: replicas) leads 0 partitions and has 0 replicas\n')
+    expect(await first.call<object>('GET', '/v1/reassignments')).toEqual({ reassignments: [] })
+    expect(await sendRequest(cluster, 'DELETE', '/v1/brokers/4')).toMatchObject({
+      status: 409,
+      body: { why: 'broker-is-live' },
+    })
+    expect(await cluster.broker(4).stop()).toBe(0)
+    await cluster.kill(4)
+    await first.call('DELETE', '/v1/brokers/4')
+    expect(new Set((await cluster.status(1)).brokers.map(({ id }) => id))).toEqual(new Set([1, 2, 3]))
+  }))
 
-test(
-  'invalid replica operations are rejected with a reason and leave the partition unchanged',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3 })
-      const before = await partition(cluster)
-      const on = '/v1/topics/t/partitions/0'
-      const twoInSync = { config: { minInSyncReplicas: 2 } }
-      const refused: [string, string, object | undefined, number, object][] = [
-        ['PUT', `${on}/replicas`, { replicas: [] }, 422, { code: 'invalid' }],
-        ['PUT', `${on}/replicas`, { replicas: [1, 1] }, 422, { code: 'invalid' }],
-        ['PUT', `${on}/replicas`, { replicas: [1, 2, 3, 4, 5, 6, 7, 8] }, 422, { code: 'invalid' }],
-        ['PUT', `${on}/replicas`, { replicas: [1, 9] }, 404, { code: 'unknown-broker' }],
-        ['PUT', '/v1/topics/t/partitions/7/replicas', { replicas: [1] }, 404, { code: 'unknown-partition' }],
-        ['POST', `${on}/leader`, { broker: 9 }, 404, { code: 'unknown-broker' }],
-        ['POST', `${on}/recover`, { broker: 1 }, 422, { code: 'invalid' }],
-        ['POST', `${on}/recover`, { broker: 1, acceptDataLoss: true }, 409, { why: 'has-leader' }],
-        ['POST', '/v1/brokers/2/drain', { replicas: true }, 409, { why: 'no-room' }],
-        ['POST', '/v1/brokers/9/drain', {}, 404, { code: 'unknown-broker' }],
-        ['GET', '/v1/brokers/9', undefined, 404, { code: 'unknown-broker' }],
-        ['DELETE', '/v1/brokers/2', undefined, 409, { why: 'broker-votes' }],
-        ['DELETE', '/v1/brokers/2?lost=maybe', undefined, 400, { code: 'malformed' }],
-        ['PATCH', '/v1/topics/t', {}, 422, { code: 'invalid' }],
-        ['PATCH', '/v1/topics/t', { replicationFactor: 8 }, 422, { code: 'invalid' }],
-        ['PATCH', '/v1/topics/t', { replicationFactor: 1, ...twoInSync }, 422, { code: 'invalid' }],
-        ['PUT', '/v1/topics/u', { replicationFactor: 1, ...twoInSync }, 422, { code: 'invalid' }],
-      ]
-      for (const [method, path, body, status, told] of refused) {
-        expect([method, path, await sendRequest(cluster, method, path, body)]).toMatchObject([
-          method,
-          path,
-          { status, body: told },
-        ])
-      }
-      expect(await partition(cluster)).toEqual(before)
-      expect((await sendRequest(cluster, 'GET', '/v1/topics/u')).status).toBe(404)
-      await expectUncleanRecovery(cluster)
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('invalid replica operations are rejected with a reason and leave the partition unchanged', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3 })
+    const before = await partition(cluster)
+    const on = '/v1/topics/t/partitions/0'
+    const twoInSync = { config: { minInSyncReplicas: 2 } }
+    const refused: [string, string, object | undefined, number, object][] = [
+      ['PUT', `${on}/replicas`, { replicas: [] }, 422, { code: 'invalid' }],
+      ['PUT', `${on}/replicas`, { replicas: [1, 1] }, 422, { code: 'invalid' }],
+      ['PUT', `${on}/replicas`, { replicas: [1, 2, 3, 4, 5, 6, 7, 8] }, 422, { code: 'invalid' }],
+      ['PUT', `${on}/replicas`, { replicas: [1, 9] }, 404, { code: 'unknown-broker' }],
+      ['PUT', '/v1/topics/t/partitions/7/replicas', { replicas: [1] }, 404, { code: 'unknown-partition' }],
+      ['POST', `${on}/leader`, { broker: 9 }, 404, { code: 'unknown-broker' }],
+      ['POST', `${on}/recover`, { broker: 1 }, 422, { code: 'invalid' }],
+      ['POST', `${on}/recover`, { broker: 1, acceptDataLoss: true }, 409, { why: 'has-leader' }],
+      ['POST', '/v1/brokers/2/drain', { replicas: true }, 409, { why: 'no-room' }],
+      ['POST', '/v1/brokers/9/drain', {}, 404, { code: 'unknown-broker' }],
+      ['GET', '/v1/brokers/9', undefined, 404, { code: 'unknown-broker' }],
+      ['DELETE', '/v1/brokers/2', undefined, 409, { why: 'broker-votes' }],
+      ['DELETE', '/v1/brokers/2?lost=maybe', undefined, 400, { code: 'malformed' }],
+      ['PATCH', '/v1/topics/t', {}, 422, { code: 'invalid' }],
+      ['PATCH', '/v1/topics/t', { replicationFactor: 8 }, 422, { code: 'invalid' }],
+      ['PATCH', '/v1/topics/t', { replicationFactor: 1, ...twoInSync }, 422, { code: 'invalid' }],
+      ['PUT', '/v1/topics/u', { replicationFactor: 1, ...twoInSync }, 422, { code: 'invalid' }],
+    ]
+    for (const [method, path, body, status, told] of refused) {
+      expect([method, path, await sendRequest(cluster, method, path, body)]).toMatchObject([
+        method,
+        path,
+        { status, body: told },
+      ])
+    }
+    expect(await partition(cluster)).toEqual(before)
+    expect((await sendRequest(cluster, 'GET', '/v1/topics/u')).status).toBe(404)
+    await expectUncleanRecovery(cluster)
+  }))
 
 /**
  * Kills the only broker that has all records of a partition, then recovers the partition from an out-of-sync replica

@@ -4,7 +4,6 @@
 import { expect, test } from 'bun:test'
 import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 
@@ -32,56 +31,52 @@ async function naru(...words: readonly string[]): Promise<string> {
   return text
 }
 
-test(
-  'metrics and cluster status report leader elections, ISR changes and lag when a broker fails and recovers',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      const first = cluster.broker(1)
-      await first.call('POST', '/v1/cluster/upgrade', {})
-      await first.call('PUT', '/v1/topics/t', { partitions: 6 })
-      const partitions = async (): Promise<Partition[]> =>
-        (await cluster.broker(cluster.up[0]).call<{ partitions: Partition[] }>('GET', '/v1/topics/t')).partitions
-      const produce = (): Promise<unknown> =>
-        cluster.broker(cluster.up[0]).call('POST', '/v1/topics/t/records', {
-          records: Array.from({ length: 60 }, (_, i) => ({ key: `k${i}`, value: 'x'.repeat(100) })),
-        })
-      await produce()
-      expect(await sumMetric(cluster, 'naru_partitions_under_replicated')).toBe(0)
-      expect(await sumMetric(cluster, 'naru_leader_elections_total')).toBe(0)
-      await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
-      const sentBytes = await sumMetric(cluster, 'naru_replica_sent_bytes_total')
-      expect(sentBytes).toBeGreaterThan(2 * 60 * 100)
-      // If a follower repeats a fetch, the data is sent twice but appended once.
-      const takenBytes = await sumMetric(cluster, 'naru_replica_fetch_bytes_total')
-      expect(takenBytes).toBeGreaterThan(2 * 60 * 100)
-      expect(takenBytes).toBeLessThanOrEqual(sentBytes)
+test('metrics and cluster status report leader elections, ISR changes and lag when a broker fails and recovers', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const first = cluster.broker(1)
+    await first.call('POST', '/v1/cluster/upgrade', {})
+    await first.call('PUT', '/v1/topics/t', { partitions: 6 })
+    const partitions = async (): Promise<Partition[]> =>
+      (await cluster.broker(cluster.up[0]).call<{ partitions: Partition[] }>('GET', '/v1/topics/t')).partitions
+    const produce = (): Promise<unknown> =>
+      cluster.broker(cluster.up[0]).call('POST', '/v1/topics/t/records', {
+        records: Array.from({ length: 60 }, (_, i) => ({ key: `k${i}`, value: 'x'.repeat(100) })),
+      })
+    await produce()
+    expect(await sumMetric(cluster, 'naru_partitions_under_replicated')).toBe(0)
+    expect(await sumMetric(cluster, 'naru_leader_elections_total')).toBe(0)
+    await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
+    const sentBytes = await sumMetric(cluster, 'naru_replica_sent_bytes_total')
+    expect(sentBytes).toBeGreaterThan(2 * 60 * 100)
+    // If a follower repeats a fetch, the data is sent twice but appended once.
+    const takenBytes = await sumMetric(cluster, 'naru_replica_fetch_bytes_total')
+    expect(takenBytes).toBeGreaterThan(2 * 60 * 100)
+    expect(takenBytes).toBeLessThanOrEqual(sentBytes)
 
-      // Transfer leadership away from a healthy broker.
-      const controller = await cluster.controller()
-      const gone = [1, 2, 3].find((id) => id !== controller)!
-      const [{ leader, replicas }] = await partitions()
-      await first.call('POST', '/v1/topics/t/partitions/0/leader', { broker: replicas.find((id) => id !== leader)! })
-      await waitForMetricSum(cluster, 'naru_leader_elections_total{kind="moved"}', (count) => count === 1)
+    // Transfer leadership away from a healthy broker.
+    const controller = await cluster.controller()
+    const gone = [1, 2, 3].find((id) => id !== controller)!
+    const [{ leader, replicas }] = await partitions()
+    await first.call('POST', '/v1/topics/t/partitions/0/leader', { broker: replicas.find((id) => id !== leader)! })
+    await waitForMetricSum(cluster, 'naru_leader_elections_total{kind="moved"}', (count) => count === 1)
 
-      const led = (await partitions()).filter((one) => one.leader === gone).length
-      const shrinksBefore = await sumMetric(cluster, 'naru_isr_shrinks_total')
-      await cluster.kill(gone)
-      await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count >= 6)
-      // Each broker caches its metrics page for a second, so the pages can reflect different moments.
-      await waitForMetricSum(cluster, 'naru_leader_elections_total{kind="clean"}', (count) => count >= led)
-      expect(await sumMetric(cluster, 'naru_leader_elections_total{kind="unclean"}')).toBe(0)
-      await waitForMetricSum(cluster, 'naru_isr_shrinks_total', (count) => count - shrinksBefore >= 6)
-      await produce()
-      await waitForMetricSum(cluster, `naru_replica_lag_bytes{follower="${gone}"}`, (bytes) => bytes > 0)
-      const status = await naru('cluster', 'status', '--server', cluster.urlOf(cluster.up[0]))
-      expect(status).toMatch(/^degraded: 1 finding \(naru cluster health\)\n/)
-      expect(new Set((await partitions()).map(({ health }) => health))).toEqual(new Set(['under-replicated']))
+    const led = (await partitions()).filter((one) => one.leader === gone).length
+    const shrinksBefore = await sumMetric(cluster, 'naru_isr_shrinks_total')
+    await cluster.kill(gone)
+    await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count >= 6)
+    // Each broker caches its metrics page for a second, so the pages can reflect different moments.
+    await waitForMetricSum(cluster, 'naru_leader_elections_total{kind="clean"}', (count) => count >= led)
+    expect(await sumMetric(cluster, 'naru_leader_elections_total{kind="unclean"}')).toBe(0)
+    await waitForMetricSum(cluster, 'naru_isr_shrinks_total', (count) => count - shrinksBefore >= 6)
+    await produce()
+    await waitForMetricSum(cluster, `naru_replica_lag_bytes{follower="${gone}"}`, (bytes) => bytes > 0)
+    const status = await naru('cluster', 'status', '--server', cluster.urlOf(cluster.up[0]))
+    expect(status).toMatch(/^degraded: 1 finding \(naru cluster health\)\n/)
+    expect(new Set((await partitions()).map(({ health }) => health))).toEqual(new Set(['under-replicated']))
 
-      await cluster.startBroker(gone)
-      await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count === 0)
-      await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
-      await waitForMetricSum(cluster, 'naru_isr_expands_total', (count) => count >= 6)
-      expect(await sumMetric(cluster, 'naru_partitions_offline')).toBe(0)
-    }),
-  TEST_TIMEOUT_MS,
-)
+    await cluster.startBroker(gone)
+    await waitForMetricSum(cluster, 'naru_partitions_under_replicated', (count) => count === 0)
+    await waitForMetricSum(cluster, 'naru_replica_lag_bytes', (bytes) => bytes === 0)
+    await waitForMetricSum(cluster, 'naru_isr_expands_total', (count) => count >= 6)
+    expect(await sumMetric(cluster, 'naru_partitions_offline')).toBe(0)
+  }))

@@ -3,7 +3,6 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const WAIT_TIMEOUT_MS = 20_000
@@ -55,93 +54,77 @@ async function measureFailoverMs(cluster: ClusterProcesses, gone: number, asked:
   return performance.now() - fromMs
 }
 
-test(
-  'a killed broker is fenced immediately and in-sync replicas take over its partitions',
-  () =>
-    withReplicatedTopic(async (cluster, controller) => {
-      const before = await partitionsOf(cluster, controller)
-      const gone = [1, 2, 3].find((id) => id !== controller)!
-      const other = [1, 2, 3].find((id) => id !== controller && id !== gone)!
-      await cluster.kill(gone)
-      await measureFailoverMs(cluster, gone, other)
-      // The controller detected the failure by probing the broker's address, not by session expiry.
-      expect(cluster.broker(controller).output).toContain(`"event":"broker-dead","nodeId":${gone}`)
-      for (const [i, { leaderEpoch, health }] of (await partitionsOf(cluster, other)).entries()) {
-        expect(health).toBe('under-replicated')
-        expect(leaderEpoch > before[i].leaderEpoch).toBe(before[i].leader === gone)
-      }
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('a killed broker is fenced immediately and in-sync replicas take over its partitions', () =>
+  withReplicatedTopic(async (cluster, controller) => {
+    const before = await partitionsOf(cluster, controller)
+    const gone = [1, 2, 3].find((id) => id !== controller)!
+    const other = [1, 2, 3].find((id) => id !== controller && id !== gone)!
+    await cluster.kill(gone)
+    await measureFailoverMs(cluster, gone, other)
+    // The controller detected the failure by probing the broker's address, not by session expiry.
+    expect(cluster.broker(controller).output).toContain(`"event":"broker-dead","nodeId":${gone}`)
+    for (const [i, { leaderEpoch, health }] of (await partitionsOf(cluster, other)).entries()) {
+      expect(health).toBe('under-replicated')
+      expect(leaderEpoch > before[i].leaderEpoch).toBe(before[i].leader === gone)
+    }
+  }))
 
-test(
-  'a paused broker is fenced when its session expires and leads no partition after it resumes',
-  () =>
-    withReplicatedTopic(async (cluster, controller) => {
-      const held = [1, 2, 3].find((id) => id !== controller)!
-      const { pid } = cluster.broker(held)
-      const pausedAtMs = performance.now()
-      process.kill(pid, 'SIGSTOP')
-      try {
-        const tookMs = await measureFailoverMs(cluster, held, controller)
-        expect(performance.now() - pausedAtMs).toBeGreaterThan(1_000)
-        expectWithinTimeLimit(tookMs, SESSION_MS + SLACK_MS)
-      } finally {
-        process.kill(pid, 'SIGCONT')
-      }
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const views = await partitionsOf(cluster, held)
-        return views.every(({ leader }) => leader !== held)
+test('a paused broker is fenced when its session expires and leads no partition after it resumes', () =>
+  withReplicatedTopic(async (cluster, controller) => {
+    const held = [1, 2, 3].find((id) => id !== controller)!
+    const { pid } = cluster.broker(held)
+    const pausedAtMs = performance.now()
+    process.kill(pid, 'SIGSTOP')
+    try {
+      const tookMs = await measureFailoverMs(cluster, held, controller)
+      expect(performance.now() - pausedAtMs).toBeGreaterThan(1_000)
+      expectWithinTimeLimit(tookMs, SESSION_MS + SLACK_MS)
+    } finally {
+      process.kill(pid, 'SIGCONT')
+    }
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const views = await partitionsOf(cluster, held)
+      return views.every(({ leader }) => leader !== held)
+    })
+  }))
+
+test('a killed controller is fenced by the newly elected controller', () =>
+  withReplicatedTopic(async (cluster, controller) => {
+    const other = [1, 2, 3].find((id) => id !== controller)!
+    await cluster.kill(controller)
+    expectWithinTimeLimit(await measureFailoverMs(cluster, controller, other), SESSION_MS + SLACK_MS)
+  }))
+
+test('a deposed leader that resumes from a pause never acknowledges a write that is then lost', () =>
+  withReplicatedTopic(async (cluster, controller) => {
+    const held = [1, 2, 3].find((id) => id !== controller)!
+    const led = (await partitionsOf(cluster, controller)).find(({ leader }) => leader === held)!
+    const path = `/v1/topics/t/partitions/${led.partition}/records`
+    const { pid } = cluster.broker(held)
+    process.kill(pid, 'SIGSTOP')
+    const acknowledged: string[] = []
+    try {
+      await measureFailoverMs(cluster, held, controller)
+      // The kernel queues these requests for the paused process, so they are the first input that it sees when it
+      // resumes.
+      const asked = Array.from({ length: 20 }, async (_, i) => {
+        const value = `late ${i}`
+        const url = `${cluster.urlOf(held)}${path}?acks=1`
+        const answer = await fetch(url, { method: 'POST', body: value, proxy: '' }).catch(() => null)
+        if (answer?.ok === true) acknowledged.push(value)
       })
-    }),
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'a killed controller is fenced by the newly elected controller',
-  () =>
-    withReplicatedTopic(async (cluster, controller) => {
-      const other = [1, 2, 3].find((id) => id !== controller)!
-      await cluster.kill(controller)
-      expectWithinTimeLimit(await measureFailoverMs(cluster, controller, other), SESSION_MS + SLACK_MS)
-    }),
-  TEST_TIMEOUT_MS,
-)
-
-test(
-  'a deposed leader that resumes from a pause never acknowledges a write that is then lost',
-  () =>
-    withReplicatedTopic(async (cluster, controller) => {
-      const held = [1, 2, 3].find((id) => id !== controller)!
-      const led = (await partitionsOf(cluster, controller)).find(({ leader }) => leader === held)!
-      const path = `/v1/topics/t/partitions/${led.partition}/records`
-      const { pid } = cluster.broker(held)
-      process.kill(pid, 'SIGSTOP')
-      const acknowledged: string[] = []
-      try {
-        await measureFailoverMs(cluster, held, controller)
-        // The kernel queues these requests for the paused process, so they are the first input that it sees when it
-        // resumes.
-        const asked = Array.from({ length: 20 }, async (_, i) => {
-          const value = `late ${i}`
-          const url = `${cluster.urlOf(held)}${path}?acks=1`
-          const answer = await fetch(url, { method: 'POST', body: value, proxy: '' }).catch(() => null)
-          if (answer?.ok === true) acknowledged.push(value)
-        })
-        await Bun.sleep(0)
-        process.kill(pid, 'SIGCONT')
-        await Promise.all(asked)
-      } finally {
-        process.kill(pid, 'SIGCONT')
-      }
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { isr } = (await partitionsOf(cluster, controller))[led.partition]
-        return isr.length === 3
-      })
-      const read = await fetch(`${cluster.urlOf(controller)}${path}?from=0&limit=1000`)
-      const { records } = (await read.json()) as { records: { value: string }[] }
-      const stored = records.map(({ value }) => value)
-      for (const value of acknowledged) expect(stored).toContain(value)
-    }),
-  TEST_TIMEOUT_MS,
-)
+      await Bun.sleep(0)
+      process.kill(pid, 'SIGCONT')
+      await Promise.all(asked)
+    } finally {
+      process.kill(pid, 'SIGCONT')
+    }
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { isr } = (await partitionsOf(cluster, controller))[led.partition]
+      return isr.length === 3
+    })
+    const read = await fetch(`${cluster.urlOf(controller)}${path}?from=0&limit=1000`)
+    const { records } = (await read.json()) as { records: { value: string }[] }
+    const stored = records.map(({ value }) => value)
+    for (const value of acknowledged) expect(stored).toContain(value)
+  }))

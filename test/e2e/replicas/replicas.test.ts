@@ -4,7 +4,6 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 /** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
 const WAIT_TIMEOUT_MS = 30_000
@@ -51,104 +50,96 @@ async function readAllValues(cluster: ClusterProcesses, topic: string): Promise<
   }
 }
 
-test(
-  'an in-sync replica takes over and serves every acknowledged record if the leader is killed',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/t')
-      await waitForIsr(cluster, 't', 3)
-      const acked: string[] = []
-      let isOver = false
-      const produce = async (name: string): Promise<void> => {
-        for (let i = 0; !isOver; i++) {
-          const value = `${name}-${i}`
-          while (!isOver) {
-            const { leader } = await partitionOf(cluster, 't').catch(() => ({ leader: null }))
-            const answer =
-              leader === null || !cluster.up.includes(leader)
-                ? null
-                : await fetch(`${cluster.urlOf(leader)}/v1/topics/t/records?acks=all`, {
-                    method: 'POST',
-                    body: value,
-                    signal: AbortSignal.timeout(5_000),
-                  }).catch(() => null)
-            if (answer?.ok !== true) {
-              await Bun.sleep(20)
-              continue
-            }
-            acked.push(value)
-            break
+test('an in-sync replica takes over and serves every acknowledged record if the leader is killed', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).call('PUT', '/v1/topics/t')
+    await waitForIsr(cluster, 't', 3)
+    const acked: string[] = []
+    let isOver = false
+    const produce = async (name: string): Promise<void> => {
+      for (let i = 0; !isOver; i++) {
+        const value = `${name}-${i}`
+        while (!isOver) {
+          const { leader } = await partitionOf(cluster, 't').catch(() => ({ leader: null }))
+          const answer =
+            leader === null || !cluster.up.includes(leader)
+              ? null
+              : await fetch(`${cluster.urlOf(leader)}/v1/topics/t/records?acks=all`, {
+                  method: 'POST',
+                  body: value,
+                  signal: AbortSignal.timeout(5_000),
+                }).catch(() => null)
+          if (answer?.ok !== true) {
+            await Bun.sleep(20)
+            continue
           }
+          acked.push(value)
+          break
         }
       }
-      const producers = ['a', 'b', 'c', 'd'].map(produce)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > 200)
-      const { leader: first, leaderEpoch } = await partitionOf(cluster, 't')
-      await cluster.kill(first!)
+    }
+    const producers = ['a', 'b', 'c', 'd'].map(produce)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > 200)
+    const { leader: first, leaderEpoch } = await partitionOf(cluster, 't')
+    await cluster.kill(first!)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      const { leader } = await partitionOf(cluster, 't')
+      return leader !== null && leader !== first
+    })
+    const ackedBefore = acked.length
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > ackedBefore + 200)
+    await cluster.startBroker(first!)
+    await waitForIsr(cluster, 't', 3)
+    isOver = true
+    await Promise.all(producers)
+    const after = await partitionOf(cluster, 't')
+    expect(after.leaderEpoch).toBeGreaterThan(leaderEpoch)
+    const read = await readAllValues(cluster, 't')
+    const there = new Set(read)
+    expect(acked.filter((value) => !there.has(value))).toEqual([])
+    // Kill the new leader too, and check that the remaining replicas, including the restarted one, still serve every
+    // record.
+    const others = cluster.up.filter((id) => id !== first)
+    const leaderNow = (await partitionOf(cluster, 't')).leader!
+    if (leaderNow !== first) {
+      await cluster.kill(others.find((id) => id === leaderNow)!)
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { leader } = await partitionOf(cluster, 't')
-        return leader !== null && leader !== first
+        const { leader, highWatermark } = await partitionOf(cluster, 't')
+        return leader !== null && leader !== leaderNow && highWatermark !== null
       })
-      const ackedBefore = acked.length
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > ackedBefore + 200)
-      await cluster.startBroker(first!)
-      await waitForIsr(cluster, 't', 3)
-      isOver = true
-      await Promise.all(producers)
-      const after = await partitionOf(cluster, 't')
-      expect(after.leaderEpoch).toBeGreaterThan(leaderEpoch)
-      const read = await readAllValues(cluster, 't')
-      const there = new Set(read)
-      expect(acked.filter((value) => !there.has(value))).toEqual([])
-      // Kill the new leader too, and check that the remaining replicas, including the restarted one, still serve every
-      // record.
-      const others = cluster.up.filter((id) => id !== first)
-      const leaderNow = (await partitionOf(cluster, 't')).leader!
-      if (leaderNow !== first) {
-        await cluster.kill(others.find((id) => id === leaderNow)!)
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-          const { leader, highWatermark } = await partitionOf(cluster, 't')
-          return leader !== null && leader !== leaderNow && highWatermark !== null
-        })
-        const again = new Set(await readAllValues(cluster, 't'))
-        expect(acked.filter((value) => !again.has(value))).toEqual([])
-      }
-    }),
-  TEST_TIMEOUT_MS,
-)
+      const again = new Set(await readAllValues(cluster, 't'))
+      expect(acked.filter((value) => !again.has(value))).toEqual([])
+    }
+  }))
 
-test(
-  'an existing topic gains replicas after the upgrade to feature level 2, and raising minInSyncReplicas takes effect immediately',
-  () =>
-    ClusterProcesses.run(
-      3,
-      async (cluster) => {
-        await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
-        await cluster.broker(1).call('PUT', '/v1/topics/old', { config: { minInSyncReplicas: 1 } })
-        const produce = async (value: string): Promise<number> => {
-          const init = { method: 'POST', body: value, signal: AbortSignal.timeout(10_000) }
-          return (await fetch(`${cluster.urlOf(cluster.up[0])}/v1/topics/old/records`, init)).status
-        }
-        for (let i = 0; i < 20; i++) expect(await produce(`before-${i}`)).toBe(200)
-        expect((await partitionOf(cluster, 'old')).isr).toHaveLength(1)
-        await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 2 })
-        await waitForIsr(cluster, 'old', 3)
-        const { leader } = await partitionOf(cluster, 'old')
-        const gone = cluster.up.find((id) => id !== leader)!
-        await cluster.kill(gone)
-        await pollUntilTrue(
-          Date.now() + WAIT_TIMEOUT_MS,
-          async () => (await partitionOf(cluster, 'old')).isr.length === 2,
-        )
-        expect(await produce('with-two')).toBe(200)
-        await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 3 } })
-        expect(await produce('too-few')).toBe(503)
-        await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 2 } })
-        expect(await produce('again')).toBe(200)
-        const values = await readAllValues(cluster, 'old')
-        expect(values).toEqual([...Array.from({ length: 20 }, (_, i) => `before-${i}`), 'with-two', 'again'])
-      },
-      ['--feature-level', 'hold'],
-    ),
-  TEST_TIMEOUT_MS,
-)
+test('an existing topic gains replicas after the upgrade to feature level 2, and raising minInSyncReplicas takes effect immediately', () =>
+  ClusterProcesses.run(
+    3,
+    async (cluster) => {
+      await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
+      await cluster.broker(1).call('PUT', '/v1/topics/old', { config: { minInSyncReplicas: 1 } })
+      const produce = async (value: string): Promise<number> => {
+        const init = { method: 'POST', body: value, signal: AbortSignal.timeout(10_000) }
+        return (await fetch(`${cluster.urlOf(cluster.up[0])}/v1/topics/old/records`, init)).status
+      }
+      for (let i = 0; i < 20; i++) expect(await produce(`before-${i}`)).toBe(200)
+      expect((await partitionOf(cluster, 'old')).isr).toHaveLength(1)
+      await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 2 })
+      await waitForIsr(cluster, 'old', 3)
+      const { leader } = await partitionOf(cluster, 'old')
+      const gone = cluster.up.find((id) => id !== leader)!
+      await cluster.kill(gone)
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => (await partitionOf(cluster, 'old')).isr.length === 2,
+      )
+      expect(await produce('with-two')).toBe(200)
+      await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 3 } })
+      expect(await produce('too-few')).toBe(503)
+      await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 2 } })
+      expect(await produce('again')).toBe(200)
+      const values = await readAllValues(cluster, 'old')
+      expect(values).toEqual([...Array.from({ length: 20 }, (_, i) => `before-${i}`), 'with-two', 'again'])
+    },
+    ['--feature-level', 'hold'],
+  ))

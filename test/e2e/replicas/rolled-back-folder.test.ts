@@ -5,7 +5,6 @@ import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
 
@@ -94,7 +93,6 @@ test.each(['stop', 'kill'] as const)(
       const warned = [1, 2, 3].filter((id) => cluster.broker(id).output.includes('data-folder-rolled-back'))
       expect(warned).toEqual([3])
     }),
-  TEST_TIMEOUT_MS,
 )
 
 /** Leaves broker 3 with 5 of 10 committed records and elected, while broker 2, which has all of them, is stopped. */
@@ -115,76 +113,60 @@ async function electStaleReplica(cluster: ClusterProcesses): Promise<void> {
   expect((await describePartition(cluster)).highWatermark).toBeNull()
 }
 
-test(
-  'a leader restored from an old snapshot serves no reads until a replica with all committed records takes over',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await electStaleReplica(cluster)
-      expect((await read(cluster, 3)).status).toBe(503)
-      await cluster.startBroker(2)
-      expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 10))
-      expect(cluster.broker(3).output).toContain('leader-lacks-records')
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('a leader restored from an old snapshot serves no reads until a replica with all committed records takes over', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await electStaleReplica(cluster)
+    expect((await read(cluster, 3)).status).toBe(503)
+    await cluster.startBroker(2)
+    expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 10))
+    expect(cluster.broker(3).output).toContain('leader-lacks-records')
+  }))
 
-test(
-  'after an operator accepts data loss, a returning replica saves the discarded records to a file and rejoins the ISR',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await electStaleReplica(cluster)
-      const body = { broker: 3, acceptDataLoss: true }
-      const recovered = await cluster.broker(1).call('POST', '/v1/topics/t/partitions/0/recover', body)
-      expect(recovered).toMatchObject({ leader: 3, lostFrom: 5 })
-      await cluster.startBroker(2)
-      await waitForIsr(cluster, 2)
-      await produce(cluster, ['new'])
-      expect(await readToEnd(cluster)).toEqual([...valuesBetween(0, 5), 'new'])
-      const folder = join(cluster.folder, '2', 'set-aside')
-      const saved = readdirSync(folder).map((name) => readFileSync(join(folder, name), 'latin1'))
-      expect([...(saved.join('').match(/record \d/g) ?? [])]).toEqual(valuesBetween(5, 10))
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('after an operator accepts data loss, a returning replica saves the discarded records to a file and rejoins the ISR', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await electStaleReplica(cluster)
+    const body = { broker: 3, acceptDataLoss: true }
+    const recovered = await cluster.broker(1).call('POST', '/v1/topics/t/partitions/0/recover', body)
+    expect(recovered).toMatchObject({ leader: 3, lostFrom: 5 })
+    await cluster.startBroker(2)
+    await waitForIsr(cluster, 2)
+    await produce(cluster, ['new'])
+    expect(await readToEnd(cluster)).toEqual([...valuesBetween(0, 5), 'new'])
+    const folder = join(cluster.folder, '2', 'set-aside')
+    const saved = readdirSync(folder).map((name) => readFileSync(join(folder, name), 'latin1'))
+    expect([...(saved.join('').match(/record \d/g) ?? [])]).toEqual(valuesBetween(5, 10))
+  }))
 
-test(
-  'a leader restarted without its follower serves committed records, but returns 503 for offsets that may be uncommitted',
-  () =>
-    ClusterProcesses.run(2, async (cluster) => {
-      await createTopic(cluster)
-      await produce(cluster, valuesBetween(0, 100))
-      await cluster.stop(2)
-      await cluster.stop(1)
-      await cluster.startBroker(1)
-      expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 100))
+test('a leader restarted without its follower serves committed records, but returns 503 for offsets that may be uncommitted', () =>
+  ClusterProcesses.run(2, async (cluster) => {
+    await createTopic(cluster)
+    await produce(cluster, valuesBetween(0, 100))
+    await cluster.stop(2)
+    await cluster.stop(1)
+    await cluster.startBroker(1)
+    expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 100))
 
-      await produce(cluster, ['uncommitted'], '?acks=1')
-      await cluster.stop(1)
-      await cluster.startBroker(1)
-      const [all, end, latest] = await Promise.all(['0', '100', 'latest'].map((from) => read(cluster, 1, from)))
-      expect(all).toEqual({ status: 200, values: valuesBetween(0, 100), caughtUp: false })
-      expect([end.status, latest.status]).toEqual([503, 503])
-      expect((await describePartition(cluster)).highWatermark).toBeNull()
-    }),
-  TEST_TIMEOUT_MS,
-)
+    await produce(cluster, ['uncommitted'], '?acks=1')
+    await cluster.stop(1)
+    await cluster.startBroker(1)
+    const [all, end, latest] = await Promise.all(['0', '100', 'latest'].map((from) => read(cluster, 1, from)))
+    expect(all).toEqual({ status: 200, values: valuesBetween(0, 100), caughtUp: false })
+    expect([end.status, latest.status]).toEqual([503, 503])
+    expect((await describePartition(cluster)).highWatermark).toBeNull()
+  }))
 
-test(
-  'after all brokers are killed, two of them recover the partition and never report a high watermark that is too low',
-  () =>
-    ClusterProcesses.run(3, async (cluster) => {
-      await createTopic(cluster)
-      await produce(cluster, valuesBetween(0, 84))
-      await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
-      const seen = new Set<number | null>()
-      const watch = async (id: number): Promise<void> => {
-        await cluster.startBroker(id)
-        const deadline = Date.now() + WAIT_TIMEOUT_MS
-        while (!seen.has(84) && Date.now() < deadline) seen.add((await describePartition(cluster, id)).highWatermark)
-      }
-      await Promise.all([1, 2].map(watch))
-      expect([...seen].filter((value) => value !== null)).toEqual([84])
-      expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 84))
-    }),
-  TEST_TIMEOUT_MS,
-)
+test('after all brokers are killed, two of them recover the partition and never report a high watermark that is too low', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await createTopic(cluster)
+    await produce(cluster, valuesBetween(0, 84))
+    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+    const seen = new Set<number | null>()
+    const watch = async (id: number): Promise<void> => {
+      await cluster.startBroker(id)
+      const deadline = Date.now() + WAIT_TIMEOUT_MS
+      while (!seen.has(84) && Date.now() < deadline) seen.add((await describePartition(cluster, id)).highWatermark)
+    }
+    await Promise.all([1, 2].map(watch))
+    expect([...seen].filter((value) => value !== null)).toEqual([84])
+    expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 84))
+  }))

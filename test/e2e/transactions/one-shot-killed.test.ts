@@ -5,7 +5,6 @@
 import { afterAll, expect, test } from 'bun:test'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 interface TransactionList {
   readonly transactions: readonly { readonly endedBy: string | null }[]
@@ -50,46 +49,38 @@ async function killDuringTransactions(kill = () => broker.kill()): Promise<void>
   await Promise.all(sent)
 }
 
-test(
-  'a restarted broker aborts its interrupted single-request transactions and unblocks their partitions',
-  async () => {
+test('a restarted broker aborts its interrupted single-request transactions and unblocks their partitions', async () => {
+  broker = await BrokerProcess.start({ data: folder })
+  await broker.call('PUT', '/v1/topics/bills', { partitions: PARTITIONS })
+  const deadline = Date.now() + 60_000
+  // The open transactions may have finished just before the kill, so repeat until one is interrupted.
+  for (let orphans = 0; orphans === 0;) {
+    await killDuringTransactions()
     broker = await BrokerProcess.start({ data: folder })
-    await broker.call('PUT', '/v1/topics/bills', { partitions: PARTITIONS })
-    const deadline = Date.now() + 60_000
-    // The open transactions may have finished just before the kill, so repeat until one is interrupted.
-    for (let orphans = 0; orphans === 0;) {
-      await killDuringTransactions()
-      broker = await BrokerProcess.start({ data: folder })
-      await pollUntilTrue(deadline, async () => (await listTransactions()).length === 0)
-      orphans = (await listTransactions('?state=aborted')).filter(({ endedBy }) => endedBy === 'broker-gone').length
-    }
-    for (let partition = 0; partition < PARTITIONS; partition++) {
-      const at = `/v1/topics/bills/partitions/${partition}`
-      const { lastStableOffset, highWatermark } = await broker.call<Record<string, number>>('GET', at)
-      expect(lastStableOffset).toBe(highWatermark)
-    }
-  },
-  TEST_TIMEOUT_MS,
-)
+    await pollUntilTrue(deadline, async () => (await listTransactions()).length === 0)
+    orphans = (await listTransactions('?state=aborted')).filter(({ endedBy }) => endedBy === 'broker-gone').length
+  }
+  for (let partition = 0; partition < PARTITIONS; partition++) {
+    const at = `/v1/topics/bills/partitions/${partition}`
+    const { lastStableOffset, highWatermark } = await broker.call<Record<string, number>>('GET', at)
+    expect(lastStableOffset).toBe(highWatermark)
+  }
+})
 
-test(
-  'the remaining brokers abort the single-request transactions of a killed broker',
-  async () => {
-    await ClusterProcesses.run(3, async (cluster) => {
-      const partitions = PARTITIONS
-      await cluster.broker(1).call('PUT', '/v1/topics/bills', { partitions })
-      const deadline = Date.now() + 60_000
-      for (let orphans = 0; orphans === 0;) {
-        broker = cluster.broker(3)
-        await killDuringTransactions(() => cluster.kill(3))
-        const other = cluster.broker(1)
-        await pollUntilTrue(deadline, async () => (await listTransactions('', other)).length === 0)
-        orphans = (await listTransactions('?state=aborted', other)).filter(
-          ({ endedBy }) => endedBy === 'broker-gone',
-        ).length
-        await cluster.startBroker(3)
-      }
-    })
-  },
-  TEST_TIMEOUT_MS,
-)
+test('the remaining brokers abort the single-request transactions of a killed broker', async () => {
+  await ClusterProcesses.run(3, async (cluster) => {
+    const partitions = PARTITIONS
+    await cluster.broker(1).call('PUT', '/v1/topics/bills', { partitions })
+    const deadline = Date.now() + 60_000
+    for (let orphans = 0; orphans === 0;) {
+      broker = cluster.broker(3)
+      await killDuringTransactions(() => cluster.kill(3))
+      const other = cluster.broker(1)
+      await pollUntilTrue(deadline, async () => (await listTransactions('', other)).length === 0)
+      orphans = (await listTransactions('?state=aborted', other)).filter(
+        ({ endedBy }) => endedBy === 'broker-gone',
+      ).length
+      await cluster.startBroker(3)
+    }
+  })
+})
