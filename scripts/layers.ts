@@ -606,6 +606,11 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'edge/documents': {
+      summary: 'The API documents that the broker serves',
+      imports: [],
+      packages: ['node'],
+    },
     'edge/push': {
       summary: 'Delivery over WebSockets and server-sent events',
       imports: [
@@ -632,7 +637,7 @@ const LAYERS: readonly Layer[] = [
   },
   {
     'edge/server': {
-      summary: 'The HTTP server: route table, proxying, tracing and the OpenAPI document',
+      summary: 'The HTTP server: route table, proxying and tracing',
       imports: [
         'core/base',
         'core/ports',
@@ -655,6 +660,7 @@ const LAYERS: readonly Layer[] = [
         'edge/api/replication',
         'edge/api/webhooks',
         'edge/push',
+        'edge/documents',
       ],
       packages: ['@hono/zod-openapi', 'hono', 'node'],
     },

@@ -2,7 +2,9 @@
 // `--check`, it writes nothing and fails if a committed file is out of date.
 
 import { join } from 'node:path'
-import { generateAsyncApiDocument, generateOpenApiDocument, routes } from '../src/edge/server/index.ts'
+import { routes } from '../src/edge/server/index.ts'
+import { generateAsyncApiDocument } from './openapi/asyncapi-document.ts'
+import { generateOpenApiDocument } from './openapi/openapi-document.ts'
 
 const EMITTED: Readonly<Record<string, string>> = {
   'openapi.json': generateOpenApiDocument(routes),

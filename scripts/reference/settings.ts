@@ -2,7 +2,8 @@
 
 import { TOPIC_SETTINGS } from '../../src/core/cluster/index.ts'
 import { settingFlagName, SETTINGS, settingEnvVarName } from '../../src/edge/config.ts'
-import { generateOpenApiDocument, routes } from '../../src/edge/server/index.ts'
+import { routes } from '../../src/edge/server/index.ts'
+import { generateOpenApiDocument } from '../openapi/openapi-document.ts'
 import { formatWithUnit, joinMarkdownBlocks, inlineCode, toMarkdownSentence, markdownTable } from './markdown.ts'
 
 interface OpenApiDocument {

@@ -1,5 +1,5 @@
-// The ids, methods and paths of the record routes. Their OpenAPI definitions are in `document/data-operations.ts`, which
-// is loaded only to generate the document, because building its schemas slows down a start.
+// The ids, methods and paths of the record routes. Their OpenAPI definitions are in
+// `scripts/openapi/data-operations.ts`.
 
 export const dataEndpoints = [
   { id: 'produce', method: 'POST', path: '/v1/topics/{topic}/records' },

@@ -40,8 +40,8 @@ import { cronOperations, scheduledRecordOperations } from '../api/schedules/inde
 import { transactionOperations, produceToTopicsAtomically } from '../api/transactions/index.ts'
 import { receiveWebhookDelivery, webhookOperations } from '../api/webhooks/index.ts'
 import { dataEndpoints, type DataOperationId } from './data-endpoints.ts'
-import { runbookResponse, runbookPaths } from './document/runbooks.ts'
-import type { ServedDocumentName } from './document/served-documents.ts'
+import { runbookResponse, runbookPaths } from './runbooks.ts'
+import type { ServedDocumentName } from '../documents/index.ts'
 import {
   fetchRecordValue,
   searchRecords,
@@ -230,7 +230,7 @@ function handleAtomicProduce(
 function lazyDocumentResponse(name: ServedDocumentName): () => Promise<Response> {
   let cached: Promise<Uint8Array> | null = null
   return async () => {
-    cached ??= import('./document/served-documents.ts').then(({ servedDocuments }) =>
+    cached ??= import('../documents/index.ts').then(({ servedDocuments }) =>
       new TextEncoder().encode(servedDocuments[name]),
     )
     return markCompressible(bodyResponse(await cached, 'application/json'))

@@ -10,8 +10,8 @@ import {
   clusterExamples,
   type OperationExample,
   standaloneBrokerExamples,
-} from '../../../src/edge/server/document/reference/examples/index.ts'
-import { operationDescriptions } from '../../../src/edge/server/document/reference/descriptions.ts'
+} from '../../../scripts/openapi/examples/index.ts'
+import { operationDescriptions } from '../../../scripts/openapi/descriptions.ts'
 import { problemCodes } from '../../../src/edge/wire/index.ts'
 import { startInProcessTarget } from '../target.ts'
 

@@ -4,9 +4,9 @@
 // send.
 
 import { OpenAPIHono, z } from '@hono/zod-openapi'
-import { clientOpSchemas, ServerSentEventSchema, ServerMessageSchema } from '../../push/index.ts'
-import { PUSH_INTRODUCTION, asyncApiTags, WEBSOCKET_PROTOCOL_DESCRIPTION } from './reference/introductions.ts'
-import { brokerMessageDocs, clientMessageDocs, type MessageDocsByName, streamEventDocs } from './reference/messages.ts'
+import { clientOpSchemas, ServerSentEventSchema, ServerMessageSchema } from '../../src/edge/push/index.ts'
+import { PUSH_INTRODUCTION, asyncApiTags, WEBSOCKET_PROTOCOL_DESCRIPTION } from './introductions.ts'
+import { brokerMessageDocs, clientMessageDocs, type MessageDocsByName, streamEventDocs } from './messages.ts'
 
 type Schema = Readonly<Record<string, unknown>>
 

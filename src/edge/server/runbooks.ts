@@ -5,8 +5,8 @@ import {
   HEALTH_FINDING_CATALOGUE,
   type HealthFindingDefinition,
   METRIC_ALERT_CATALOGUE,
-} from '../../../core/health/index.ts'
-import { manualPageResponse } from '../../console/index.ts'
+} from '../../core/health/index.ts'
+import { manualPageResponse } from '../console/index.ts'
 
 const ROOT = '/docs/runbooks'
 const PLACEHOLDER_NOTE =

@@ -1,7 +1,7 @@
 // OpenAPI definitions of the query parameters and headers of the record routes. See data-operations.ts.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../src/core/base/index.ts'
 import {
   CSV_DELIMITER_NAMES,
   CSV_HEADER_LINE_MAX,
@@ -16,9 +16,9 @@ import {
   TimestampSchema,
   UntilPositionSchema,
   PartitionNumberSchema,
-} from '../../wire/index.ts'
-import { UNACKNOWLEDGED_STATES } from '../../api/queues/index.ts'
-import type { QueryParameter } from '../../http/index.ts'
+} from '../../src/edge/wire/index.ts'
+import { UNACKNOWLEDGED_STATES } from '../../src/edge/api/queues/index.ts'
+import type { QueryParameter } from '../../src/edge/http/index.ts'
 
 const Tag = z.string().min(1).max(limits.TAG_BYTES_MAX)
 const Wait = durationTextSchema(limits.FETCH_WAIT_MS_MAX)

@@ -9,16 +9,15 @@ import {
   problemCodes,
   ProblemSchema,
   TopicNameSchema,
-} from '../wire/index.ts'
-import { ReceiptSchema } from '../api/queues/index.ts'
-import { ScheduledRecordIdSchema } from '../api/schedules/index.ts'
-import { TransactionIdSchema } from '../api/transactions/index.ts'
-import type { ControlOperation, QueryParameter } from '../http/index.ts'
-import type { Route } from './route.ts'
-import type { DataEndpoint } from './data-endpoints.ts'
-import { type DataOperation, dataOperations } from './document/data-operations.ts'
-import { annotateOpenApiPaths, type DocumentedPaths } from './document/reference/annotate.ts'
-import { HTTP_INTRODUCTION, openApiTags } from './document/reference/introductions.ts'
+} from '../../src/edge/wire/index.ts'
+import { ReceiptSchema } from '../../src/edge/api/queues/index.ts'
+import { ScheduledRecordIdSchema } from '../../src/edge/api/schedules/index.ts'
+import { TransactionIdSchema } from '../../src/edge/api/transactions/index.ts'
+import type { ControlOperation, QueryParameter } from '../../src/edge/http/index.ts'
+import type { DataEndpoint, Route } from '../../src/edge/server/index.ts'
+import { type DataOperation, dataOperations } from './data-operations.ts'
+import { annotateOpenApiPaths, type DocumentedPaths } from './annotate.ts'
+import { HTTP_INTRODUCTION, openApiTags } from './introductions.ts'
 
 type Responses = RouteConfig['responses']
 

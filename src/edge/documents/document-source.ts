@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateClientOpenApiDocument } from './client-document.ts'
 
-const FOLDER = join(import.meta.dir, '../../../../openapi')
+const FOLDER = join(import.meta.dir, '../../../openapi')
 const EVENT_STREAM_OPERATIONS = new Set(['stream', 'streamTopics'])
 
 interface OpenApiDocument {

@@ -3,7 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { generateClientOpenApiDocument } from '../../../src/edge/server/document/client-document.ts'
+import { generateClientOpenApiDocument } from '../../../src/edge/documents/client-document.ts'
 
 type Json = Record<string, unknown>
 

@@ -3,7 +3,7 @@
 // documented.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../../core/base/index.ts'
+import { limits } from '../../src/core/base/index.ts'
 import {
   CLOUD_EVENT_BATCH_MEDIA_TYPE,
   durationTextSchema,
@@ -14,16 +14,16 @@ import {
   ProduceResponseSchema,
   SearchResponseLineSchema,
   TopicNameListSchema,
-} from '../../wire/index.ts'
-import { ServerSentEventSchema } from '../../push/index.ts'
-import { GroupPollResponseSchema } from '../../api/groups/index.ts'
+} from '../../src/edge/wire/index.ts'
+import { ServerSentEventSchema } from '../../src/edge/push/index.ts'
+import { GroupPollResponseSchema } from '../../src/edge/api/groups/index.ts'
 import {
   QueueAckRequestSchema,
   UnacknowledgedRecordsSchema,
   QueueReceiveResponseSchema,
-} from '../../api/queues/index.ts'
-import { WebhookDeliverySchema } from '../../api/webhooks/index.ts'
-import { AtomicProduceResponseSchema, AtomicProduceRequestSchema } from '../../api/transactions/index.ts'
+} from '../../src/edge/api/queues/index.ts'
+import { WebhookDeliverySchema } from '../../src/edge/api/webhooks/index.ts'
+import { AtomicProduceResponseSchema, AtomicProduceRequestSchema } from '../../src/edge/api/transactions/index.ts'
 import {
   produceAckParameters,
   recordFieldParameters,
@@ -40,8 +40,8 @@ import {
   queueReceiveParameters,
   searchParameters,
 } from './data-parameters.ts'
-import type { QueryParameter } from '../../http/index.ts'
-import type { DataOperationId } from '../data-endpoints.ts'
+import type { QueryParameter } from '../../src/edge/http/index.ts'
+import type { DataOperationId } from '../../src/edge/server/index.ts'
 
 export interface DataOperation {
   readonly tag: string

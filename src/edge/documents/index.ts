@@ -1,0 +1,1 @@
+export { type ServedDocumentName, servedDocuments } from './served-documents.ts'
