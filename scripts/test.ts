@@ -1,17 +1,14 @@
-// Runs everything that CI runs, cheapest first: the static checks, the unit tests and simulations, and then the suites
-// that need the executable. It prints output only for failed steps. Seeds are fixed, so every run has the same tests.
-//
-//   scripts/test            everything
-//   scripts/test --quick    the static checks and the unit tests, without the simulations and the executable
-//
-// With `--update-timings`, it also rewrites test/timings.json, which lets the runner start the slowest files first.
+// Runs the tests, cheapest first: the static checks, the unit tests and simulations, and then the suites that need the
+// executable. It prints output only for failed steps. Seeds are fixed, so every run has the same tests.
 
 import { Glob } from 'bun'
+import { Command, Option } from 'commander'
 import { readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../test/support/host.ts'
 import { TEST_TIMEOUT_MS } from '../test/support/test-timeout.ts'
+import { DEFAULT_TIER_FILE_MS_MAX, isInTier, needsExecutable, type Part, PARTS, type Tier } from './test-tiers.ts'
 
 const ROOT = join(import.meta.dir, '..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -26,6 +23,8 @@ const XML_ENTITIES: Readonly<Record<string, string>> = { amp: '&', apos: "'", gt
 interface Step {
   name: string
   command: string[]
+  /** The test files to pass to the command. */
+  files?: string[]
   env?: Record<string, string>
   /** The step is skipped if the host lacks one of these programs or capabilities. */
   requires?: string[]
@@ -39,6 +38,21 @@ interface Outcome {
   skipped?: number
 }
 
+const options = new Command('scripts/test')
+  .description('Runs the static checks, the unit tests, and the fast simulations and tests of the executable.')
+  .addOption(new Option('--quick', 'run only the static checks and the unit tests').conflicts('full'))
+  .option('--full', 'run every test, as CI does')
+  .addOption(new Option('--part <names...>', 'run only these parts of the tier').choices(PARTS))
+  .option('--list', 'list the steps and test files instead of running them')
+  .addOption(
+    new Option('--update-timings', 'run every test and rewrite test/timings.json')
+      .implies({ full: true })
+      .conflicts(['quick', 'part', 'list']),
+  )
+  .parse()
+  .opts<{ quick?: true; full?: true; part?: Part[]; list?: true; updateTimings?: true }>()
+const tier: Tier = options.full ? 'full' : options.quick ? 'quick' : 'default'
+
 const tool = (name: string) => join(ROOT, 'node_modules/.bin', name)
 const script = (name: string, ...args: string[]) => ['bun', join(ROOT, 'scripts', name), ...args]
 
@@ -47,11 +61,7 @@ const STATIC: readonly Step[] = [
   { name: 'types of the core, without platform APIs', command: ['bun', 'check', '--no-script', '-p', 'src/core'] },
   { name: 'types of the browser pages', command: ['bun', 'check', '--no-script', '-p', PAGE_FOLDER] },
   { name: 'lint', command: [tool('oxlint'), '--type-aware'] },
-  // Generated documents and Markdown are not formatted.
-  {
-    name: 'format',
-    command: ['bun', 'fmt', '--no-script', '--check', '--ignore-pattern=openapi/**', '--ignore-pattern=*.md'],
-  },
+  { name: 'format', command: [join(ROOT, 'scripts/format'), '--check'] },
   { name: 'layers', command: script('layers.ts') },
   { name: 'unused code', command: [tool('knip')] },
   { name: 'OpenAPI and AsyncAPI documents are up to date', command: script('openapi.ts', '--check') },
@@ -71,21 +81,20 @@ const STATIC: readonly Step[] = [
   },
 ]
 
-const IS_QUICK = process.argv.includes('--quick')
+const RECORDED_MS = (JSON.parse(readFileSync(TIMINGS, 'utf8')) as { files: Partial<Record<string, number>> }).files
+const ALL_FILES = [...new Glob('test/**/*.test.ts').scanSync(ROOT)]
+  .filter((file) => !file.startsWith('test/nightly/'))
+  .sort()
+const FILES = ALL_FILES.filter((file) => isInTier(tier, file, RECORDED_MS[file]))
+const EXECUTABLE_FILES = FILES.filter(needsExecutable)
 const TEST = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, `--timings=${TIMINGS}`]
 /** The duration of each test file that has run, in milliseconds. */
 const fileDurations = new Map<string, number>()
 
 const UNIT: Step = {
-  name: IS_QUICK ? 'unit tests' : 'unit tests and simulations',
-  command: [
-    ...TEST,
-    '--parallel=2',
-    './test/core',
-    './test/edge',
-    './test/tidy.test.ts',
-    ...(IS_QUICK ? [] : ['./test/sim']),
-  ],
+  name: tier === 'quick' ? 'unit tests' : 'unit tests and simulations',
+  command: [...TEST, '--parallel=2'],
+  files: FILES.filter((file) => !needsExecutable(file)),
 }
 const BUILDS: readonly Step[] = [
   { name: 'build', command: script('build.ts') },
@@ -105,7 +114,6 @@ const GENERATED: Step = {
   requires: ['python venv', 'curl'],
   isLowPriority: true,
 }
-const EXECUTABLE_TEST_FILES = [...new Glob('./test/{client,compat,conformance,e2e}/**/*.test.ts').scanSync(ROOT)].sort()
 /**
  * Makes JavaScriptCore wait longer before it compiles a function. Most processes in these tests are
  * short-lived and never recover the cost of compiling. Hot code is still compiled.
@@ -121,12 +129,14 @@ const EXECUTABLE_ENV = { NARU_BINARY: BINARY, NARU_CLIENT: CLIENT, ...LATE_JIT_E
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
   name: 'cluster, group and soak tests',
-  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter(dependsOnHeartbeats)],
+  command: [...TEST, '--parallel=3'],
+  files: EXECUTABLE_FILES.filter(dependsOnHeartbeats),
   env: EXECUTABLE_ENV,
 }
 const OTHER_TESTS: Step = {
   name: 'client, conformance and other end-to-end tests',
-  command: [...TEST, '--parallel=3', ...EXECUTABLE_TEST_FILES.filter((file) => !dependsOnHeartbeats(file))],
+  command: [...TEST, '--parallel=3'],
+  files: EXECUTABLE_FILES.filter((file) => !dependsOnHeartbeats(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
 }
@@ -137,16 +147,28 @@ function dependsOnHeartbeats(file: string): boolean {
   return /\/(support\/cluster|golden\/brokers|soak\/\w+-run)\.ts'/.test(readFileSync(join(ROOT, file), 'utf8'))
 }
 
-async function run({ name, command, env = {}, requires = [], isLowPriority = false }: Step): Promise<Outcome> {
+async function run({
+  name,
+  command,
+  files = [],
+  env = {},
+  requires = [],
+  isLowPriority = false,
+}: Step): Promise<Outcome> {
+  if (options.list) {
+    console.log([name, ...files].join('\n  '))
+    return { passed: 0, failed: 0 }
+  }
   const missing = requires.filter((requirement) => !isAvailable(requirement))
   if (missing.length > 0) {
     console.log(`skip  ${name}: requires ${missing.join(', ')}`)
     return { passed: 0, failed: 0, skipped: 1 }
   }
   const started = performance.now()
-  const isTests = command[1] === 'test'
+  const isTests = files.length > 0
   const times = join(tmpdir(), `naru-tests-${crypto.randomUUID()}.xml`)
-  const timed = isTests ? [...command, '--reporter=junit', `--reporter-outfile=${times}`] : command
+  const paths = files.map((file) => `./${file}`)
+  const timed = isTests ? [...command, ...paths, '--reporter=junit', `--reporter-outfile=${times}`] : command
   const child = Bun.spawn(isLowPriority ? ['nice', '-n', '3', ...timed] : timed, {
     cwd: ROOT,
     env: { ...process.env, ...env },
@@ -226,20 +248,51 @@ async function runAll(steps: readonly Step[], lanes = 2): Promise<Outcome[]> {
   return outcomes
 }
 
-const outcomes = await runAll(STATIC)
-outcomes.push(await run(UNIT))
-if (!IS_QUICK) {
+/** Returns the steps of a part, without those that have no test files in this tier. Returns none if `--part` excludes it. */
+function select(part: Part, ...steps: Step[]): Step[] {
+  return options.part?.includes(part) === false ? [] : steps.filter(({ files }) => files?.length !== 0)
+}
+
+/** Prints what only the full tier runs, with the number of test files in each folder. */
+function printOmissions(): void {
+  const omitted = ALL_FILES.filter((file) => !FILES.includes(file))
+  const folders = [...Map.groupBy(omitted, (file) => file.split('/')[1])].map(
+    ([folder, { length }]) => `${length} in test/${folder}`,
+  )
+  const reason =
+    tier === 'quick'
+      ? 'are simulations or need the executable'
+      : `take more than ${DEFAULT_TIER_FILE_MS_MAX / 1000} s each according to test/timings.json`
+  console.log(`skip  ${omitted.length} of ${ALL_FILES.length} test files, which ${reason}: ${folders.join(', ')}`)
+  for (const { name } of [PROPERTIES, GENERATED]) console.log(`skip  ${name}: installs Python packages`)
+  console.log('      ./scripts/test --full runs these too')
+}
+
+const selectIfFull = (step: Step): Step[] => (tier === 'full' ? select('openapi', step) : [])
+const executableSteps = [
+  ...selectIfFull(PROPERTIES),
+  ...select('cluster', CLUSTER_TESTS),
+  ...select('other', OTHER_TESTS),
+  ...selectIfFull(GENERATED),
+]
+const outcomes = await runAll(select('static', ...STATIC))
+outcomes.push(...(await runAll(select('unit', UNIT))))
+if (executableSteps.length > 0) {
   const built = await runAll(BUILDS)
   outcomes.push(...built)
-  if (built.every(({ failed }) => failed === 0))
-    outcomes.push(...(await runAll([PROPERTIES, CLUSTER_TESTS, OTHER_TESTS, GENERATED], 3)))
+  if (built.every(({ failed }) => failed === 0)) outcomes.push(...(await runAll(executableSteps, 3)))
 }
-if (process.argv.includes('--update-timings')) {
+if (outcomes.length === 0) {
+  console.error(`the ${tier} tier has no steps in the selected parts: pass --full`)
+  process.exit(1)
+}
+if (tier !== 'full') printOmissions()
+if (options.updateTimings) {
   await Bun.write(TIMINGS, `${JSON.stringify({ version: 1, files: Object.fromEntries(fileDurations) }, null, 2)}\n`)
 }
 const passed = outcomes.reduce((sum, outcome) => sum + outcome.passed, 0)
 const failed = outcomes.reduce((sum, outcome) => sum + outcome.failed, 0)
 const skipped = outcomes.reduce((sum, outcome) => sum + (outcome.skipped ?? 0), 0)
 if (skipped > 0) console.log(`${skipped} skipped (listed above)`)
-console.log(`${passed} passed, ${failed} failed`)
-process.exit(failed === 0 ? 0 : 1)
+if (!options.list) console.log(`${passed} passed, ${failed} failed`)
+process.exitCode = failed === 0 ? 0 : 1

@@ -7,6 +7,10 @@ permissions:
   contents: read
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [static, unit, cluster, other, openapi]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The script installs Debian packages as root, and some tests create namespaces and mount small disks.
@@ -19,8 +23,9 @@ jobs:
           # The compatibility tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/setup
         with:
-          init-shell: none
-      - run: git config --global --add safe.directory "$PWD"
-      - run: ./scripts/test
+          cache: test-${{ matrix.part }}
+      # Without this package, the script skips the steps that need a Python environment.
+      - run: apt-get update -qq && apt-get install -qq -y python3-venv
+      - run: ./scripts/test --full --part ${{ matrix.part }}

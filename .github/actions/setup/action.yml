@@ -1,0 +1,21 @@
+name: setup
+description: Prepares a checkout for the scripts, and caches the packages and tools that they download.
+inputs:
+  cache:
+    description: The name of the job's cache. Jobs that install different tools need different names.
+    required: true
+runs:
+  using: composite
+  steps:
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+    - run: git config --global --add safe.directory "$PWD"
+      shell: bash
+    - uses: actions/cache@v4
+      with:
+        path: |
+          .tools
+          ~/.bun/install/cache
+        # These files pin the versions of the cached packages, tools and earlier releases.
+        key: ${{ inputs.cache }}-${{ hashFiles('bun.lock', 'scripts/bun.*', 'scripts/nightly', 'scripts/properties', 'scripts/generated/run', 'test/support/released.ts') }}
