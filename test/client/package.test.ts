@@ -4,10 +4,11 @@
 import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { dirname, join } from 'node:path'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { DOCUMENTATION_PAGES, readDocExample, readDocExampleOutput } from '../support/doc-examples.ts'
 import { testRequiring } from '../support/requirements.ts'
+import { runShellScript } from '../support/shell.ts'
 import { ensureClientBuilt } from './built-client.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
 
@@ -59,6 +60,12 @@ test('the group consumer of the client guide receives a record', async () => {
   billing.kill()
   await billing.exited
   expect(new TextDecoder().decode(value)).toBe('ann tea\n')
+})
+
+test('the example of the application testing guide passes', async () => {
+  writeFileSync(join(project.folder, 'mail.test.mjs'), readDocExample('application-test'))
+  const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}` }
+  expect(await runShellScript('node --test', project.folder, environment)).toMatch(/\bpass 1\n/)
 })
 
 test('the email example of the worker guide prints the documented output', async () => {
