@@ -1,14 +1,7 @@
 // Shared fixture for the client tests: a broker process that can be restarted on the same port, with access to its
 // stored records.
 
-import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
-
-export interface StoredRecord {
-  partition: number
-  offset: number
-  key?: string
-  value: unknown
-}
+import { BrokerProcess, createScratchFolder, type StoredRecord } from '../support/broker-process.ts'
 
 export class BrokerFixture {
   broker!: BrokerProcess
@@ -33,16 +26,8 @@ export class BrokerFixture {
   }
 
   /** Fetches all records of a topic, in offset order within each partition. */
-  async stored(topic: string): Promise<StoredRecord[]> {
-    const records: StoredRecord[] = []
-    let place = ''
-    for (;;) {
-      const path = `/v1/topics/${topic}/records?limit=100000&maxBytes=8MiB${place}`
-      const page = await this.broker.call<{ records: StoredRecord[]; cursor: string; caughtUp: boolean }>('GET', path)
-      records.push(...page.records)
-      if (page.caughtUp) return records
-      place = `&cursor=${page.cursor}`
-    }
+  stored(topic: string): Promise<StoredRecord[]> {
+    return this.broker.readAll(topic)
   }
 
   async end(): Promise<void> {

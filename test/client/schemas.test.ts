@@ -15,7 +15,10 @@ beforeAll(async () => {
 afterAll(() => fixture.end())
 
 const produce = (topic: string, ...values: unknown[]): Promise<unknown> =>
-  fixture.broker.call('POST', `/v1/topics/${topic}/records`, { records: values.map((value) => ({ value })) })
+  fixture.broker.produce(
+    topic,
+    values.map((value) => ({ value })),
+  )
 
 const waitForCommit = (group: string, nextOffset: number): Promise<void> =>
   pollUntilTrue(Date.now() + 30_000, async () => {

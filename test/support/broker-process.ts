@@ -27,6 +27,27 @@ export interface BrokerProcessOptions {
   caFile?: string | undefined
 }
 
+export interface StoredRecord<Value = unknown> {
+  readonly partition: number
+  readonly offset: number
+  readonly appendedAt: number
+  readonly key?: string
+  readonly value: Value
+}
+
+export interface CliOptions {
+  /** The text to write to standard input. */
+  input?: string
+  /** Environment variables to set in addition to those of this process. An undefined value removes the variable. */
+  environment?: Readonly<Record<string, string | undefined>>
+}
+
+export interface CliResult {
+  code: number
+  out: string
+  err: string
+}
+
 export class BrokerProcess {
   readonly #child: Bun.Subprocess<'ignore', 'pipe', 'pipe'>
   readonly #outputFile: string | null
@@ -159,6 +180,41 @@ export class BrokerProcess {
     return (text === '' ? null : JSON.parse(text)) as Answer
   }
 
+  /** Appends records to a topic, or to one of its partitions, in one request. `query` holds further parameters. */
+  produce(
+    topic: string,
+    records: readonly object[],
+    { partition, query }: { partition?: number; query?: string } = {},
+  ): Promise<unknown> {
+    const target = partition === undefined ? topic : `${topic}/partitions/${partition}`
+    return this.call('POST', `/v1/topics/${target}/records${query === undefined ? '' : `?${query}`}`, { records })
+  }
+
+  /** Fetches all visible records of a topic, in offset order within each partition. */
+  async readAll<Value = unknown>(topic: string, query?: string): Promise<StoredRecord<Value>[]> {
+    const path = `/v1/topics/${topic}/records?limit=100000&maxBytes=8MiB${query === undefined ? '' : `&${query}`}`
+    const records: StoredRecord<Value>[] = []
+    for (let cursor = ''; ;) {
+      const page = await this.call<{ records: StoredRecord<Value>[]; cursor: string; caughtUp: boolean }>(
+        'GET',
+        path + cursor,
+      )
+      records.push(...page.records)
+      if (page.caughtUp) return records
+      cursor = `&cursor=${encodeURIComponent(page.cursor)}`
+    }
+  }
+
+  /** Returns the values of the records that `readAll` fetches. */
+  async readValues<Value = unknown>(topic: string, query?: string): Promise<Value[]> {
+    return (await this.readAll<Value>(topic, query)).map(({ value }) => value)
+  }
+
+  /** Runs a `naru` command against this broker. */
+  cli(...args: readonly string[]): Promise<CliResult> {
+    return runCli([...args, '--server', this.url])
+  }
+
   async #keep(stream: ReadableStream<Uint8Array>): Promise<void> {
     const decoder = new TextDecoder()
     for await (const chunk of stream) {
@@ -181,6 +237,24 @@ export function binaryPath(): string {
   const path = process.env['NARU_BINARY'] ?? join(REPOSITORY, 'dist/naru')
   if (!existsSync(path)) throw new Error(`no executable at ${path}: run scripts/build first, or set NARU_BINARY`)
   return path
+}
+
+/** Runs a `naru` command and waits for it to exit. */
+export async function runCli(args: readonly string[], { input, environment }: CliOptions = {}): Promise<CliResult> {
+  const child = Bun.spawn([binaryPath(), ...args], {
+    env: { ...process.env, ...environment },
+    stdin: input === undefined ? 'ignore' : new Blob([input]),
+    stdout: 'pipe',
+    stderr: 'pipe',
+  })
+  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  return { code, out, err }
+}
+
+/** Runs a `naru` command. Returns its exit code, and its standard output followed by its standard error. */
+export async function runCliCombined(...args: readonly string[]): Promise<{ code: number; output: string }> {
+  const { code, out, err } = await runCli(args)
+  return { code, output: out + err }
 }
 
 /** Creates an empty temporary folder. Returns its path and a function that removes it. */

@@ -4,7 +4,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { ArchiveStatusView } from '../../../src/edge/api/archive/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 /** Returns an error response for a request, or null to serve it. `key` is empty for a listing. */
@@ -143,8 +143,6 @@ function xml(status: number, body: string): Response {
   return new Response(`<?xml version="1.0"?>${body}`, { status, headers: { 'content-type': 'application/xml' } })
 }
 
-async function naru(broker: BrokerProcess, ...args: string[]): Promise<{ code: number; output: string }> {
-  const child = Bun.spawn([binaryPath(), ...args, '--server', broker.url], { stdout: 'pipe', stderr: 'pipe' })
-  const [stdout, stderr, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { code, output: stdout + stderr }
+function naru(broker: BrokerProcess, ...args: string[]) {
+  return runCliCombined(...args, '--server', broker.url)
 }

@@ -2,9 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, type StoredRecord } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { backupJson, readTopic, startProxy, type StoredRecord } from './support.ts'
+import { backupJson, readTopic, startProxy } from './support.ts'
 
 const PARTITIONS = [0, 1, 2]
 const INPUT_RECORDS = 5_000

@@ -2,20 +2,12 @@
 
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, type BrokerProcess } from '../../support/broker-process.ts'
+import { binaryPath, type BrokerProcess, type StoredRecord } from '../../support/broker-process.ts'
 
 export interface CommandResult {
   readonly code: number
   readonly stdout: string
   readonly stderr: string
-}
-
-export interface StoredRecord<Value = unknown> {
-  readonly partition: number
-  readonly offset: number
-  readonly appendedAt: number
-  readonly key?: string
-  readonly value: Value
 }
 
 /** Starts `naru backup` with the given arguments. */
@@ -41,16 +33,7 @@ export async function backupJson(...args: string[]): Promise<{ bytes: number; co
 
 /** Reads all visible records of a topic, ordered by partition and offset. */
 export async function readTopic<Value>(broker: BrokerProcess, topic: string): Promise<StoredRecord<Value>[]> {
-  const all: StoredRecord<Value>[] = []
-  for (let from = 'earliest'; ;) {
-    const page = await broker.call<{ records: StoredRecord<Value>[]; cursor: string; caughtUp: boolean }>(
-      'GET',
-      `/v1/topics/${topic}/records?from=${from}&limit=1000`,
-    )
-    all.push(...page.records)
-    if (page.caughtUp) return all.sort((a, b) => a.partition - b.partition || a.offset - b.offset)
-    from = page.cursor
-  }
+  return (await broker.readAll<Value>(topic)).sort((a, b) => a.partition - b.partition || a.offset - b.offset)
 }
 
 export function listFiles(folder: string): string[] {

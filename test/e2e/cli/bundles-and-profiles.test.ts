@@ -4,19 +4,21 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('handed-over')
 const keyFile = join(folder, 'admin.key')
 let broker: BrokerProcess
 let key: string
 
-async function naru(args: readonly string[], more: Readonly<Record<string, string>> = {}) {
-  const { NARU_SERVER: _, NARU_KEY_FILE: __, ...others } = process.env
-  const env = { ...others, XDG_CONFIG_HOME: join(folder, 'config'), ...more }
-  const child = Bun.spawn([binaryPath(), ...args], { env, stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
+function naru(args: readonly string[], more: Readonly<Record<string, string>> = {}) {
+  const environment = {
+    NARU_SERVER: undefined,
+    NARU_KEY_FILE: undefined,
+    XDG_CONFIG_HOME: join(folder, 'config'),
+    ...more,
+  }
+  return runCli(args, { environment })
 }
 
 beforeAll(async () => {

@@ -1,7 +1,7 @@
 // Tests that the CLI reports an untrusted TLS certificate as a certificate error, not as a connection failure.
 
 import { expect } from 'bun:test'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 import { runShellScript } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
@@ -9,9 +9,7 @@ import { testRequiring } from '../../support/requirements.ts'
 const test = testRequiring('openssl')
 
 async function runHealthCommand(server: string, environment: Record<string, string> = {}): Promise<[number, string]> {
-  const env = { ...process.env, ...environment }
-  const child = Bun.spawn([binaryPath(), 'cluster', 'health', '--server', server], { env, stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  const { code, out, err } = await runCli(['cluster', 'health', '--server', server], { environment })
   return [code, out + err]
 }
 
@@ -63,10 +61,8 @@ test('--ca sets the only trusted CA for requests, producers, WebSockets and HTTP
   const { cert, key } = await authority.sign('good', 'broker')
   const broker = BrokerProcess.spawn({ data: `${folder}/data`, flags: ['--tls-cert', cert, '--tls-key', key] })
   const naru = async (line: string, ca = authority.path, more = {}): Promise<[number, string]> => {
-    const env = { ...process.env, NARU_SERVER: `https://127.0.0.1:${broker.port}`, ...more }
-    const command = [binaryPath(), ...line.split(' '), '--ca', ca]
-    const child = Bun.spawn(command, { env, stdin: Buffer.from('one\n'), stderr: 'pipe' })
-    const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+    const environment = { NARU_SERVER: `https://127.0.0.1:${broker.port}`, ...more }
+    const { code, out, err } = await runCli([...line.split(' '), '--ca', ca], { environment, input: 'one\n' })
     return [code, out + err]
   }
   try {

@@ -60,10 +60,6 @@ class FollowProcess {
   }
 }
 
-async function produce(topic: string, records: readonly object[], partition = 0): Promise<void> {
-  await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/records`, { records })
-}
-
 function numberedRecords(from: number, to: number): { value: number }[] {
   return Array.from({ length: to - from }, (_, i) => ({ value: from + i }))
 }
@@ -72,14 +68,14 @@ test('consume --follow prints every record once and in order across broker crash
   await broker.call('PUT', '/v1/topics/lasting', {})
   const follower = new FollowProcess(['lasting'])
   for (let round = 0; round < 3; round++) {
-    await produce('lasting', numberedRecords(round * 1_000, round * 1_000 + 500))
+    await broker.produce('lasting', numberedRecords(round * 1_000, round * 1_000 + 500), { partition: 0 })
     await follower.printed(round * 1_000 + 1)
-    await produce('lasting', numberedRecords(round * 1_000 + 500, round * 1_000 + 1_000))
+    await broker.produce('lasting', numberedRecords(round * 1_000 + 500, round * 1_000 + 1_000), { partition: 0 })
     if (round === 1) await broker.stop()
     else await broker.kill()
     await restart()
   }
-  await produce('lasting', numberedRecords(3_000, 3_001))
+  await broker.produce('lasting', numberedRecords(3_000, 3_001), { partition: 0 })
   expect(await follower.printed(3_001)).toEqual(numberedRecords(0, 3_001).map(({ value }) => String(value)))
   expect(follower.err.match(/lost the connection to .*; reconnecting/g)).toHaveLength(3)
 })
@@ -103,18 +99,18 @@ test('consume --follow prints values and records byte for byte as the HTTP API r
 
 test('consume --follow honours --partition, --from, --limit and --tags', async () => {
   await broker.call('PUT', '/v1/topics/parts', { partitions: 2 })
-  await produce('parts', numberedRecords(0, 10), 1)
-  await produce('parts', [{ value: 'tagged', tags: ['new'] }], 0)
+  await broker.produce('parts', numberedRecords(0, 10), { partition: 1 })
+  await broker.produce('parts', [{ value: 'tagged', tags: ['new'] }], { partition: 0 })
   const last = new FollowProcess(['parts', '--partition', '1', '--from', '7', '--limit', '4'])
   expect(await last.printed(3)).toEqual(['7', '8', '9'])
-  await produce('parts', numberedRecords(10, 20), 1)
+  await broker.produce('parts', numberedRecords(10, 20), { partition: 1 })
   expect(await last.exited).toBe(0)
   expect(last.out).toBe('7\n8\n9\n10\n')
   expect(await new FollowProcess(['parts', '--tags', 'new,other']).printed(1)).toEqual(['"tagged"'])
   const later = new FollowProcess(['parts', '--from', 'latest'])
   // The consumer skips records produced before it connects, so keep producing until it prints one.
   await pollUntilTrue(Date.now() + 10_000, async () => {
-    await produce('parts', [{ value: 'late' }])
+    await broker.produce('parts', [{ value: 'late' }], { partition: 0 })
     return later.out !== ''
   })
   expect(later.out).toStartWith('"late"\n')

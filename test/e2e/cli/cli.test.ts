@@ -5,7 +5,14 @@ import { Glob } from 'bun'
 import { createWriteStream, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import packageJson from '../../../package.json'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import {
+  binaryPath,
+  BrokerProcess,
+  type CliResult,
+  createScratchFolder,
+  pollUntilTrue,
+  runCli,
+} from '../../support/broker-process.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
 
 const { folder, remove } = createScratchFolder('cli')
@@ -19,21 +26,9 @@ afterAll(async () => {
   remove()
 })
 
-interface CommandResult {
-  out: string
-  err: string
-  code: number
-}
-
-async function naru(args: readonly string[], input = ''): Promise<CommandResult> {
-  const child = Bun.spawn([binaryPath(), ...args], { stdin: new Blob([input]), stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
-
 /** Runs a CLI command against the test broker. */
-function runAgainstBroker(args: readonly string[], input = ''): Promise<CommandResult> {
-  return naru([...args, '--server', broker.url], input)
+function runAgainstBroker(args: readonly string[], input = ''): Promise<CliResult> {
+  return runCli([...args, '--server', broker.url], { input })
 }
 
 function findSegmentPath(topicId: string): string {
@@ -44,7 +39,7 @@ function findSegmentPath(topicId: string): string {
 describe('CLI without a broker', () => {
   test('--version prints the version promptly', async () => {
     const started = performance.now()
-    expect((await naru(['--version'])).out).toStartWith(packageJson.version)
+    expect((await runCli(['--version'])).out).toStartWith(packageJson.version)
     expectWithinTimeLimit(performance.now() - started, 1000)
   })
 
@@ -59,7 +54,7 @@ describe('CLI without a broker', () => {
       [['topic', 'alter', '--help'], 'settings: retentionMs, retentionBytes'],
       [['help'], 'Troubleshooting:\n  naru cluster health '],
     ] as const) {
-      const { out, code } = await naru(args)
+      const { out, code } = await runCli(args)
       expect(code).toBe(0)
       expect(out).toContain(example)
     }
@@ -67,18 +62,18 @@ describe('CLI without a broker', () => {
 
   test('exits with code 2 for usage errors, 5 for transient failures and 78 for invalid settings', async () => {
     for (const args of [['nothing'], ['topic', 'create'], ['serve', '--no-such-flag'], ['topic', 'trim', 'a']]) {
-      const { err, code } = await naru(args)
+      const { err, code } = await runCli(args)
       expect(code).toBe(2)
       expect(err).toMatch(/^naru: .*naru help.*\n$/)
     }
-    const absent = await naru(['topic', 'list', '--server', 'http://127.0.0.1:1'])
+    const absent = await runCli(['topic', 'list', '--server', 'http://127.0.0.1:1'])
     expect(absent).toMatchObject({ code: 5, out: '', err: expect.stringContaining('check that the broker is running') })
-    const unset = await naru(['serve', '--data', join(folder, 'unused'), '--port', '70000'])
+    const unset = await runCli(['serve', '--data', join(folder, 'unused'), '--port', '70000'])
     expect(unset).toMatchObject({ code: 78, err: expect.stringContaining('--port') })
   })
 
   test('the bash completion script completes commands and flags', async () => {
-    const { out, code } = await naru(['completion', 'bash'])
+    const { out, code } = await runCli(['completion', 'bash'])
     expect(code).toBe(0)
     const completed = (line: string): string => {
       const script = `${out}\nCOMP_WORDS=(${line}); COMP_CWORD=$((\${#COMP_WORDS[@]} - 1)); _naru; echo "\${COMPREPLY[@]}"`
@@ -90,7 +85,7 @@ describe('CLI without a broker', () => {
     expect(completed('naru group reset billing --dry')).toBe('--dry-run')
     expect(completed('naru consume orders --fo')).toBe('--follow --format')
     expect(completed('naru consume topic --fo')).toBe('--follow --format')
-    expect((await naru(['completion', 'tcsh'])).code).toBe(2)
+    expect((await runCli(['completion', 'tcsh'])).code).toBe(2)
   })
 })
 
@@ -291,7 +286,7 @@ describe('CLI with a broker', () => {
     await runAgainstBroker(['produce', 'dumped'], Array.from({ length: 30_000 }, (_, i) => `value ${i}\n`).join(''))
     const { topicId } = await broker.call<{ topicId: string }>('GET', '/v1/topics/dumped')
     const segment = findSegmentPath(topicId)
-    const whole = await naru(['dump', segment, '--records'])
+    const whole = await runCli(['dump', segment, '--records'])
     expect(whole.code).toBe(0)
     expect(whole.out.match(/^ {4}\{/gm)?.length).toBe(30_000)
     expect(whole.out.trimEnd().split('\n').at(-1)).toMatch(/^\d+ batches, 30000 records, .*, 0 errors$/)
@@ -300,10 +295,10 @@ describe('CLI with a broker', () => {
     bytes[bytes.length - 10] ^= 4
     const damaged = join(folder, 'damaged.log')
     writeFileSync(damaged, bytes)
-    const found = await naru(['dump', damaged, '--json'])
+    const found = await runCli(['dump', damaged, '--json'])
     expect(found.code).toBe(1)
     const last = JSON.parse(found.out.trim().split('\n').at(-1)!) as { fault: string }
     expect(last.fault).toStartWith('body')
-    expect((await naru(['dump', join(folder, 'absent.log')])).code).toBe(1)
+    expect((await runCli(['dump', join(folder, 'absent.log')])).code).toBe(1)
   })
 })

@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('commands')
 let broker: BrokerProcess
@@ -18,12 +18,7 @@ afterAll(async () => {
   remove()
 })
 
-async function naru(line: string, server = broker.url): Promise<{ out: string; err: string; code: number }> {
-  const env = { ...process.env, NARU_SERVER: server }
-  const child = Bun.spawn([binaryPath(), ...line.split(' ')], { env, stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
+const naru = (line: string, server = broker.url) => runCli(line.split(' '), { environment: { NARU_SERVER: server } })
 
 const parseNdjson = (out: string): unknown[] =>
   out

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('operate')
 let broker: BrokerProcess
@@ -16,12 +16,7 @@ afterAll(async () => {
   remove()
 })
 
-async function naru(...args: string[]): Promise<{ out: string; err: string; code: number }> {
-  const env = { ...process.env, NARU_SERVER: broker.url }
-  const child = Bun.spawn([binaryPath(), ...args], { env, stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
+const naru = (...args: string[]) => runCli(args, { environment: { NARU_SERVER: broker.url } })
 
 test('"cluster health" exits with code 0 if the cluster is healthy and with code 3 if it reports a problem', async () => {
   expect(await naru('cluster', 'health')).toEqual({ out: 'ok: nothing is wrong\n', err: '', code: 0 })

@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 
 const UNREACHABLE_URL = 'http://127.0.0.1:1'
 const { folder, remove } = createScratchFolder('options')
@@ -21,18 +21,7 @@ function spawnNaru(line: string): Bun.Subprocess<'pipe', 'pipe', 'pipe'> {
   return Bun.spawn([binaryPath(), ...line.split(' ')], { env, stdin: 'pipe', stdout: 'pipe', stderr: 'pipe' })
 }
 
-async function naru(line: string, input = ''): Promise<{ out: string; err: string; code: number }> {
-  const child = spawnNaru(line)
-  void child.stdin.write(input)
-  void child.stdin.end()
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
-
-async function fetchValues(topic: string, query = ''): Promise<unknown[]> {
-  const { records } = await broker.call<{ records: { value: unknown }[] }>('GET', `/v1/topics/${topic}/records${query}`)
-  return records.map(({ value }) => value)
-}
+const naru = (line: string, input = '') => runCli(line.split(' '), { input, environment: { NARU_SERVER: broker.url } })
 
 test('--server with several brokers picks a ready one and skips those that are down, hanging or starting', async () => {
   using hanging = Bun.serve({ port: 0, fetch: () => new Promise<Response>(() => {}) })
@@ -44,7 +33,7 @@ test('--server with several brokers picks a ready one and skips those that are d
     err: '',
     code: 0,
   })
-  expect(await fetchValues('several')).toEqual(['one'])
+  expect(await broker.readValues('several')).toEqual(['one'])
   const none = await naru(`topic list --server ${UNREACHABLE_URL},${UNREACHABLE_URL}/b`)
   expect([none.code, none.err]).toEqual([
     5,
@@ -103,12 +92,12 @@ test('produce --transaction commits all lines, or none if a line is invalid or t
   void interrupted.stdin.write('4\n')
   void interrupted.stdin.flush()
   await pollUntilTrue(Date.now() + 60_000, async () =>
-    (await fetchValues('whole', '?isolation=uncommitted')).includes(4),
+    (await broker.readValues('whole', 'isolation=uncommitted')).includes(4),
   )
   interrupted.kill('SIGINT')
   expect(await interrupted.exited).toBe(130)
   // This record becomes readable only after all earlier transactions have ended.
   await broker.call('POST', '/v1/topics/whole/records', { value: 5 })
-  await pollUntilTrue(Date.now() + 60_000, async () => (await fetchValues('whole')).includes(5))
-  expect(await fetchValues('whole')).toEqual([1, 2, 5])
+  await pollUntilTrue(Date.now() + 60_000, async () => (await broker.readValues('whole')).includes(5))
+  expect(await broker.readValues('whole')).toEqual([1, 2, 5])
 })

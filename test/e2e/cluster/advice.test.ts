@@ -5,7 +5,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { HealthFinding } from '../../../src/core/health/index.ts'
 import { findingView, type HealthReportView } from '../../../src/edge/wire/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -14,12 +14,6 @@ const TOPICS = ['clicks', 'mail', 'orders']
 type Cause = NonNullable<HealthReportView['causes']>[number]
 
 const health = (broker: BrokerProcess): Promise<HealthReportView> => broker.call('GET', '/v1/health')
-
-async function naru(broker: BrokerProcess, line: string): Promise<{ code: number; out: string; err: string }> {
-  const child = Bun.spawn([binaryPath(), ...line.split(' '), '--server', broker.url], { stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { code, out, err }
-}
 
 const commandsIn = ({ doNext }: { doNext: string }): string[] =>
   [...doNext.matchAll(/`naru ([^`]+)`/g)].map(([, line]) => line)
@@ -30,7 +24,8 @@ const removalCommands = (cause: Cause): string[] => commandsIn(cause).filter((li
 
 async function expectSuccess(broker: BrokerProcess, lines: readonly string[]): Promise<void> {
   expect(lines.length).toBeGreaterThan(0)
-  for (const line of lines) expect({ line, ...(await naru(broker, line)) }).toMatchObject({ line, code: 0, err: '' })
+  for (const line of lines)
+    expect({ line, ...(await broker.cli(...line.split(' '))) }).toMatchObject({ line, code: 0, err: '' })
 }
 
 /** Waits until the report has exactly one cause, with the given code and number of related findings. */
@@ -64,7 +59,7 @@ test('the health report lists a stopped voter once, and its recommended commands
     await cluster.kill(3)
     const cause = await waitForSingleCause(broker, 'broker-down', TOPICS.length)
     expect(cause.related.map(({ subject }) => subject.topic!).sort()).toEqual(TOPICS)
-    const { code, out } = await naru(broker, 'cluster health')
+    const { code, out } = await broker.cli('cluster', 'health')
     expect([code, out.match(/^(warning|critical): .*/gm)]).toEqual([3, [`warning: ${cause.what}`]])
     expect(out).toContain('\n  - Topic orders has out-of-sync replicas in partitions 0, 1, 2 (waiting for broker 3)\n')
 
@@ -82,7 +77,7 @@ test('the recommended command lets a broker rejoin after it has lost its disk', 
     await cluster.kill(3)
     rmSync(join(cluster.folder, '3'), { recursive: true })
     const cause = await waitForSingleCause(broker, 'broker-down', TOPICS.length)
-    expect((await naru(broker, 'cluster health')).out).toContain('If its disk is lost, run `naru cluster replace 3`')
+    expect((await broker.cli('cluster', 'health')).out).toContain('If its disk is lost, run `naru cluster replace 3`')
     await expectSuccess(broker, commandsIn(cause).filter(isReplacement))
     await cluster.startBroker(3)
     await waitUntilHealthy(broker)
@@ -122,7 +117,7 @@ test('if a broker has the last copy of a partition, the recommended commands rem
     const commands = removalCommands(cause)
     const removal = commands.pop()!
     await expectSuccess(broker, commands)
-    expect(await naru(broker, removal)).toMatchObject({ code: 1 })
+    expect(await broker.cli(...removal.split(' '))).toMatchObject({ code: 1 })
     await expectSuccess(broker, [`${removal} --accept-data-loss`])
     await waitUntilHealthy(broker)
   })

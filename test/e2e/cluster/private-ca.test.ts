@@ -2,7 +2,7 @@
 
 import { afterAll, expect } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { runShellScript } from '../../support/shell.ts'
@@ -18,8 +18,8 @@ async function issueFlags(authority: TestCertificateAuthority, name: string): Pr
 }
 
 async function runNaru(...args: string[]): Promise<[number, string]> {
-  const child = Bun.spawn([binaryPath(), ...args], { stderr: 'pipe' })
-  return Promise.all([child.exited, child.stderr.text()])
+  const { code, err } = await runCli(args)
+  return [code, err]
 }
 
 test('brokers form a cluster once they trust the CA through --tls-ca or NODE_EXTRA_CA_CERTS', async () => {

@@ -3,23 +3,11 @@
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
+import { pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-async function naru(...args: readonly string[]): Promise<{ code: number; output: string }> {
-  const child = Bun.spawn([binaryPath(), ...args], { stdout: 'pipe', stderr: 'pipe' })
-  const output = await Promise.all([new Response(child.stdout).text(), new Response(child.stderr).text()])
-  return { code: await child.exited, output: output.join('') }
-}
-
-function recover(cluster: ClusterProcesses, id: number, ...flags: readonly string[]): ReturnType<typeof naru> {
-  return naru('cluster', 'recover-quorum', '--data', join(cluster.folder, String(id)), ...flags)
-}
-
-async function fetchValues(cluster: ClusterProcesses, id: number, topic: string): Promise<unknown[]> {
-  const path = `/v1/topics/${topic}/records?from=earliest`
-  const { records } = await cluster.broker(id).call<{ records: { value: unknown }[] }>('GET', path)
-  return records.map(({ value }) => value)
+function recover(cluster: ClusterProcesses, id: number, ...flags: readonly string[]) {
+  return runCliCombined('cluster', 'recover-quorum', '--data', join(cluster.folder, String(id)), ...flags)
 }
 
 test('after recover-quorum, the surviving broker keeps its records, groups and queues, and empty brokers can join', () =>
@@ -53,7 +41,7 @@ test('after recover-quorum, the surviving broker keeps its records, groups and q
 
     await cluster.startBroker(1)
     expect(await cluster.status(1)).toMatchObject({ controller: 1, voters: [1], brokers: [{ id: 1 }] })
-    expect(await fetchValues(cluster, 1, 't')).toEqual([0, 1, 2])
+    expect(await cluster.broker(1).readValues('t')).toEqual([0, 1, 2])
     expect(await call('GET', '/v1/groups/g')).toMatchObject({ partitions: [{ nextOffset: 2 }] })
     expect((await receive(10)).map(({ value }) => value)).toEqual([1, 2])
     await call('POST', '/v1/topics/t/records', { value: 3 })
@@ -67,7 +55,7 @@ test('after recover-quorum, the surviving broker keeps its records, groups and q
       return partitions[0].isr.length === 3
     })
     await cluster.stop(1)
-    expect(await fetchValues(cluster, 2, 't')).toEqual([0, 1, 2, 3])
+    expect(await cluster.broker(2).readValues('t')).toEqual([0, 1, 2, 3])
   }))
 
 test('after recover-quorum, former members are rejected even if they form a majority of the old quorum', () =>
@@ -81,7 +69,7 @@ test('after recover-quorum, former members are rejected even if they form a majo
     const rejection = 'broker 1 was removed by naru cluster recover-quorum'
     await pollUntilTrue(Date.now() + 15_000, async () => cluster.broker(1).output.includes(rejection))
     await cluster.broker(3).call('POST', '/v1/topics/t/records', { value: 'after' })
-    expect(await fetchValues(cluster, 3, 't')).toEqual(['before', 'after'])
+    expect(await cluster.broker(3).readValues('t')).toEqual(['before', 'after'])
     expect(await cluster.status(3)).toMatchObject({ voters: [3], brokers: [{ id: 3 }], topics: 1 })
 
     await cluster.kill(2)

@@ -3,7 +3,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
@@ -24,11 +24,7 @@ function spawn(data: string): BrokerProcess {
   return broker
 }
 
-async function rejoin(...args: readonly string[]): Promise<{ code: number; output: string }> {
-  const child = Bun.spawn([binaryPath(), 'rejoin', ...args], { stdout: 'pipe', stderr: 'pipe' })
-  const output = await Promise.all([new Response(child.stdout).text(), new Response(child.stderr).text()])
-  return { code: await child.exited, output: output.join('') }
-}
+const rejoin = (...args: string[]) => runCliCombined('rejoin', ...args)
 
 test('a broker refuses to start and suggests rejoin --as-new if its vote file is older than its log', async () => {
   const data = join(scratch.folder, 'data')

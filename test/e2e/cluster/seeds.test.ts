@@ -3,7 +3,7 @@
 import { afterEach, expect, test } from 'bun:test'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
 
@@ -56,12 +56,6 @@ function waitUntilFenced(broker: BrokerProcess, nodeId: number): Promise<void> {
   )
 }
 
-async function naru(...args: readonly string[]): Promise<{ code: number; output: string }> {
-  const child = Bun.spawn([binaryPath(), ...args], { stdout: 'pipe', stderr: 'pipe' })
-  const output = await Promise.all([new Response(child.stdout).text(), new Response(child.stderr).text()])
-  return { code: await child.exited, output: output.join('') }
-}
-
 test('brokers with the same --seeds wait for a missing seed, form one cluster and later accept a replacement for the founding broker', async () => {
   const { folder, remove } = createScratchFolder('seeds')
   cleanups.push(remove)
@@ -89,7 +83,7 @@ test('brokers with the same --seeds wait for a missing seed, form one cluster an
   await two.call('POST', '/v1/topics/t/records', {
     records: Array.from({ length: 60 }, (_, i) => ({ key: `${i}`, value: i })),
   })
-  const rejected = await naru('cluster', 'replace', '1', '--server', two.url)
+  const rejected = await runCliCombined('cluster', 'replace', '1', '--server', two.url)
   expect([rejected.code === 0, rejected.output]).toEqual([false, expect.stringContaining('operation-conflict')])
   expect((await clusterOf(two)).voters).toContain(1)
 
@@ -100,7 +94,7 @@ test('brokers with the same --seeds wait for a missing seed, form one cluster an
   await waitUntilBlocked(urls[0], 'cluster replace 1` with --server set to another broker')
   await waitUntilFenced(two, 1)
   const command = /"command":"naru ([^"]+)"/.exec(replacement.output)![1]
-  expect(await naru(...command.split(' '))).toMatchObject({ code: 0 })
+  expect(await runCliCombined(...command.split(' '))).toMatchObject({ code: 0 })
   await replacement.ready()
   await waitForThreeVoters(replacement)
   await pollUntilTrue(
@@ -124,9 +118,9 @@ test('brokers with the same --seeds wait for a missing seed, form one cluster an
   await waitUntilBlocked(urls[0], 'waiting')
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(`${urls[2]}/readyz`)).status === 503)
   const [health, replace, waiting] = await Promise.all([
-    naru('cluster', 'health', '--server', urls.join()),
-    naru('cluster', 'replace', '1', '--server', urls.join()),
-    naru('topic', 'list', '--server', `${urls[1]},${urls[0]}`),
+    runCliCombined('cluster', 'health', '--server', urls.join()),
+    runCliCombined('cluster', 'replace', '1', '--server', urls.join()),
+    runCliCombined('topic', 'list', '--server', `${urls[1]},${urls[0]}`),
   ])
   expect(health).toEqual({ code: 3, output: expect.stringContaining('no-controller') })
   expect(replace).toEqual({ code: 5, output: expect.stringContaining('naru cluster recover-quorum') })
@@ -146,7 +140,7 @@ test('a founding broker that restarts with an empty data folder rejects writes u
 
     await cluster.stop(2)
     await cluster.startBroker(2)
-    expect(await naru('cluster', 'replace', '1', '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
+    expect(await runCliCombined('cluster', 'replace', '1', '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
     await wiped.ready()
     await waitForThreeVoters(wiped)
     expect((await clusterOf(wiped)).clusterId).toBe(clusterId)

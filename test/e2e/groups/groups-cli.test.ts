@@ -18,23 +18,11 @@ afterAll(async () => {
   remove()
 })
 
-interface CommandResult {
-  out: string
-  err: string
-  code: number
-}
-
 function spawnCli(args: readonly string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> {
   const command = [binaryPath(), ...args, '--server', broker.url]
   const child = Bun.spawn(command, { stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
   children.push(child)
   return child
-}
-
-async function naru(...args: string[]): Promise<CommandResult> {
-  const child = spawnCli(args)
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
 }
 
 /** Starts a long-running command. `lines` returns the complete lines that it has printed so far. */
@@ -67,14 +55,14 @@ async function members(group: string): Promise<string[]> {
 
 test('consume --group commits the printed records, leaves the group and resumes at the committed offset', async () => {
   await produce('orders', ['1.50', '{"b":2,"a":9007199254740993}'])
-  const first = await naru('consume', 'orders', '--group', 'billing', '--member', 'me')
+  const first = await broker.cli('consume', 'orders', '--group', 'billing', '--member', 'me')
   expect(first).toEqual({ out: '1.50\n{"b":2,"a":9007199254740993}\n', err: '', code: 0 })
   expect(await members('billing')).toEqual([])
   await produce('orders', ['3', '4', '5'])
-  const limited = await naru('consume', 'orders', '--group', 'billing', '--limit', '1', '--json')
+  const limited = await broker.cli('consume', 'orders', '--group', 'billing', '--limit', '1', '--json')
   expect(JSON.parse(limited.out)).toMatchObject({ topic: 'orders', partition: 0, offset: 2, value: 3 })
-  expect((await naru('consume', 'orders', '--group', 'billing')).out).toBe('4\n5\n')
-  expect((await naru('consume', 'orders', '--group', 'billing')).out).toBe('')
+  expect((await broker.cli('consume', 'orders', '--group', 'billing')).out).toBe('4\n5\n')
+  expect((await broker.cli('consume', 'orders', '--group', 'billing')).out).toBe('')
 })
 
 test('two consume --group commands share the partitions, and one takes over when the other is interrupted', async () => {
@@ -98,7 +86,7 @@ test('two consume --group commands share the partitions, and one takes over when
   b.child.kill('SIGINT')
   expect(await b.child.exited).toBe(0)
   expect([...a.lines(), ...b.lines()].sort()).toEqual(['"first 0"', '"first 1"', '"second 0"', '"second 1"'])
-  expect((await naru('consume', 'shared', '--group', 'pair')).out).toBe('')
+  expect((await broker.cli('consume', 'shared', '--group', 'pair')).out).toBe('')
 })
 
 test('consume --group leaves the group when its output pipe closes, and unprinted records are redelivered', async () => {
@@ -114,7 +102,7 @@ test('consume --group leaves the group when its output pipe closes, and unprinte
     return (await members('piped')).length === 0
   })
   expect(await head.stdout.text()).toBe('1\n0\n')
-  const rest = (await naru('consume', 'piped', '--group', 'piped')).out
+  const rest = (await broker.cli('consume', 'piped', '--group', 'piped')).out
   // Lines that were still in the pipe when `head` exited may be delivered again.
   expect(rest).toMatch(/^(?:[0-3]\n)*(?:4\n)+$/)
 })
@@ -131,25 +119,25 @@ test('consume --group --follow resumes at its position after a broker restart', 
   follower.child.kill('SIGINT')
   expect(await follower.child.exited).toBe(0)
   expect(follower.lines()).toEqual(['1', '2'])
-  expect((await naru('consume', 'steady', '--group', 'steady')).out).toBe('')
+  expect((await broker.cli('consume', 'steady', '--group', 'steady')).out).toBe('')
 })
 
 test('naru group lists, describes, resets and deletes consumer groups', async () => {
   await produce('reads', ['0', '1', '2', '3'])
-  await naru('consume', 'reads', '--group', 'reader', '--limit', '3')
-  expect((await naru('group', 'list', '--prefix', 'read')).out).toMatch(
+  await broker.cli('consume', 'reads', '--group', 'reader', '--limit', '3')
+  expect((await broker.cli('group', 'list', '--prefix', 'read')).out).toMatch(
     /^GROUP +STATE +MEMBERS +LAG +LAG TIME\nreader +empty +0 +1 +\d+s\n$/,
   )
-  expect(JSON.parse((await naru('group', 'list', '--prefix', 'read', '--json')).out)).toMatchObject([
+  expect(JSON.parse((await broker.cli('group', 'list', '--prefix', 'read', '--json')).out)).toMatchObject([
     { group: 'reader', state: 'empty', members: 0, stats: { lagRecords: 1 } },
   ])
-  const described = await naru('group', 'describe', 'reader')
+  const described = await broker.cli('group', 'describe', 'reader')
   expect(described.out).toMatch(/^reader +empty /)
   expect(described.out).toMatch(/^reads +0 +3 +4 +1 +-$/m)
   const member = startCommand('consume', 'reads', '--group', 'reader', '--member', 'me', '--follow')
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => member.lines().length === 1)
-  expect((await naru('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
-  const early = await naru('group', 'reset', 'reader', '--to', 'earliest', '--yes')
+  expect((await broker.cli('group', 'describe', 'reader')).out).toMatch(/^me +stable +\d+ +1 +reads$/m)
+  const early = await broker.cli('group', 'reset', 'reader', '--to', 'earliest', '--yes')
   expect(early).toMatchObject({
     code: 1,
     out: '',
@@ -158,10 +146,10 @@ test('naru group lists, describes, resets and deletes consumer groups', async ()
   member.child.kill('SIGINT')
   await member.child.exited
 
-  const dry = await naru('group', 'reset', 'reader', '--to', '-2', '--dry-run')
+  const dry = await broker.cli('group', 'reset', 'reader', '--to', '-2', '--dry-run')
   expect(dry.out).toMatch(/^TOPIC +PARTITION +OLD OFFSET +NEW OFFSET \(DRY RUN\)\nreads +0 +4 +2\n$/)
-  expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
-  const done = await naru(
+  expect((await broker.cli('consume', 'reads', '--group', 'reader')).out).toBe('')
+  const done = await broker.cli(
     'group',
     'reset',
     'reader',
@@ -175,27 +163,27 @@ test('naru group lists, describes, resets and deletes consumer groups', async ()
     '--yes',
   )
   expect(JSON.parse(done.out)).toMatchObject({ dryRun: false, offsets: [{ before: 4, nextOffset: 1 }] })
-  expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('1\n2\n3\n')
+  expect((await broker.cli('consume', 'reads', '--group', 'reader')).out).toBe('1\n2\n3\n')
   await produce('others', ['0'])
-  await naru('consume', 'others', '--group', 'reader')
-  expect((await naru('group', 'delete', 'reader', '--topic', 'others', '--yes')).out).toBe(
+  await broker.cli('consume', 'others', '--group', 'reader')
+  expect((await broker.cli('group', 'delete', 'reader', '--topic', 'others', '--yes')).out).toBe(
     'deleted 1 offsets of others\n',
   )
-  expect((await naru('group', 'describe', 'reader')).out).not.toContain('others')
-  expect((await naru('consume', 'reads', '--group', 'reader')).out).toBe('')
-  expect(await naru('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 2, out: '' })
-  expect((await naru('group', 'delete', 'reader', '--yes')).out).toBe('deleted reader\n')
-  expect(await naru('group', 'describe', 'reader')).toMatchObject({
+  expect((await broker.cli('group', 'describe', 'reader')).out).not.toContain('others')
+  expect((await broker.cli('consume', 'reads', '--group', 'reader')).out).toBe('')
+  expect(await broker.cli('group', 'delete', 'reader', '--partition', '0')).toMatchObject({ code: 2, out: '' })
+  expect((await broker.cli('group', 'delete', 'reader', '--yes')).out).toBe('deleted reader\n')
+  expect(await broker.cli('group', 'describe', 'reader')).toMatchObject({
     code: 1,
     err: expect.stringContaining('Consumer group "reader" does not exist'),
   })
 })
 
 test('group commands exit with code 2 on conflicting flags, a missing flag or an unknown subcommand', async () => {
-  const apart = await naru('consume', 'orders', '--group', 'g', '--partition', '0')
+  const apart = await broker.cli('consume', 'orders', '--group', 'g', '--partition', '0')
   expect(apart).toMatchObject({ code: 2, err: expect.stringContaining('--partition') })
-  expect(await naru('consume', 'orders', '--member', 'm')).toMatchObject({ code: 2 })
-  expect(await naru('group', 'reset', 'g')).toMatchObject({ code: 2, err: expect.stringContaining('--to') })
-  expect(await naru('group', 'nothing')).toMatchObject({ code: 2 })
-  expect((await naru('group', '--help')).out).toContain('describe')
+  expect(await broker.cli('consume', 'orders', '--member', 'm')).toMatchObject({ code: 2 })
+  expect(await broker.cli('group', 'reset', 'g')).toMatchObject({ code: 2, err: expect.stringContaining('--to') })
+  expect(await broker.cli('group', 'nothing')).toMatchObject({ code: 2 })
+  expect((await broker.cli('group', '--help')).out).toContain('describe')
 })

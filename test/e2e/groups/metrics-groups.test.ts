@@ -48,7 +48,7 @@ async function expectSeriesEventually(family: string, expected: Record<string, n
 
 async function produceRecords(topic: string, partition: number, count: number): Promise<void> {
   const records = Array.from({ length: count }, (_, value) => ({ value }))
-  await broker.call('POST', `/v1/topics/${topic}/partitions/${partition}/records`, { records })
+  await broker.produce(topic, records, { partition })
 }
 
 const commit = (group: string, topic: string, partition: number, nextOffset: number): Promise<unknown> =>

@@ -24,14 +24,6 @@ async function start(flags: readonly string[] = []): Promise<BrokerProcess> {
   return broker
 }
 
-async function fetchValues(broker: BrokerProcess, topic: string): Promise<unknown[]> {
-  const { records } = await broker.call<{ records: { value: unknown }[] }>(
-    'GET',
-    `/v1/topics/${topic}/records?limit=100000&maxBytes=8MiB`,
-  )
-  return records.map((record) => record.value)
-}
-
 test('a second broker on the same data folder exits with an error, and the first keeps serving', async () => {
   const first = await start()
   const second = BrokerProcess.spawn({ data: scratch.folder })
@@ -85,7 +77,7 @@ test('a broker restarts on the same data folder after kill -9 and serves its rec
   await first.call('POST', '/v1/topics/t/records', { value: 1 })
   await first.kill()
   const second = await start()
-  expect(await fetchValues(second, 't')).toEqual([1])
+  expect(await second.readValues('t')).toEqual([1])
 })
 
 test('on SIGTERM, responds to in-flight requests, retains acknowledged records and exits with code 0', async () => {
@@ -125,7 +117,7 @@ test('on SIGTERM, responds to in-flight requests, retains acknowledged records a
   expect(await stopped).toBe(0)
 
   const again = await start()
-  expect(await fetchValues(again, 'u')).toEqual(last.done === true ? ['first', 'second'] : ['first'])
+  expect(await again.readValues('u')).toEqual(last.done === true ? ['first', 'second'] : ['first'])
 })
 
 test('on SIGTERM, ends idle uploads promptly and reports how many records were accepted', async () => {
@@ -143,7 +135,7 @@ test('on SIGTERM, ends idle uploads promptly and reports how many records were a
   }
   const told = await upload('told', true)
   const untold = upload('untold', false)
-  await pollUntilTrue(Date.now() + 20_000, async () => (await fetchValues(broker, 'untold')).length === 2)
+  await pollUntilTrue(Date.now() + 20_000, async () => (await broker.readValues('untold')).length === 2)
   // `stop` rejects before the drain timeout ends, so it fails if the broker waits for the uploads.
   const stopped = broker.stop(20_000)
   const partial = { code: 'shutting-down', outcome: 'partial', accepted: 2 }
@@ -187,7 +179,7 @@ test('a broker retains every acknowledged record if SIGTERM arrives during concu
   expect(await broker.stop()).toBe(0)
   await Promise.all(senders)
   const again = await start()
-  const stored = new Set(await fetchValues(again, 't'))
+  const stored = new Set(await again.readValues('t'))
   expect(acked.filter((value) => !stored.has(value))).toEqual([])
 })
 

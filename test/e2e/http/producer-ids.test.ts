@@ -53,11 +53,6 @@ class IdempotentProducer {
   }
 }
 
-async function fetchValues(broker: BrokerProcess): Promise<unknown[]> {
-  const { records } = await broker.call<{ records: { value: unknown }[] }>('GET', '/v1/topics/t/records')
-  return records.map(({ value }) => value)
-}
-
 async function createTopic(broker: BrokerProcess): Promise<void> {
   await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
 }
@@ -74,7 +69,7 @@ test('a broker rejects a producer id that was issued before the data folder was 
   const young = await IdempotentProducer.at(broker)
   for (const value of ['a', 'b', 'c', 'd']) expect(await young.send(broker, value)).toMatchObject({ status: 200 })
   expect(await old.send(broker, '4')).toMatchObject({ status: 409, code: 'unknown-producer' })
-  expect(await fetchValues(broker)).toEqual(['a', 'b', 'c', 'd'])
+  expect(await broker.readValues('t')).toEqual(['a', 'b', 'c', 'd'])
 })
 
 test('a broker restored from a backup does not reissue a producer id that was issued after the backup was taken', async () => {
@@ -95,7 +90,7 @@ test('a broker restored from a backup does not reissue a producer id that was is
   for (const value of ['a', 'b', 'c', 'd']) expect(await young.send(broker, value)).toMatchObject({ status: 200 })
   expect(await old.send(broker, '4')).toMatchObject({ status: 409, code: 'unknown-producer' })
   expect(await before.send(broker, 'still its own')).toMatchObject({ status: 200 })
-  expect(await fetchValues(broker)).toEqual(['kept', 'a', 'b', 'c', 'd', 'still its own'])
+  expect(await broker.readValues('t')).toEqual(['kept', 'a', 'b', 'c', 'd', 'still its own'])
 })
 
 test('a broker rejects a producer id that it has not issued yet, and accepts writes from the next real producer', async () => {
@@ -106,5 +101,5 @@ test('a broker rejects a producer id that it has not issued yet, and accepts wri
   expect(await guessed.send(broker, 'guessed')).toMatchObject({ status: 409, code: 'unknown-producer' })
   const next = await IdempotentProducer.at(broker)
   expect(await next.send(broker, 'its own')).toMatchObject({ status: 200 })
-  expect(await fetchValues(broker)).toEqual(['its own'])
+  expect(await broker.readValues('t')).toEqual(['its own'])
 })

@@ -41,7 +41,7 @@ let produced = 0
 async function produce(topic: string, count: number): Promise<void> {
   for (let i = 0; i < count; i += 10) {
     const records = Array.from({ length: 10 }, () => ({ key: `k${produced % 7}`, value: produced++ }))
-    await broker.call('POST', `/v1/topics/${topic}/records`, { records })
+    await broker.produce(topic, records)
   }
 }
 

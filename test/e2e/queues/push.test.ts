@@ -31,8 +31,6 @@ const waitUntil = (isTrue: () => boolean | Promise<boolean>): Promise<void> =>
   pollUntilTrue(Date.now() + WAIT_MS, async () => isTrue())
 const queuePath = (topic: string): string => `/v1/topics/${topic}/queues/q`
 const getQueue = (topic: string): Promise<QueueView> => broker.call('GET', queuePath(topic))
-const produce = (topic: string, records: readonly object[]): Promise<unknown> =>
-  broker.call('POST', `/v1/topics/${topic}/records`, { records })
 const numbered = (count: number): object[] => Array.from({ length: count }, (_, value) => ({ value }))
 const runShell = (script: string): Promise<string> =>
   runShellScript(`set -eo pipefail\n${script}`, folder, {
@@ -51,7 +49,7 @@ test('a push in the value format sends the exact value of each record with a val
   const push = { url: `${endpoint.url}/in?a=b#fragment`, concurrency: 1, headers: { Authorization: 'Bearer x' } }
   const secret = await createQueue('values', push)
   const large = 'x'.repeat(900_000)
-  await produce('values', [
+  await broker.produce('values', [
     { key: 'ä\r\nx: y', value: { n: 1 }, headers: { authorization: 'forged', traceparent: 'a\r\nx: y' } },
     { valueBase64: btoa('<a/>'), headers: { 'content-type': 'application/xml' } },
     { valueBase64: '/wD+' },
@@ -87,7 +85,7 @@ test.each([
 ])('the %s format sends one signed %s object per record', async (format, contentType, expected) => {
   using endpoint = new PushEndpoint()
   const secret = await createQueue(format, { url: endpoint.url, format })
-  await produce(format, [
+  await broker.produce(format, [
     { value: 0 },
     { key: 'k', value: { n: 1 }, tags: ['t'], headers: EVENT_HEADERS },
     { value: 2 },
@@ -102,7 +100,7 @@ test('a push does not follow a redirect, and the record is dead-lettered with th
   using endpoint = new PushEndpoint()
   endpoint.respond = () => Response.redirect(`${endpoint.url}/elsewhere`, 307)
   await createQueue('moved', { url: endpoint.url }, { attemptsMax: 2, backoffMs: [0] })
-  await produce('moved', numbered(1))
+  await broker.produce('moved', numbered(1))
   const readDead = (): Promise<{ records: object[] }> => broker.call('GET', '/v1/topics/moved.q.dead/records')
   await waitUntil(async () => (await readDead()).records.length > 0)
   expect((await readDead()).records).toMatchObject([{ headers: { 'naru-dead-reason': 'HTTP 307' } }])
@@ -119,11 +117,11 @@ test('a push endpoint that leaves 512 requests unanswered does not delay the pus
   slow.respond = () => new Promise(() => {})
   for (const topic of ['slow-1', 'slow-2']) {
     await createQueue(topic, { url: slow.url, concurrency: 256, timeoutMs: 900_000 })
-    await produce(topic, numbered(300))
+    await broker.produce(topic, numbered(300))
   }
   await waitUntil(() => slow.requests.length === 512)
   await createQueue('fast', { url: fast.url })
-  await produce('fast', numbered(200))
+  await broker.produce('fast', numbered(200))
   await waitUntil(() => fast.requests.length === 200)
   expect([(await getQueue('slow-1')).push?.status.inFlight, slow.requests.length]).toEqual([256, 512])
   for (const topic of ['slow-1', 'slow-2']) await broker.call('DELETE', queuePath(topic))
@@ -145,7 +143,7 @@ test('the broker aborts an endless response from a push endpoint, and its memory
     Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${broker.pid}/status`, 'utf8'))![1]) * 1024
   await createQueue('endless', { url: endpoint.url, timeoutMs: 900_000 })
   const before = rssBytes()
-  await produce('endless', numbered(100))
+  await broker.produce('endless', numbered(100))
   await waitUntil(async () => endpoint.requests.length === 100 && (await getQueue('endless')).leased === 0)
   await waitUntil(() => openCount === 0)
   expect(await getQueue('endless')).toMatchObject({ backlog: 0, waiting: 0, dead: 0 })
@@ -157,7 +155,7 @@ test('after the push secret is rotated, request signatures are valid for both th
   const secrets = [await createQueue('rotated', { url: endpoint.url })]
   for (const flags of ['', '--grace-ms 0']) {
     secrets.push((await runShell(`naru queue rotate-secret rotated q ${flags}`)).trim())
-    await produce('rotated', numbered(1))
+    await broker.produce('rotated', numbered(1))
     await waitUntil(() => endpoint.requests.length === secrets.length - 1)
   }
   expect(endpoint.requests.map((request) => secrets.map((secret) => hasValidSignature(request, secret)))).toEqual([
@@ -172,7 +170,7 @@ test('the broker reports an outage of a push endpoint, and no secret appears in 
   const push = { url: `${endpoint.url}/path-token`, headers: { 'x-key': 'header-token' } }
   const secret = await createQueue('outage', push)
   const rotated = await broker.call<{ secret: string }>('POST', `${queuePath('outage')}/rotate-secret`)
-  await produce('outage', numbered(20))
+  await broker.produce('outage', numbered(20))
   await waitUntil(async () => (await getQueue('outage')).push?.status.state === 'down')
   const read = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
   await waitUntil(async () => (await read('/v1/health')).includes(`cannot push to ${endpoint.url}: HTTP 503`))

@@ -26,18 +26,10 @@ afterAll(async () => {
   remove()
 })
 
-async function naru(args: readonly string[], server = broker.url): Promise<{ out: string; err: string; code: number }> {
-  const child = Bun.spawn([binaryPath(), ...args, '--server', server], { stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
-
 const waitUntil = (probe: () => Promise<boolean>): Promise<void> => pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, probe)
 const pathOf = (topic: string): string => `/v1/topics/${topic}/queues/q`
 const getQueue = (topic: string): Promise<Queue> => broker.call('GET', pathOf(topic))
 const numbered = (count: number): { value: number }[] => Array.from({ length: count }, (_, value) => ({ value }))
-const produce = (topic: string, records: readonly object[], query = ''): Promise<unknown> =>
-  broker.call('POST', `/v1/topics/${topic}/records${query}`, { records })
 const receive = (topic: string, query = 'limit=100'): Promise<Received> =>
   broker.call('POST', `${pathOf(topic)}/receive?${query}`)
 const settle = (topic: string, action: string, records: Received['records'], fields: object = {}): Promise<unknown> =>
@@ -45,7 +37,7 @@ const settle = (topic: string, action: string, records: Received['records'], fie
 
 async function createQueue(topic: string, settings: object, records: readonly object[]): Promise<void> {
   await broker.call('PUT', pathOf(topic), settings)
-  await produce(topic, records)
+  await broker.produce(topic, records)
 }
 
 /** Receives over a WebSocket with a credit of 10, and passes each delivery to `onRecords`. */
@@ -67,7 +59,7 @@ function receiveOverSocket(
 test('a paused queue delivers nothing over HTTP or WebSocket, and both transports count towards the same in-flight limit', async () => {
   await createQueue('paused', { inFlightMax: 3 }, numbered(10))
   const { records } = await receive('paused', 'limit=1')
-  expect((await naru(['queue', 'pause', 'paused', 'q'])).out).toBe('paused q\n')
+  expect((await broker.cli('queue', 'pause', 'paused', 'q')).out).toBe('paused q\n')
   let pushed = 0
   const socket = receiveOverSocket('paused', ({ length }) => (pushed += length))
   expect((await receive('paused', 'limit=10&wait=200ms')).records).toEqual([])
@@ -82,11 +74,11 @@ test('a paused queue delivers nothing over HTTP or WebSocket, and both transport
 })
 
 test('a queue withholds records that exceed its rate limit and delivers them once the limit is removed', async () => {
-  await naru(['queue', 'create', 'slow', 'q', '--rate-per-s', '0.001'])
-  await produce('slow', numbered(5))
+  await broker.cli('queue', 'create', 'slow', 'q', '--rate-per-s', '0.001')
+  await broker.produce('slow', numbered(5))
   expect((await receive('slow')).records).toHaveLength(1)
   expect((await receive('slow')).records).toEqual([])
-  await naru(['queue', 'create', 'slow', 'q', '--no-rate-per-s'])
+  await broker.cli('queue', 'create', 'slow', 'q', '--no-rate-per-s')
   expect((await receive('slow')).records).toHaveLength(4)
 })
 
@@ -95,7 +87,7 @@ test('individual dead records can be inspected, redriven and discarded by partit
   await settle('chosen', 'nack', (await receive('chosen')).records, { dead: true, reason: 'bounced' })
   const one = await broker.call<HeldRecords>('GET', `${pathOf('chosen')}/records?partition=0&offset=2&limit=1`)
   expect(one.records).toMatchObject([{ offset: 2, value: 2, reason: 'bounced' }])
-  expect((await naru(['queue', 'redrive', 'chosen', 'q', '--record', '0:2', '--record', '7:2'])).out).toContain(
+  expect((await broker.cli('queue', 'redrive', 'chosen', 'q', '--record', '0:2', '--record', '7:2')).out).toContain(
     '1 record ',
   )
   const records = [1, 2].map((offset) => ({ partition: 0, offset }))
@@ -153,7 +145,7 @@ test('a long nack reason is truncated without splitting a character', async () =
 
 test('the queue backlog excludes expired records, transaction markers and records that do not match the tag filter', async () => {
   await createQueue('skips', { tags: ['mine'] }, [{ value: 'other', tags: ['theirs'] }])
-  await produce('skips', [{ value: 'expired', tags: ['mine'] }], '?ttl=1ms')
+  await broker.produce('skips', [{ value: 'expired', tags: ['mine'] }], { query: 'ttl=1ms' })
   await broker.call('POST', '/v1/records', { records: [{ topic: 'skips', value: 'other' }] })
   await waitUntil(async () => (await getQueue('skips')).backlog === 0)
   expect(await getQueue('skips')).toMatchObject({ oldestAt: null, isEstimate: false, partitions: [{ nextOffset: 0 }] })
@@ -163,9 +155,9 @@ test('the queue backlog excludes expired records, transaction markers and record
 
 test('the lag of a group includes partitions for which the group has no committed offset', async () => {
   await broker.call('PUT', '/v1/topics/wide', { partitions: 4 })
-  for (const partition of [0, 1, 2, 3]) await produce(`wide/partitions/${partition}`, numbered(25))
-  expect((await naru(['consume', 'wide', '--group', 'g', '--limit', '10'])).code).toBe(0)
-  const { partitions } = JSON.parse((await naru(['group', 'describe', 'g', '--json'])).out) as {
+  for (const partition of [0, 1, 2, 3]) await broker.produce('wide', numbered(25), { partition })
+  expect((await broker.cli('consume', 'wide', '--group', 'g', '--limit', '10')).code).toBe(0)
+  const { partitions } = JSON.parse((await broker.cli('group', 'describe', 'g', '--json')).out) as {
     partitions: { lag: number }[]
   }
   expect([partitions.length, partitions.reduce((sum, { lag }) => sum + lag, 0)]).toEqual([4, 90])
@@ -183,7 +175,7 @@ test('the topic list does not count transaction markers as records', async () =>
 
 test('records that are deleted before they are processed cause a log event, a metric and a health finding', async () => {
   await createQueue('trimmed', {}, numbered(5))
-  expect((await naru(['topic', 'trim', 'trimmed', '--partition', '0', '--before', '3', '--yes'])).err).toBe('')
+  expect((await broker.cli('topic', 'trim', 'trimmed', '--partition', '0', '--before', '3', '--yes')).err).toBe('')
   expect((await receive('trimmed')).records).toHaveLength(2)
   const read = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()
   expect(await read('/metrics')).toContain('naru_queue_lost_total{topic="trimmed",queue="q"} 3')
@@ -194,11 +186,11 @@ test('records that are deleted before they are processed cause a log event, a me
 test('in a key-ordered queue, a backlog of more than 10,000 records for one key does not block another key', async () => {
   await broker.call('PUT', pathOf('keys'), { order: 'key' })
   for (let i = 0; i < 3; i++)
-    await produce(
+    await broker.produce(
       'keys',
       numbered(4_000).map((record) => ({ key: 'A', ...record })),
     )
-  await produce('keys', [{ key: 'B', value: 0 }])
+  await broker.produce('keys', [{ key: 'B', value: 0 }])
   expect((await receive('keys', 'limit=1')).records).toMatchObject([{ key: 'A' }])
   expect((await receive('keys', 'limit=1')).records).toMatchObject([{ key: 'B' }])
   expect(await getQueue('keys')).toMatchObject({ leased: 2, ready: 99, backlog: 11_900 })
@@ -208,8 +200,7 @@ test("an API key limited to one topic sees only that topic's queues, and gets a 
   const [adminKey, workerKey] = ['admin.key', 'worker.key'].map((name) => join(folder, name))
   writeFileSync(adminKey, await Bun.$`${binaryPath()} key new`.text(), { mode: 0o600 })
   const locked = await BrokerProcess.start({ data: join(folder, 'locked'), flags: ['--admin-key-file', adminKey] })
-  const run = (key: string, line: string): ReturnType<typeof naru> =>
-    naru([...line.split(' '), '--key-file', key], locked.url)
+  const run = (key: string, line: string) => locked.cli(...line.split(' '), '--key-file', key)
   try {
     const key = await run(adminKey, 'key create worker --actions read,consume --topics mail --groups send')
     writeFileSync(workerKey, key.out, { mode: 0o600 })

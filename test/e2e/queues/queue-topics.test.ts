@@ -34,9 +34,6 @@ async function createTopicWithQueue(topic: string, settings: object, queue: obje
   await broker.call('PUT', `/v1/topics/${topic}/queues/q`, queue)
 }
 
-const produce = (topic: string, records: readonly object[]): Promise<unknown> =>
-  broker.call('POST', `/v1/topics/${topic}/records`, { records })
-
 const receive = async (topic: string, limit: number): Promise<readonly Job[]> =>
   (await broker.call<Page>('POST', `/v1/topics/${topic}/queues/q/receive?limit=${limit}`)).records
 
@@ -65,7 +62,7 @@ test('a queue on a compacted topic delivers only the latest record per key, even
   const config = { cleanup: 'compact', segmentBytes: 65_536, segmentMs: 1_000, deleteRetentionMs: 1_000 }
   await createTopicWithQueue('compacted', { partitions: 1, config })
   for (let n = 0; n < 50; n += 10) {
-    await produce(
+    await broker.produce(
       'compacted',
       range(n, n + 10).map((value) => ({ key: `k${value % 5}`, value })),
     )
@@ -74,7 +71,7 @@ test('a queue on a compacted topic delivers only the latest record per key, even
   let kept: readonly Job[] = []
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     // The newest segment is compacted only after a later record is appended.
-    await produce('compacted', [{ key: 'last', value: 0 }])
+    await broker.produce('compacted', [{ key: 'last', value: 0 }])
     kept = (await broker.call<Page>('GET', '/v1/topics/compacted/records')).records
     return kept[0].offset >= 45
   })
@@ -86,7 +83,7 @@ test('a queue on a compacted topic delivers only the latest record per key, even
 
 test('a queue with a tag filter delivers only records with a matching tag', async () => {
   await createTopicWithQueue('filtered', { partitions: 2 }, { tags: ['even'] })
-  await produce(
+  await broker.produce(
     'filtered',
     range(0, 40).map((value) => ({ value, tags: [value % 2 === 0 ? 'even' : 'odd'] })),
   )
@@ -95,7 +92,7 @@ test('a queue with a tag filter delivers only records with a matching tag', asyn
 
 test('a queue skips trimmed records and accepts acks for records that were leased before the trim', async () => {
   await createTopicWithQueue('trimmed', { partitions: 1 })
-  await produce(
+  await broker.produce(
     'trimmed',
     range(0, 30).map((value) => ({ value })),
   )
@@ -114,7 +111,7 @@ test('a waiting receiver gets records from partitions that are added to the topi
   const { records } = await waiting
   expect(records).toMatchObject([{ partition: 3, value: 1_000 }])
   await sendReceipts('growing', 'ack', records)
-  await produce(
+  await broker.produce(
     'growing',
     range(0, 40).map((value) => ({ key: `${value}`, value })),
   )
@@ -127,7 +124,7 @@ test('a queue delivers records from a partition that is scheduled for removal, a
   await createTopicWithQueue('retiring', { partitions: 2 })
   for (const partition of [0, 1]) {
     const records = range(0, 5).map((n) => ({ value: partition * 100 + n }))
-    await broker.call('POST', `/v1/topics/retiring/partitions/${partition}/records`, { records })
+    await broker.produce('retiring', records, { partition })
   }
   await broker.call('POST', '/v1/topics/retiring/partitions/0/retire', { afterMs: 3_600_000 })
   const all = await receive('retiring', 100)

@@ -31,26 +31,20 @@ function spawnNaru(...args: string[]): Bun.Subprocess<'ignore', 'pipe', 'pipe'> 
   return child
 }
 
-async function naru(...args: string[]): Promise<{ out: string; err: string; code: number }> {
-  const child = Bun.spawn([binaryPath(), ...args, '--server', broker.url], { stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
-
 const post = (topic: string, value: string): Promise<Response> =>
   fetch(`${broker.url}/v1/topics/${topic}/records?key=k1`, { method: 'POST', body: value })
 
 test('"naru work" runs a command for each record, retries failed records and then marks them dead, and "queue redrive" requeues them', async () => {
   await post('mail', '{"to": "ann", "n": 9007199254740993}')
   await post('mail', 'no JSON')
-  expect((await naru('queue', 'create', 'mail', 'send', '--attempts-max', '2', '--backoff-ms', '1')).code).toBe(0)
+  expect((await broker.cli('queue', 'create', 'mail', 'send', '--attempts-max', '2', '--backoff-ms', '1')).code).toBe(0)
   const script =
     'read line; echo "$NARU_OFFSET#$NARU_ATTEMPT $NARU_KEY $line"; [ "$line" != "no JSON" ] || { echo "not this" >&2; exit 3; }'
   const work = spawnNaru('work', 'mail', '--queue', 'send', '--', 'sh', '-c', script)
   const isDead = async (): Promise<boolean> =>
     (await broker.call<{ dead: number }>('GET', '/v1/topics/mail/queues/send')).dead === 1
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, isDead)
-  expect((await naru('queue', 'list', 'mail')).out).toContain('send         0      0       0        0     1')
+  expect((await broker.cli('queue', 'list', 'mail')).out).toContain('send         0      0       0        0     1')
   const series = 'naru_queue_records{topic="mail",queue="send",state="dead"} 1'
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
     (await (await fetch(`${broker.url}/metrics`)).text()).includes(series),
@@ -63,19 +57,19 @@ test('"naru work" runs a command for each record, retries failed records and the
     '1#2 k1 no JSON',
   ])
   expect(await work.stderr.text()).toContain('naru: mail/0/1, attempt 2: not this')
-  expect((await naru('queue', 'redrive', 'mail', 'send')).out).toBe('returned 1 record to the queue\n')
-  const taken = JSON.parse((await naru('queue', 'receive', 'mail', 'send')).out) as object
+  expect((await broker.cli('queue', 'redrive', 'mail', 'send')).out).toBe('returned 1 record to the queue\n')
+  const taken = JSON.parse((await broker.cli('queue', 'receive', 'mail', 'send')).out) as object
   expect(taken).toMatchObject({ offset: 1, value: 'no JSON', attempt: 1 })
-  expect((await naru('queue', 'describe', 'mail', 'send')).out).toContain(
+  expect((await broker.cli('queue', 'describe', 'mail', 'send')).out).toContain(
     '        0     2        0      0       1        0     0',
   )
-  expect((await naru('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')
-  expect((await naru('queue', 'describe', 'mail', 'send')).err).toContain('Queue "send" does not exist')
+  expect((await broker.cli('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')
+  expect((await broker.cli('queue', 'describe', 'mail', 'send')).err).toContain('Queue "send" does not exist')
 })
 
 test('work does not wait for background processes that the command leaves running', async () => {
   for (const value of ['0', '1', '2']) await post('jobs', value)
-  expect((await naru('queue', 'create', 'jobs', 'q', '--attempts-max', '1')).code).toBe(0)
+  expect((await broker.cli('queue', 'create', 'jobs', 'q', '--attempts-max', '1')).code).toBe(0)
   const pids = join(folder, 'background')
   // The background process keeps the command's stdout and stderr open.
   const script = `sleep 60 & echo $! >> ${pids}; [ $NARU_OFFSET != 1 ] || { echo "not this" >&2; exit 3; }`
@@ -123,7 +117,7 @@ test('queue and work commands authenticate with --key-file if the broker require
 test('queue create sets the dead-letter topic with --dead-letter and disables it with --no-dead-letter', async () => {
   await post('letters', 'x')
   const created = async (...options: string[]): Promise<unknown> => {
-    const { out } = await naru('queue', 'create', 'letters', 'read', '--json', ...options)
+    const { out } = await broker.cli('queue', 'create', 'letters', 'read', '--json', ...options)
     return (JSON.parse(out) as { deadLetter: unknown }).deadLetter
   }
   expect(await created()).toBe('letters.read.dead')

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/record/index.ts'
 import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.ts'
 import { readRecordNumbers } from '../archive/archived-topic.ts'
-import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
+import { pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const RECORD_COUNT = 300
@@ -156,7 +156,7 @@ async function emptyCaches(cluster: ClusterProcesses, ids: readonly number[]): P
 
 function produce(cluster: ClusterProcesses, first: number): Promise<unknown> {
   const records = Array.from({ length: 10 }, (_, i) => ({ value: { n: first + i, padding: 'x'.repeat(1_000) } }))
-  return cluster.broker(1).call('POST', '/v1/topics/t/records', { records })
+  return cluster.broker(1).produce('t', records)
 }
 
 function waitForFullIsr(cluster: ClusterProcesses): Promise<void> {
@@ -172,9 +172,4 @@ function flipBit(path: string, position = 25_000): void {
   closeSync(file)
 }
 
-async function verify(cluster: ClusterProcesses): Promise<{ code: number; output: string }> {
-  const command = [binaryPath(), 'topic', 'verify', 't', '--server', cluster.urlOf(1)]
-  const child = Bun.spawn(command, { stdout: 'pipe', stderr: 'pipe' })
-  const [stdout, stderr, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { code, output: stdout + stderr }
-}
+const verify = (cluster: ClusterProcesses) => runCliCombined('topic', 'verify', 't', '--server', cluster.urlOf(1))

@@ -2,17 +2,10 @@
 // and removing a broker. Invalid operations must be rejected with a reason.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
+import { pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
-
-/** Runs a CLI command of the executable under test. */
-async function naru(...words: readonly string[]): Promise<{ exitCode: number; stdout: string }> {
-  const child = Bun.spawn([binaryPath(), ...words], { stdout: 'pipe', stderr: 'inherit', stdin: 'ignore' })
-  const stdout = await new Response(child.stdout).text()
-  return { exitCode: await child.exited, stdout }
-}
 
 interface Replicas {
   leader: number | null
@@ -50,9 +43,9 @@ test('an operator can move leaders, reassign replicas, and drain and remove a br
   ClusterProcesses.run(3, async (cluster) => {
     const first = cluster.broker(1)
     const operate = async (...words: string[]): Promise<string> => {
-      const { exitCode, stdout } = await naru('cluster', ...words, '--server', first.url)
-      expect([words, exitCode]).toEqual([words, 0])
-      return stdout
+      const { code, out } = await first.cli('cluster', ...words)
+      expect([words, code]).toEqual([words, 0])
+      return out
     }
     await first.call('PUT', '/v1/topics/t', { partitions: 4, replicationFactor: 3 })
     await cluster.startBroker(4)
@@ -96,7 +89,7 @@ test('an operator can move leaders, reassign replicas, and drain and remove a br
     expect(await kept.text()).toContain('kept')
 
     const factor = ['--replication-factor', '2', '--server', first.url]
-    expect((await naru('topic', 'alter', 't', ...factor)).exitCode).toBe(0)
+    expect((await runCli(['topic', 'alter', 't', ...factor])).code).toBe(0)
     expect((await partition(cluster)).replicas).toEqual(target.slice(0, 2))
     await first.call('PATCH', '/v1/topics/t', { replicationFactor: 3 })
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partition(cluster)).isr.length === 3)
@@ -182,8 +175,17 @@ async function expectUncleanRecovery(cluster: ClusterProcesses): Promise<void> {
   expect((await sendRequest(cluster, 'PUT', '/v1/topics/alone', { replicationFactor: 1 })).status).toBe(201)
   const toFenced = await sendRequest(cluster, 'PUT', '/v1/topics/alone/partitions/0/replicas', { replicas: [ahead] })
   expect(toFenced).toMatchObject({ status: 409, body: { why: 'fenced-broker' } })
-  const recovered = await naru('cluster', 'recover', 't2', '0', String(behind), '--accept-data-loss', '--server', url)
-  expect(recovered.stdout).toContain('from offset 1 onward are lost')
+  const recovered = await runCli([
+    'cluster',
+    'recover',
+    't2',
+    '0',
+    String(behind),
+    '--accept-data-loss',
+    '--server',
+    url,
+  ])
+  expect(recovered.out).toContain('from offset 1 onward are lost')
   const read = await fetch(`${url}${path}/records?from=0`)
   expect((await read.json()) as object).toMatchObject({ records: [{ value: 'kept' }] })
 }

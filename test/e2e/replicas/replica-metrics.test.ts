@@ -2,7 +2,7 @@
 // recovers.
 
 import { expect, test } from 'bun:test'
-import { binaryPath, pollUntilTrue } from '../../support/broker-process.ts'
+import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 30_000
@@ -23,13 +23,6 @@ async function sumMetric(cluster: ClusterProcesses, series: string): Promise<num
 
 const waitForMetricSum = (cluster: ClusterProcesses, series: string, isSo: (sum: number) => boolean): Promise<void> =>
   pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => isSo(await sumMetric(cluster, series)), 100)
-
-async function naru(...words: readonly string[]): Promise<string> {
-  const child = Bun.spawn([binaryPath(), ...words], { stdout: 'pipe', stderr: 'inherit', stdin: 'ignore' })
-  const text = await child.stdout.text()
-  expect(await child.exited).toBe(0)
-  return text
-}
 
 test('metrics and cluster status report leader elections, ISR changes and lag when a broker fails and recovers', () =>
   ClusterProcesses.run(3, async (cluster) => {
@@ -70,7 +63,8 @@ test('metrics and cluster status report leader elections, ISR changes and lag wh
     await waitForMetricSum(cluster, 'naru_isr_shrinks_total', (count) => count - shrinksBefore >= 6)
     await produce()
     await waitForMetricSum(cluster, `naru_replica_lag_bytes{follower="${gone}"}`, (bytes) => bytes > 0)
-    const status = await naru('cluster', 'status', '--server', cluster.urlOf(cluster.up[0]))
+    const { code, out: status } = await cluster.broker(cluster.up[0]).cli('cluster', 'status')
+    expect(code).toBe(0)
     expect(status).toMatch(/^degraded: 1 finding \(naru cluster health\)\n/)
     expect(new Set((await partitions()).map(({ health }) => health))).toEqual(new Set(['under-replicated']))
 

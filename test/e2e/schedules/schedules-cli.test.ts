@@ -1,7 +1,7 @@
 // Tests `naru schedule` and the metrics for schedules and delayed records.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 const WAIT_TIMEOUT_MS = 10_000
 
@@ -18,8 +18,7 @@ afterAll(async () => {
 
 /** Runs a `naru schedule` subcommand, asserts that it succeeds and returns its output. */
 async function naru(...args: string[]): Promise<string> {
-  const child = Bun.spawn([binaryPath(), 'schedule', ...args, '--server', broker.url], { stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
+  const { code, out, err } = await broker.cli('schedule', ...args)
   expect([code, err]).toEqual([0, ''])
   return out
 }

@@ -1,7 +1,7 @@
 // Tests how an operator finds and resolves a stuck transaction with the metrics and `naru transaction`.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
 const WAIT_TIMEOUT_MS = 10_000
@@ -17,14 +17,7 @@ afterAll(async () => {
   remove()
 })
 
-const naru = (...args: string[]): ReturnType<typeof run> => run('transaction', ...args)
-
-async function run(...args: string[]): Promise<{ out: string; err: string; code: number }> {
-  const command = [binaryPath(), ...args, '--server', broker.url]
-  const child = Bun.spawn(command, { stdout: 'pipe', stderr: 'pipe' })
-  const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
-  return { out, err, code }
-}
+const naru = (...args: string[]) => broker.cli('transaction', ...args)
 
 /** Returns the transaction metrics, keyed by series name including labels. */
 async function fetchTransactionMetrics(): Promise<Map<string, number>> {
@@ -108,8 +101,8 @@ test('reads that stop at an open transaction report that later records are pendi
   await broker.call('POST', '/v1/topics/held/records', { value: 'behind' })
   const told =
     'naru: later records are not readable until an open transaction ends. Run naru transaction list to see it.\n'
-  expect(await run('consume', 'held')).toEqual({ out: '"before"\n', err: told, code: 0 })
-  expect(await run('consume', 'held', '--group', 'held')).toEqual({ out: '"before"\n', err: told, code: 0 })
+  expect(await broker.cli('consume', 'held')).toEqual({ out: '"before"\n', err: told, code: 0 })
+  expect(await broker.cli('consume', 'held', '--group', 'held')).toEqual({ out: '"before"\n', err: told, code: 0 })
   const [open, behind, beyond] = await Promise.all(
     [1, 2, 3].map((offset) => fetch(`${broker.url}/v1/topics/held/partitions/0/records/${offset}`)),
   )
@@ -117,7 +110,7 @@ test('reads that stop at an open transaction report that later records are pendi
   expect(await behind.json()).toMatchObject({ code: 'transaction-pending', retryable: true, offset: 2 })
   expect(beyond.status).toBe(416)
   await broker.call('POST', `/v1/transactions/${transaction}/commit`)
-  expect(await run('consume', 'held')).toEqual({ out: '"before"\n"open"\n"behind"\n', err: '', code: 0 })
+  expect(await broker.cli('consume', 'held')).toEqual({ out: '"before"\n"open"\n"behind"\n', err: '', code: 0 })
 })
 
 test('a transaction that exceeds transactionPartitionsMax is rejected and writes no records', async () => {
