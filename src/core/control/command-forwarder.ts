@@ -26,8 +26,9 @@ import type {
   WebhookCommand,
   WebhookReply,
 } from '../cluster/index.ts'
+import { NODE_ID_MAX } from '../cluster/index.ts'
 import { type Peer, type PeerListener, InvalidPeerMessageError, type PeerNetwork, type Random } from '../ports/index.ts'
-import { NODE_ID_MAX, forwardMessageCodec } from './forward-codec.ts'
+import { forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import type { Timers } from '../timers/index.ts'
 import type { BrokerFailureDetector } from './failure-detector.ts'
