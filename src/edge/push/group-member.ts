@@ -207,7 +207,7 @@ export class PushGroupMember implements ActiveSubscription {
   /** Polls in a loop. Each poll lasts until the assignment changes, and its partitions are read in the meantime. */
   async #run(): Promise<void> {
     while (!this.#isClosed) {
-      const request = { ...this.#memberIdentity, commit: [], owned: this.#assigned.owned, waitMs: 0 }
+      const request = { ...this.#memberIdentity, commit: [], owned: this.#assigned.owned, waitMs: 0 } as const
       const poll = await this.#groups.poll(request, this.#isUncommitted)
       const status = 'session' in poll ? await this.#readUntilChanged(poll) : poll
       if ('settings' in status) await this.#revokeAndAwaitRelease(status)

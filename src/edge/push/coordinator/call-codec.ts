@@ -1,49 +1,23 @@
 // The calls that a broker makes to a coordinator on behalf of a WebSocket, and their encoding. A call is a JSON object.
 // A reply consists of the length of a JSON object (u32, little-endian), that object, and the batches of a queue delivery.
 
-import { schema, type Validator } from '../../../core/base/index.ts'
-import type { GroupService, JoinCommand, Membership } from '../../../core/groups/index.ts'
+import { type InferByKind, schema, type Validator } from '../../../core/base/index.ts'
+import type { GroupService, Membership } from '../../../core/groups/index.ts'
 import { InvalidPeerMessageError } from '../../../core/ports/index.ts'
-import type { QueueDelivery, QueueReceiveRequest, QueueService } from '../../../core/queues/index.ts'
+import type { QueueDelivery, QueueService } from '../../../core/queues/index.ts'
 
 const { isBoolean, isCount, isNumber, isObject, isPartitionNumber, isString, isTopicIdField } = schema
 const { listOf, nullable, objectWith, oneOf, optional, parseJson, strictObject, unionByKind } = schema
 
-type FirstParameter<Method extends keyof GroupService> = GroupService[Method] extends (
-  first: infer P,
-  ...rest: never[]
-) => unknown
-  ? P
-  : never
-
 export type QueueAddress = Parameters<QueueService['receive']>[0]
 export type QueueSettleRequest = Parameters<QueueService['settle']>[0]
-export type CoordinatorGroupPollReply = FirstParameter<'openPoll'>
+export type CoordinatorGroupPollReply = Parameters<GroupService['openPoll']>[0]
 
-export type CoordinatorCall =
-  | { readonly kind: 'join'; readonly request: Omit<JoinCommand, 'kind'> }
-  | { readonly kind: 'heartbeat'; readonly request: FirstParameter<'heartbeat'>; readonly waitMs: number }
-  | { readonly kind: 'poll'; readonly request: FirstParameter<'submitPoll'> }
-  /**
-   * Waits until the member's status differs from `membership`. The wait also ends if a transaction commits or discards
-   * its pending offset for a partition in `undecided`.
-   */
-  | {
-      readonly kind: 'watch'
-      readonly membership: Membership
-      readonly undecided: CoordinatorGroupPollReply['undecided']
-      readonly waitMs: number
-    }
-  | { readonly kind: 'commit'; readonly request: FirstParameter<'commit'> }
-  | { readonly kind: 'claim'; readonly request: FirstParameter<'claim'> }
-  | { readonly kind: 'leave'; readonly group: string; readonly member: string; readonly generation: number }
-  | {
-      readonly kind: 'receive'
-      readonly address: QueueAddress
-      readonly request: Omit<QueueReceiveRequest, 'deadlineMs' | 'onPark'>
-      readonly waitMs: number
-    }
-  | { readonly kind: 'settle'; readonly request: QueueSettleRequest }
+export type CoordinatorCall = InferByKind<typeof CALLS>
+export type GroupCallRequest<Kind extends 'poll' | 'commit' | 'claim'> = Extract<
+  CoordinatorCall,
+  { kind: Kind }
+>['request']
 
 const isWaitMs = schema.integerBetween(0, 600_000)
 const isAssignment = listOf(objectWith({ topicId: isTopicIdField, partitions: listOf(isPartitionNumber) }))
@@ -74,10 +48,10 @@ const isUndecidedList = listOf(
     partition: isPartitionNumber,
     transaction: objectWith({ producerId: isCount, producerEpoch: isCount }),
   }),
-)
+) as Validator<CoordinatorGroupPollReply['undecided']>
 const QUEUE_FIELDS = { topic: isString, queue: isString }
 
-const isCall = unionByKind({
+const CALLS = {
   join: {
     request: strictObject({
       group: isString,
@@ -104,7 +78,15 @@ const isCall = unionByKind({
       waitMs: oneOf(0),
     }),
   },
-  watch: { membership: objectWith(MEMBERSHIP_FIELDS), undecided: isUndecidedList, waitMs: isWaitMs },
+  /**
+   * Waits until the member's status differs from `membership`. The wait also ends if a transaction commits or discards
+   * its pending offset for a partition in `undecided`.
+   */
+  watch: {
+    membership: objectWith(MEMBERSHIP_FIELDS) as Validator<Membership>,
+    undecided: isUndecidedList,
+    waitMs: isWaitMs,
+  },
   commit: { request: strictObject({ ...MEMBER_FIELDS, offsets: listOf(strictObject(OFFSET_FIELDS)) }) },
   claim: {
     request: strictObject({
@@ -131,7 +113,8 @@ const isCall = unionByKind({
       }),
     }),
   },
-})
+}
+const isCall = unionByKind(CALLS)
 
 /**
  * The wire format of a queue delivery. `attempts` lists pairs of offset and attempt number, and `batches` lists the
@@ -178,7 +161,7 @@ export function encodeCoordinatorCall(call: CoordinatorCall): Uint8Array {
 export function decodeCoordinatorCall(body: Uint8Array): CoordinatorCall {
   const call = parseJson(body)
   if (!isCall(call)) throw new InvalidPeerMessageError('a call to the coordinator is malformed')
-  return call as CoordinatorCall
+  return call
 }
 
 export function encodeCoordinatorCallReply(reply: object): Uint8Array {

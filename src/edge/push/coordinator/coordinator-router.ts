@@ -155,7 +155,7 @@ export class CoordinatorRouter {
     const parking = { deadlineMs: this.#broker.monotonicMs() + waitMs, onPark }
     switch (call.kind) {
       case 'join':
-        return groups.join(call.request)
+        return groups.join(call.request as Parameters<typeof groups.join>[0])
       case 'heartbeat':
         return groups.heartbeat(call.request, waitMs === 0 ? null : parking)
       case 'poll':
@@ -169,7 +169,7 @@ export class CoordinatorRouter {
       case 'leave':
         return groups.leave(call.group, call.member, { generation: call.generation })
       case 'receive':
-        return queues.receive(call.address, { ...call.request, ...parking })
+        return queues.receive(call.address, { ...call.request, ...parking } as Parameters<typeof queues.receive>[1])
       case 'settle':
         return queues.settle(call.request)
     }

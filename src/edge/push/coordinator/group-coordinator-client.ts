@@ -13,7 +13,7 @@ import type {
   MembershipResult,
 } from '../../../core/groups/index.ts'
 import type { CancelCallbackRegistrar } from './call-channel.ts'
-import type { CoordinatorGroupPollReply } from './call-codec.ts'
+import type { CoordinatorGroupPollReply, GroupCallRequest } from './call-codec.ts'
 import type { CoordinatorRouter } from './coordinator-router.ts'
 
 /** How long the coordinator may delay its reply to a request that waits for a membership change. */
@@ -46,11 +46,11 @@ export class GroupCoordinatorClient implements MemberPollDependencies {
     return this.#router.call<MembershipResult>({ kind: 'heartbeat', request, waitMs }, onPark)
   }
 
-  commit(request: Parameters<GroupService['commit']>[0]): Promise<CommitResult> {
+  commit(request: GroupCallRequest<'commit'>): Promise<CommitResult> {
     return this.#router.call<CommitResult>({ kind: 'commit', request })
   }
 
-  claim(request: Parameters<GroupService['claim']>[0]): Promise<ClaimResult> {
+  claim(request: GroupCallRequest<'claim'>): Promise<ClaimResult> {
     return this.#router.call<ClaimResult>({ kind: 'claim', request })
   }
 
@@ -72,10 +72,7 @@ export class GroupCoordinatorClient implements MemberPollDependencies {
   }
 
   /** Starts a poll whose fetch session is on this broker. The caller must end it. */
-  async poll(
-    request: Parameters<GroupService['poll']>[0],
-    isUncommitted: boolean,
-  ): Promise<MemberPoll | GroupServiceRefusal> {
+  async poll(request: GroupCallRequest<'poll'>, isUncommitted: boolean): Promise<MemberPoll | GroupServiceRefusal> {
     const { groups } = this.#broker
     if (!this.#router.isEnabled || groups.remoteCoordinator(request.group) === null)
       return groups.poll(request, isUncommitted)

@@ -6,6 +6,8 @@ import type { TopicId } from '../../../core/base/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../core/contracts/index.ts'
 import type { Assignment, OffsetCommit } from '../../../core/groups/index.ts'
 
+type MemberOffsetCommit = OffsetCommit & { readonly leaderEpoch: number | null }
+
 export interface MemberPartition {
   readonly topic: string
   readonly partition: number
@@ -128,8 +130,8 @@ export class AssignedPartitions {
   }
 
   /** Returns the entries that are beyond the committed offset of their partition. */
-  filterUncommitted(entries: readonly CursorEntry[]): OffsetCommit[] {
-    const offsets: OffsetCommit[] = []
+  filterUncommitted(entries: readonly CursorEntry[]): MemberOffsetCommit[] {
+    const offsets: MemberOffsetCommit[] = []
     for (const { topicId, partition, offset, epoch } of entries) {
       const progress =
         topicId === null
