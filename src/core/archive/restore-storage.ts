@@ -1,6 +1,7 @@
 // Accesses the archive storage during a restore. Retries transient errors, and distinguishes one unreadable object from
 // a failure of the entire storage.
 
+import { Backoff } from '../base/index.ts'
 import { ArchiveError, type ListedObject } from '../ports/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { ArchiveStore } from './archive-store.ts'
@@ -59,6 +60,7 @@ export class RestoreStorage {
 
   /** Retries transient errors. The error of the last attempt names the action, such as "read cluster". */
   async retry<T>(action: string, run: () => Promise<T>): Promise<T> {
+    const backoff = new Backoff(STORAGE_RETRY_DELAY_MS)
     for (let tries = 1; ; tries++) {
       try {
         return await run()
@@ -68,8 +70,7 @@ export class RestoreStorage {
           throw new ArchiveError(error.code, `cannot ${action}: ${error.message}`)
         }
       }
-      const retryAtMs = this.#timers.nowMs() + STORAGE_RETRY_DELAY_MS * 2 ** (tries - 1)
-      await this.#timers.sleepUntil(retryAtMs)
+      await this.#timers.sleepUntil(this.#timers.nowMs() + backoff.nextDelayMs())
     }
   }
 }

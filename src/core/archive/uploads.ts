@@ -10,7 +10,7 @@
 //
 // After any failure, the next attempt uses a new name, and the coordinator deletes the object of the failed attempt.
 
-import { toBase32Letters, TimeSlicer } from '../base/index.ts'
+import { Backoff, toBase32Letters, TimeSlicer } from '../base/index.ts'
 import type { ArchivedObjectMetadata } from './machine/records.ts'
 import { ArchivedObjectBuilder } from './machine/archived-object.ts'
 import { formatArchivedObjectName } from './machine/names.ts'
@@ -69,7 +69,7 @@ export class ArchiveUploader {
   readonly #running = new Map<Replica, Promise<void>>()
   /** For each partition with unarchived sealed segments, the time at which it started waiting. */
   readonly #dueSinceMs = new Map<Replica, number>()
-  #backoffMs = BACKOFF_MS_MIN
+  readonly #backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
   #notBeforeMs = 0
   #producedBytes = 0
   #isBusy = false
@@ -143,7 +143,7 @@ export class ArchiveUploader {
     try {
       if (!(await this.#context.isOurs())) return this.#backOff()
       const isDone = await this.#uploadNext(replica, archive)
-      if (isDone) this.#backoffMs = BACKOFF_MS_MIN
+      if (isDone) this.#backoff.reset()
       else this.#backOff()
     } catch (error) {
       // The store has already logged the error.
@@ -153,8 +153,7 @@ export class ArchiveUploader {
   }
 
   #backOff(): void {
-    this.#notBeforeMs = this.#context.timers.nowMs() + this.#backoffMs
-    this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS_MAX)
+    this.#notBeforeMs = this.#context.timers.nowMs() + this.#backoff.nextDelayMs()
   }
 
   /** Uploads the next object of a partition. Returns false if the upload must be retried after a backoff. */

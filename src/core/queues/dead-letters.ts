@@ -2,7 +2,7 @@
 // record's position and the lease under which it failed. Records that failed together are copied together, and the
 // queue then stores that they were copied.
 
-import { isBugInjected } from '../base/index.ts'
+import { Backoff, isBugInjected } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, EventLogger } from '../ports/index.ts'
 import type { DeadLetterRecordSet, QueueState } from './machine/queue.ts'
@@ -55,18 +55,15 @@ export class DeadLetterWriter {
   }
 
   async #copyAll(name: QueueId): Promise<void> {
-    for (let backoffMs = BACKOFF_MS_MIN; ;) {
+    const backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+    for (;;) {
       const queue = this.#coordinator.queue(name)
       const topic = queue?.record?.settings.deadLetter ?? null
       if (queue === null || topic === null) return
       const deaths = queue.deaths(CONCURRENT_COPIES_MAX)
       if (deaths.length === 0) return
-      if (await this.#copySome(queue, topic, deaths)) {
-        backoffMs = BACKOFF_MS_MIN
-        continue
-      }
-      await this.#context.timers.sleep(backoffMs)
-      backoffMs = Math.min(backoffMs * 2, BACKOFF_MS_MAX)
+      if (await this.#copySome(queue, topic, deaths)) backoff.reset()
+      else await this.#context.timers.sleep(backoff.nextDelayMs())
     }
   }
 

@@ -1,7 +1,7 @@
 // Repairs corrupt local replicas from the other replicas of their partitions, serves intact batches to other brokers,
 // and verifies replicas on request. The README in this folder describes the policy.
 
-import { WeightedSemaphore, type TopicId, yieldToEventLoop } from '../base/index.ts'
+import { Backoff, WeightedSemaphore, type TopicId, yieldToEventLoop } from '../base/index.ts'
 import { type ClusterImage, isEligibleReplica, type PartitionImage, RECOVERY_FEATURE_LEVEL } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { RepairSourceReplica } from '../log/index.ts'
@@ -56,7 +56,7 @@ export type ReplicaVerification = { readonly nodeId: number } & (
  */
 interface RepairJob {
   readonly startedMs: number
-  retryMs: number
+  readonly backoff: Backoff
   /** The attempt in progress. */
   attempt: Promise<void> | null
   /** The brokers that did not respond during the latest attempt. */
@@ -104,7 +104,7 @@ export class ReplicaRepairManager {
     const { timers, halt } = this.#context
     const job: RepairJob = {
       startedMs: timers.nowMs(),
-      retryMs: RETRY_MS_MIN,
+      backoff: new Backoff(RETRY_MS_MIN, RETRY_MS_MAX),
       attempt: null,
       unreachable: new Set(),
       hasLoggedFailure: false,
@@ -167,8 +167,7 @@ export class ReplicaRepairManager {
       }
       if (!isActive()) break
       replica.setRepair({ allowsRebuild: verifiedLeader !== null })
-      await this.#context.timers.sleep(job.retryMs)
-      job.retryMs = Math.min(2 * job.retryMs, RETRY_MS_MAX)
+      await this.#context.timers.sleep(job.backoff.nextDelayMs())
     }
     this.#finish(replica, job)
   }

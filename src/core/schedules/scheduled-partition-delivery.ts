@@ -9,7 +9,7 @@
 // The partition detects duplicates by sequence number, so any broker can safely resend a batch at any time. See
 // README.md.
 
-import { Deque, isBugInjected, limits, yieldToEventLoop } from '../base/index.ts'
+import { Backoff, Deque, isBugInjected, limits, yieldToEventLoop } from '../base/index.ts'
 import { RecordFieldSpans } from '../record/index.ts'
 import {
   decodeScheduledRecord,
@@ -65,7 +65,7 @@ export class ScheduledPartitionDelivery {
   /** The batch whose delivery was recorded most recently. */
   #marked: DeliveryPartitionRecord | null = null
   #isRunning = false
-  #failures = 0
+  readonly #backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
 
   constructor(host: ScheduledDeliveryDependencies, name: DeliveryPartitionId, listener: PartitionDeliveryListener) {
     this.#host = host
@@ -82,7 +82,7 @@ export class ScheduledPartitionDelivery {
    * not block others.
    */
   get isStuck(): boolean {
-    return this.#failures > 1
+    return this.#backoff.failures > 1
   }
 
   push(position: number, value: Uint8Array): void {
@@ -333,7 +333,7 @@ export class ScheduledPartitionDelivery {
       this.#values.delete(position)
       return id
     })
-    this.#failures = 0
+    this.#backoff.reset()
     this.#marked = target
     void this.#host.submit({ kind: 'handed-over', ...this.#name, producerEpoch, sequence, ids, offsets })
   }
@@ -345,12 +345,12 @@ export class ScheduledPartitionDelivery {
   // --- failures ------------------------------------------------------------------------------------------------------
 
   async #backOff(): Promise<void> {
-    this.#failures++
+    const delayMs = this.#backoff.nextDelayMs()
     if (this.isStuck) {
       this.#values.clear()
       this.#listener.drained()
     }
-    await this.#host.wait(Math.min(BACKOFF_MS_MIN * 2 ** (this.#failures - 1), BACKOFF_MS_MAX))
+    await this.#host.wait(delayMs)
   }
 
   /**

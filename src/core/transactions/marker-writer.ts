@@ -2,7 +2,7 @@
 // its readers. A group commits or discards its pending offsets. Both operations are idempotent, so they are retried
 // until confirmed. Deleted participants are skipped.
 
-import type { TopicId } from '../base/index.ts'
+import { Backoff, type TopicId } from '../base/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec } from '../ports/index.ts'
 import { createTransactionMarker } from '../record/index.ts'
@@ -65,9 +65,10 @@ export class TransactionMarkerWriter {
 
   async #retryUntilConfirmed(notifyParticipants: () => Promise<boolean>, isOver: () => boolean): Promise<void> {
     const { timers } = this.#context
-    for (let waitMs = BACKOFF_MS_MIN; !isOver(); waitMs = Math.min(waitMs * 2, BACKOFF_MS_MAX)) {
+    const backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+    while (!isOver()) {
       if (await notifyParticipants()) return
-      await timers.sleep(waitMs)
+      await timers.sleep(backoff.nextDelayMs())
     }
   }
 

@@ -5,7 +5,7 @@
 // Compaction is due when the dirty segments are at least as large as the clean ones, or when tombstones can be removed.
 // A failed compaction is retried with exponential backoff.
 
-import { assert, limits } from '../../base/index.ts'
+import { assert, Backoff, limits } from '../../base/index.ts'
 import type { LogCorruption } from '../corruption.ts'
 import type { LogConfig } from '../log-config.ts'
 import type { LogContext } from '../log-context.ts'
@@ -62,7 +62,7 @@ export class Compactor implements CompactionTarget {
   readonly #checkpoint: CleanerCheckpoint
   #running: { compaction: Compaction; end: Promise<CompactionOutcome> } | null = null
   #isStopped = false
-  #retryMs = RETRY_MS_MIN
+  readonly #backoff = new Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
   #notBeforeMs = Number.NEGATIVE_INFINITY
 
   constructor(log: CompactableLog, context: LogContext, reader: LogReader) {
@@ -151,10 +151,9 @@ export class Compactor implements CompactionTarget {
   }
 
   #updateBackoff(outcome: CompactionOutcome): void {
-    if (outcome === 'done') this.#retryMs = RETRY_MS_MIN
+    if (outcome === 'done') this.#backoff.reset()
     if (outcome === 'done' || outcome === 'stopped') return
-    this.#notBeforeMs = this.#context.clock.monotonic() + this.#retryMs
-    this.#retryMs = Math.min(this.#retryMs * 2, RETRY_MS_MAX)
+    this.#notBeforeMs = this.#context.clock.monotonic() + this.#backoff.nextDelayMs()
   }
 
   /** Prevents further compactions and resolves when the running one has stopped. */

@@ -3,7 +3,7 @@
 // the other records do not use up their delivery attempts. The state is not replicated: a new coordinator assumes that
 // the endpoint is up.
 
-import { limits } from '../../base/index.ts'
+import { Backoff, limits } from '../../base/index.ts'
 import type { Clock, PushResult } from '../../ports/index.ts'
 
 /** The number of different records that must fail in a row before the endpoint is down. */
@@ -58,7 +58,7 @@ export class PushEndpointMonitor {
   readonly #clock: Clock
   /** The records that have failed since the endpoint was last known to be running. */
   readonly #failedRecords = new Set<string>()
-  #probeIntervalMs = PROBE_INTERVAL_MS_MIN
+  readonly #probeBackoff = new Backoff(PROBE_INTERVAL_MS_MIN, PROBE_INTERVAL_MS_MAX)
   /** The monotonic time until which the endpoint has asked for a pause with `Retry-After`. */
   #pausedUntilMs = 0
   #downSince: number | null = null
@@ -99,7 +99,6 @@ export class PushEndpointMonitor {
     this.resumeAtMs = Math.max(this.resumeAtMs, this.#pausedUntilMs)
     if (this.isDown) {
       if (!isProbe) return
-      this.#probeIntervalMs = Math.min(this.#probeIntervalMs * 2, PROBE_INTERVAL_MS_MAX)
     } else {
       // Repeated failures of one record count as one failure. If the endpoint was unreachable, however, each attempt
       // counts separately.
@@ -107,14 +106,14 @@ export class PushEndpointMonitor {
       if (outcome !== 'denied' && this.#failedRecords.size < FAILURES_UNTIL_DOWN) return
       this.#downSince = this.#clock.now()
     }
-    this.resumeAtMs = Math.max(this.resumeAtMs, nowMs + this.#probeIntervalMs)
+    this.resumeAtMs = Math.max(this.resumeAtMs, nowMs + this.#probeBackoff.nextDelayMs())
   }
 
   #markUp(): void {
     if (this.#failedRecords.size === 0) return
     this.#failedRecords.clear()
     this.#downSince = null
-    this.#probeIntervalMs = PROBE_INTERVAL_MS_MIN
+    this.#probeBackoff.reset()
     this.resumeAtMs = this.#pausedUntilMs
   }
 }
