@@ -72,3 +72,25 @@ export async function relayToBroker(
 export function brokerNotLiveProblem(broker: number): Problem {
   return new Problem('unknown-broker', `Broker ${broker} does not exist or is not responding`, { broker })
 }
+
+/**
+ * Collects a list that is spread over the coordinators of a service. Runs `listLocal` while it forwards the request to
+ * the other coordinators, and returns the local entries and the other brokers' responses. If any part fails, returns
+ * that error response instead, because a partial list would look complete.
+ */
+export async function listAcrossCoordinators<Entry, Refusal extends { readonly kind: string }>(
+  path: ControlPathDeps,
+  call: ControlRequestContext,
+  service: { otherCoordinators(): { readonly addresses: readonly string[] } | NoInfer<Refusal> },
+  listLocal: () => Promise<readonly Entry[] | NoInfer<Refusal>> | readonly Entry[],
+  toErrorResponse: (refusal: Refusal) => Response,
+): Promise<{ local: readonly Entry[]; remote: readonly Response[] } | Response> {
+  const others = isForwardedRequest(call) ? { addresses: [] } : service.otherCoordinators()
+  if ('kind' in others) return toErrorResponse(others)
+  const [local, ...remote] = await Promise.all([
+    listLocal(),
+    ...others.addresses.map((address) => path.forwardToBroker(call.request, call.caller, address)),
+  ])
+  if ('kind' in local) return toErrorResponse(local)
+  return remote.find(({ status }) => status !== 200) ?? { local, remote }
+}

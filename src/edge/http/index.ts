@@ -56,7 +56,14 @@ export {
   defineQueryParamHandler,
 } from './operation/query-definition.ts'
 export type { ControlRequestContext, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
-export { relayToBroker, fanOutToBrokers, BROKER_ID_MAX, isForwardedRequest, brokerNotLiveProblem } from './fan-out.ts'
+export {
+  relayToBroker,
+  fanOutToBrokers,
+  BROKER_ID_MAX,
+  isForwardedRequest,
+  listAcrossCoordinators,
+  brokerNotLiveProblem,
+} from './fan-out.ts'
 export { FORWARDED_HEADER, FORWARDED_HEADER_VALUE_TOPIC_CREATED } from './forwarded-header.ts'
 export { takeAuditedSettings, withAuditedSettings } from './audited-settings.ts'
 export { QueryParams } from './query.ts'

@@ -11,7 +11,7 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
-  isForwardedRequest,
+  listAcrossCoordinators,
   enumParameter,
   flagParameter,
   integerParameter,
@@ -58,27 +58,26 @@ async function listGroups(
   path: ControlPathDeps,
   call: ControlRequestContext<QueryValues<typeof LIST_GROUPS_QUERY>>,
 ): Promise<Response> {
-  const { query, caller, request } = call
+  const { query, caller } = call
   const { prefix = '', stats: hasStats, sort, limit } = query
-  const { groups: own } = path.broker
-  const others = isForwardedRequest(call) ? { addresses: [] } : own.otherCoordinators()
-  if ('kind' in others) return groupErrorResponse(path, others)
   const isByLag = sort === 'lag'
-  const [listed, ...responses] = await Promise.all([
-    listLocalGroups(path, hasStats || isByLag, query.topic),
-    ...others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
-  ])
-  if ('kind' in listed) return groupErrorResponse(path, listed)
+  const listed = await listAcrossCoordinators(
+    path,
+    call,
+    path.broker.groups,
+    () => listLocalGroups(path, hasStats || isByLag, query.topic),
+    (refusal: GroupServiceRefusal) => groupErrorResponse(path, refusal),
+  )
+  if (listed instanceof Response) return listed
   const q = (query.q ?? '').toLowerCase()
   const isAfterToken = afterTokenFilter(query.after ?? '', isByLag)
-  const found = listed.filter((one) => {
+  const found = listed.local.filter((one) => {
     const { group } = one
     const isMatch = group.startsWith(prefix) && group.toLowerCase().includes(q) && isAfterToken(one)
     return isMatch && caller.mayOnGroup('describe', group)
   })
   let isMore = false
-  for (const response of responses) {
-    if (response.status !== 200) return response
+  for (const response of listed.remote) {
     const page = (await response.json()) as GroupListView
     found.push(...page.groups)
     isMore ||= page.after !== null

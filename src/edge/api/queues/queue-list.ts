@@ -2,12 +2,13 @@
 // the receiving broker merges these pages and truncates the result to the limit.
 
 import { z } from '@hono/zod-openapi'
+import type { QueueServiceRefusal } from '../../../core/queues/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,
   type ControlRequestContext,
   integerParameter,
-  isForwardedRequest,
+  listAcrossCoordinators,
   jsonResponse,
   problemResponse,
   type QueryValues,
@@ -47,25 +48,20 @@ async function listAllQueues(
   path: ControlPathDeps,
   call: ControlRequestContext<QueryValues<typeof LIST_QUEUES_QUERY>>,
 ): Promise<Response> {
-  const { query, caller, request } = call
+  const { query, caller } = call
   const { after: pageToken = '', limit } = query
   const q = (query.q ?? '').toLowerCase()
   const { queues: service } = path.broker
-  const others = isForwardedRequest(call) ? { addresses: [] } : service.otherCoordinators()
-  if ('kind' in others) return problemResponse(queueRefusalToProblem(others, ''))
+  const toError = (refusal: QueueServiceRefusal): Response => problemResponse(queueRefusalToProblem(refusal, ''))
   const isWanted = (name: QueueName): boolean => {
     const key = sortKeyOf(name)
     return key > pageToken && key.toLowerCase().includes(q) && caller.mayOnTopic('read', name.topic)
   }
-  const [listed, ...responses] = await Promise.all([
-    service.listAll(isWanted, limit + 1),
-    ...others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
-  ])
-  if ('kind' in listed) return problemResponse(queueRefusalToProblem(listed, ''))
-  const found = listed.map((queue) => buildQueueView(path.broker, caller, queue.topic, queue))
+  const listed = await listAcrossCoordinators(path, call, service, () => service.listAll(isWanted, limit + 1), toError)
+  if (listed instanceof Response) return listed
+  const found = listed.local.map((queue) => buildQueueView(path.broker, caller, queue.topic, queue))
   let isMore = false
-  for (const response of responses) {
-    if (response.status !== 200) return response
+  for (const response of listed.remote) {
     const page = (await response.json()) as QueuePage
     found.push(...page.queues)
     isMore ||= page.after !== null

@@ -40,7 +40,7 @@ import { parseReceipts } from './receipt.ts'
 import {
   jsonResponse,
   problemResponse,
-  FORWARDED_HEADER,
+  listAcrossCoordinators,
   authorizeRecordCopyToTopics,
   omitUndefined,
   type ControlRequestContext,
@@ -288,21 +288,14 @@ function queueErrorResponse(refusal: QueueServiceRefusal, topic: string): Respon
 }
 
 /** Lists the queues of a topic by merging the results of all queue coordinators. */
-async function listQueues(
-  path: ControlPathDeps,
-  { address: { topic }, caller, headers, request }: ControlRequestContext,
-): Promise<Response> {
+async function listQueues(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+  const { topic } = call.address
   const { queues } = path.broker
-  const others = headers[FORWARDED_HEADER] === undefined ? queues.otherCoordinators() : { addresses: [] }
-  if ('kind' in others) return queueErrorResponse(others, topic)
-  const [listed, ...responses] = await Promise.all([
-    queues.list(topic),
-    ...others.addresses.map((url) => path.forwardToBroker(request, caller, url)),
-  ])
-  if ('kind' in listed) return queueErrorResponse(listed, topic)
-  const found = listed.map((queue) => buildQueueView(path.broker, caller, topic, queue))
-  for (const response of responses) {
-    if (response.status !== 200) return response
+  const toError = (refusal: QueueServiceRefusal): Response => queueErrorResponse(refusal, topic)
+  const listed = await listAcrossCoordinators(path, call, queues, () => queues.list(topic), toError)
+  if (listed instanceof Response) return listed
+  const found = listed.local.map((queue) => buildQueueView(path.broker, call.caller, topic, queue))
+  for (const response of listed.remote) {
     found.push(...((await response.json()) as { queues: QueueView[] }).queues)
   }
   return jsonResponse({ queues: found.sort((a, b) => (a.queue < b.queue ? -1 : 1)) })

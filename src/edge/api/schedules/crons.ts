@@ -22,7 +22,7 @@ import {
   jsonResponse,
   jsonTextResponse,
   problemResponse,
-  FORWARDED_HEADER,
+  listAcrossCoordinators,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
@@ -140,24 +140,15 @@ function scheduleResponse({ broker }: ControlPathDeps, cron: CronScheduleView, s
 }
 
 /** Lists the schedules by merging the results of all schedule coordinators. */
-async function listSchedules(
-  path: ControlPathDeps,
-  { caller, headers, request }: ControlRequestContext,
-): Promise<Response> {
+async function listSchedules(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
   const { crons } = path.broker.schedules
-  const others = headers[FORWARDED_HEADER] === undefined ? crons.otherCoordinators() : { addresses: [] }
-  if ('kind' in others) return scheduleErrorResponse(others)
-  const [listed, ...responses] = await Promise.all([
-    crons.list(),
-    ...others.addresses.map((url) => path.forwardToBroker(request, caller, url)),
-  ])
-  if ('kind' in listed) return scheduleErrorResponse(listed)
+  const listed = await listAcrossCoordinators(path, call, crons, () => crons.list(), scheduleErrorResponse)
+  if (listed instanceof Response) return listed
   const records = new RecordsJsonWriter(path.broker.codec)
   const found = new Map<string, string>()
-  for (const cron of listed)
-    if (caller.mayOnTopic('read', cron.topic)) found.set(cron.name, formatCronScheduleJson(cron, records))
-  for (const response of responses) {
-    if (response.status !== 200) return response
+  for (const cron of listed.local)
+    if (call.caller.mayOnTopic('read', cron.topic)) found.set(cron.name, formatCronScheduleJson(cron, records))
+  for (const response of listed.remote) {
     // Parse only the name and retain the original JSON text, so that record values are preserved exactly.
     for (const text of iterateJsonArray(await response.bytes()))
       found.set((JSON.parse(text) as { name: string }).name, text)

@@ -36,7 +36,7 @@ import {
 import {
   jsonResponse,
   problemResponse,
-  FORWARDED_HEADER,
+  listAcrossCoordinators,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
@@ -296,22 +296,17 @@ async function getTransaction(path: ControlPathDeps, { address, caller }: Contro
 /** Lists transactions by merging the results of all transaction coordinators. */
 async function listTransactions(
   path: ControlPathDeps,
-  { query, caller, headers, request }: ControlRequestContext<QueryValues<typeof LIST_TRANSACTIONS_QUERY>>,
+  call: ControlRequestContext<QueryValues<typeof LIST_TRANSACTIONS_QUERY>>,
 ): Promise<Response> {
-  const { state, olderThan: olderThanMs, limit } = query
+  const { state, olderThan: olderThanMs, limit } = call.query
   const { transactions: own } = path.broker
-  const others = headers[FORWARDED_HEADER] === undefined ? own.otherCoordinators() : { addresses: [] }
-  if ('kind' in others) return transactionErrorResponse(others)
-  const found: TransactionView[] = []
+  const isMatch = (one: DescribedTransaction): boolean => (state === undefined ? !isComplete(one) : one.state === state)
+  const listLocal = (): TransactionView[] => [...own.all()].filter(isMatch).map((one) => transactionView(path, one))
+  const listed = await listAcrossCoordinators(path, call, own, listLocal, transactionErrorResponse)
+  if (listed instanceof Response) return listed
+  const found = [...listed.local]
   let isTruncated = false
-  for (const transaction of own.all()) {
-    const isMatch = state === undefined ? !isComplete(transaction) : transaction.state === state
-    if (isMatch) found.push(transactionView(path, transaction))
-  }
-  for (const response of await Promise.all(
-    others.addresses.map((address) => path.forwardToBroker(request, caller, address)),
-  )) {
-    if (response.status !== 200) return response
+  for (const response of listed.remote) {
     const page = (await response.json()) as TransactionListView
     found.push(...page.transactions)
     isTruncated ||= page.isCut
