@@ -190,6 +190,11 @@ export class BrokerProcess {
     return this.call('POST', `/v1/topics/${target}/records${query === undefined ? '' : `?${query}`}`, { records })
   }
 
+  /** Appends one text record to a topic. Returns the response, whatever its status. */
+  tryProduce(topic: string, value: string): Promise<Response> {
+    return fetch(`${this.url}/v1/topics/${topic}/records`, { method: 'POST', body: value, ...this.#trust })
+  }
+
   /** Fetches all visible records of a topic, in offset order within each partition. */
   async readAll<Value = unknown>(topic: string, query?: string): Promise<StoredRecord<Value>[]> {
     const path = `/v1/topics/${topic}/records?limit=100000&maxBytes=8MiB${query === undefined ? '' : `&${query}`}`

@@ -27,13 +27,9 @@ async function startPopulatedBroker(folder: string): Promise<BrokerProcess> {
   broker = await BrokerProcess.start({ data: folder })
   for (const topic of TOPICS) {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-    for (let i = 0; i < RECORDS; i++) expect((await produce(topic, `${topic} ${i}`)).status).toBe(200)
+    for (let i = 0; i < RECORDS; i++) expect((await broker.tryProduce(topic, `${topic} ${i}`)).status).toBe(200)
   }
   return broker
-}
-
-function produce(topic: string, value: string): Promise<Response> {
-  return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', body: value })
 }
 
 async function partitionFolderOf(topic: string): Promise<string> {
@@ -85,7 +81,7 @@ async function expectNoSilentCorruption(topic: string): Promise<void> {
   const { values, isDamaged } = await readAll(topic)
   for (const [offset, value] of values) expect(value).toMatch(offset < RECORDS ? `${topic} ${offset}` : /^later/)
   for (let i = 0; i < RECORDS; i++) expect(values.has(i) || isDamaged).toBe(true)
-  const produced = await produce(topic, 'later')
+  const produced = await broker.tryProduce(topic, 'later')
   const body = (await produced.json()) as { partitions?: { baseOffset: number }[] }
   if (produced.status === 200) expect(body.partitions![0].baseOffset).toBeGreaterThanOrEqual(RECORDS)
   else expect(body).toMatchObject({ code: 'damaged', outcome: 'none' })
@@ -101,7 +97,7 @@ for (const [name, sizeOf] of Object.entries(TRUNCATIONS))
     const path = findSegmentFile(await partitionFolderOf('hurt'))
     truncateSync(path, sizeOf(statSync(path).size))
     // Write concurrently to the truncated topic and to another one, so that the writes go through the journal.
-    const later = Array.from({ length: 50 }, (_, i) => produce(i % 2 === 0 ? 'hurt' : 'whole', `later ${i}`))
+    const later = Array.from({ length: 50 }, (_, i) => broker.tryProduce(i % 2 === 0 ? 'hurt' : 'whole', `later ${i}`))
     for (const answer of await Promise.all(later)) expect([200, 500]).toContain(answer.status)
     // Recent records may be served from memory. In that case the corruption is reported only after the restart.
     await expectNoSilentCorruption('hurt')
@@ -118,7 +114,7 @@ for (const [name, sizeOf] of Object.entries(TRUNCATIONS))
 
 async function expectOffline(topic: string): Promise<void> {
   expect(await readAll(topic)).toEqual({ values: new Map(), isDamaged: true })
-  const produced = await produce(topic, 'more')
+  const produced = await broker.tryProduce(topic, 'more')
   expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
 }
 

@@ -32,7 +32,7 @@ afterEach(async () => {
 })
 
 async function produce(topic: string, body = VALUE): Promise<number> {
-  const response = await fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', body })
+  const response = await broker.tryProduce(topic, body)
   await response.text()
   return response.status
 }

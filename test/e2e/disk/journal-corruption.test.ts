@@ -15,22 +15,18 @@ beforeEach(async () => {
   scratch = createScratchFolder('journal')
   broker = await BrokerProcess.start({ data: scratch.folder })
   for (const topic of ['t', 'quiet']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-  await produce('t', 'first')
-  await produce('quiet', 'first')
+  await broker.tryProduce('t', 'first')
+  await broker.tryProduce('quiet', 'first')
   await broker.stop()
   broker = await BrokerProcess.start({ data: scratch.folder })
   // The first sync of a file that an earlier process created bypasses the journal, so trigger it here.
-  for (const topic of ['t', 'quiet']) await produce(topic, 'second')
+  for (const topic of ['t', 'quiet']) await broker.tryProduce(topic, 'second')
 })
 
 afterEach(async () => {
   await broker?.kill()
   scratch.remove()
 })
-
-async function produce(topic: string, value: string): Promise<Response> {
-  return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', body: value })
-}
 
 interface PartitionReadResult {
   values: (string | null)[]
@@ -101,7 +97,7 @@ function offsetOfPath(): number {
 for (const { name, place } of CORRUPTION_SITES) {
   test(`a broker loses only one record and reports corruption if a bit is flipped in ${name} of a write-ahead journal entry`, async () => {
     await powerLossAfter(async () => {
-      for (let i = 0; i < RECORDS; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
+      for (let i = 0; i < RECORDS; i++) expect((await broker.tryProduce('t', `rec-${i}`)).status).toBe(200)
     })
     const { value, distance } = place()
     flipBitAt(value, distance)
@@ -115,17 +111,17 @@ for (const { name, place } of CORRUPTION_SITES) {
     expect(values).toEqual(expected as string[])
     expect(refusal).toMatchObject({ code: 'damaged', nextReadableOffset: 18 })
     expect(broker.output).toContain('journal-damaged')
-    const produced = await produce('t', 'more')
+    const produced = await broker.tryProduce('t', 'more')
     expect(produced.status).toBe(500)
     expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
-    expect((await produce('quiet', 'more')).status).toBe(200)
+    expect((await broker.tryProduce('quiet', 'more')).status).toBe(200)
   })
 }
 
 test('a partition rejects writes, also after a restart, if its last record is corrupt in the write-ahead journal', async () => {
   await powerLossAfter(async () => {
-    for (let i = 0; i < 10; i++) expect((await produce('t', `rec-${i}`)).status).toBe(200)
-    for (let i = 0; i < 10; i++) expect((await produce('quiet', `other-${i}`)).status).toBe(200)
+    for (let i = 0; i < 10; i++) expect((await broker.tryProduce('t', `rec-${i}`)).status).toBe(200)
+    for (let i = 0; i < 10; i++) expect((await broker.tryProduce('quiet', `other-${i}`)).status).toBe(200)
   })
   flipBitAt('rec-9', 1)
   for (let starts = 0; starts < 2; starts++) {
@@ -135,10 +131,10 @@ test('a partition rejects writes, also after a restart, if its last record is co
       'second',
       ...Array.from({ length: 9 }, (_, i) => `rec-${i}`),
     ])
-    const produced = await produce('t', 'more')
+    const produced = await broker.tryProduce('t', 'more')
     expect(produced.status).toBe(500)
     expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
-    expect((await produce('quiet', 'more')).status).toBe(200)
+    expect((await broker.tryProduce('quiet', 'more')).status).toBe(200)
     await broker.stop()
   }
 })

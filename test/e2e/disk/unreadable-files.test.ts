@@ -20,7 +20,7 @@ beforeAll(async () => {
   broker = await BrokerProcess.start({ data: template.folder })
   for (const topic of ['hurt', 'whole']) {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { segmentBytes: 64 << 10 } })
-    for (const value of RECORDS) await produce(topic, value)
+    for (const value of RECORDS) await broker.tryProduce(topic, value)
   }
   topicId = (await broker.call<{ topicId: string }>('GET', '/v1/topics/hurt')).topicId
   expect(await broker.stop()).toBe(0)
@@ -40,10 +40,6 @@ afterEach(async () => {
   scratch.remove()
 })
 
-async function produce(topic: string, value: string): Promise<Response> {
-  return fetch(`${broker.url}/v1/topics/${topic}/records`, { method: 'POST', body: value })
-}
-
 async function read(topic: string): Promise<{ status: number; values: string[]; body: Record<string, unknown> }> {
   const response = await fetch(`${broker.url}/v1/topics/${topic}/partitions/0/records?from=0&limit=100`)
   const body = (await response.json()) as Record<string, unknown>
@@ -53,14 +49,14 @@ async function read(topic: string): Promise<{ status: number; values: string[]; 
 
 async function expectTopicIntact(topic: string): Promise<void> {
   expect((await read(topic)).values).toEqual(RECORDS)
-  expect((await produce(topic, 'more')).status).toBe(200)
+  expect((await broker.tryProduce(topic, 'more')).status).toBe(200)
 }
 
 async function expectOffline(topic: string): Promise<void> {
   const found = await read(topic)
   expect(found.status).toBe(500)
   expect(found.body).toMatchObject({ code: 'damaged' })
-  const produced = await produce(topic, 'more')
+  const produced = await broker.tryProduce(topic, 'more')
   expect(produced.status).toBe(500)
   expect(await produced.json()).toMatchObject({ code: 'damaged', outcome: 'none' })
   expect(await broker.call('GET', `/v1/topics/${topic}/partitions/0`)).toMatchObject({ damaged: true })
@@ -111,7 +107,7 @@ for (const [name, lose] of Object.entries(DATA_FILE_FAULTS))
     }
     expect((await fetch(`${broker.url}/v1/topics/hurt`, { method: 'DELETE' })).status).toBe(200)
     await broker.call('PUT', '/v1/topics/hurt', { partitions: 1 })
-    expect((await produce('hurt', 'anew')).status).toBe(200)
+    expect((await broker.tryProduce('hurt', 'anew')).status).toBe(200)
     expect((await read('hurt')).values).toEqual(['anew'])
   })
 
