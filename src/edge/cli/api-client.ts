@@ -40,6 +40,8 @@ export class BrokerResponseError extends CommandError {
     status: number,
     /** The ID that identifies the request in the broker's log. */
     readonly requestId: string | null = null,
+    /** The reason for a conflict, if the problem document gives one. */
+    readonly why: string | null = null,
   ) {
     super(message, exitCodeForStatus(status))
   }
@@ -256,6 +258,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
       [summary, ...others.map(({ pointer, message }) => `${pointer}: ${message}`)].join('; '),
       response.status,
       response.headers.get('naru-request-id'),
+      problem.why ?? null,
     )
   } catch {
     return new BrokerResponseError(
@@ -270,6 +273,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
 /** The fields of a problem document that the CLI uses. */
 interface ProblemFields {
   code?: string
+  why?: string
   retryable?: boolean
   title?: string
   detail?: string

@@ -17,6 +17,7 @@ import { parseDurationOption } from '../duration.ts'
 import { UsageError, print, printJson, printTable, QUIET_OPTION } from '../output.ts'
 import { BrokerResponseError, ApiClient } from '../api-client.ts'
 import type { AddRemoteSubcommand } from '../remote-command.ts'
+import { retryUntilFailureDetected } from './failure-detection.ts'
 import { formatReassignmentProgress, waitForReassignments } from './reassignment-progress.ts'
 
 interface Options {
@@ -125,23 +126,24 @@ async function forget(broker: number, options: Options & { lost?: boolean; accep
   if (options.acceptDataLoss === true) query.set('acceptDataLoss', 'true')
   const path = query.size === 0 ? `/v1/brokers/${broker}` : `/v1/brokers/${broker}?${query.toString()}`
   const remote = new ApiClient(options)
+  const request = (): Promise<BrokerRemovalView> => remote.call('DELETE', path)
   // Each request handles only as many partitions as fit in one controller decision, so repeat until none is left.
-  let forgotten = await remote.call<BrokerRemovalView>('DELETE', path)
-  while (forgotten.left > 0) forgotten = await remote.call<BrokerRemovalView>('DELETE', path)
+  let forgotten = await retryUntilFailureDetected('broker-is-live', request)
+  while (forgotten.left > 0) forgotten = await request()
   if (options.json === true) return printJson(forgotten)
   await print(`removed broker ${broker} from the cluster\n`)
 }
 
 async function replace(broker: number, options: Options & { acceptDataLoss?: boolean }): Promise<void> {
   const body = { acceptDataLoss: options.acceptDataLoss === true }
-  const replaced = await new ApiClient(options)
-    .call<ReplacedBrokerView>('POST', `/v1/brokers/${broker}/replace`, body)
-    .catch((error: unknown) => {
-      if (error instanceof BrokerResponseError && error.code === 'no-leader') {
-        error.message += ' If a majority of the voters is permanently lost, see `naru cluster recover-quorum --help`.'
-      }
-      throw error
-    })
+  const remote = new ApiClient(options)
+  const request = (): Promise<ReplacedBrokerView> => remote.call('POST', `/v1/brokers/${broker}/replace`, body)
+  const replaced = await retryUntilFailureDetected('broker-is-live', request).catch((error: unknown) => {
+    if (error instanceof BrokerResponseError && error.code === 'no-leader') {
+      error.message += ' If a majority of the voters is permanently lost, see `naru cluster recover-quorum --help`.'
+    }
+    throw error
+  })
   if (options.json === true) return printJson(replaced)
   await print(
     `broker ${broker} can now join with an empty data directory; it copies its replicas from the other brokers\n`,
@@ -199,10 +201,9 @@ async function setPartition(
 
 async function recover(topic: string, partition: number, broker: number, options: Options): Promise<void> {
   const path = `${partitionPath(topic, partition)}/recover`
-  const recovered = await new ApiClient(options).call<RecoveredPartitionView>('POST', path, {
-    broker,
-    acceptDataLoss: true,
-  })
+  const remote = new ApiClient(options)
+  const request = (): Promise<RecoveredPartitionView> => remote.call('POST', path, { broker, acceptDataLoss: true })
+  const recovered = await retryUntilFailureDetected('has-leader', request)
   if (options.json === true) return printJson(recovered)
   const { lostFrom } = recovered
   const from = lostFrom === null ? 'missing from its replica' : `from offset ${lostFrom} onward`
