@@ -6,7 +6,8 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { COMMIT_BEFORE_FEATURE_LEVELS, COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
+import { releasedBinary } from '../support/released.ts'
+import { RELEASES } from '../support/releases.ts'
 import { isAvailable } from '../support/host.ts'
 import { testRequiring } from '../support/requirements.ts'
 
@@ -18,8 +19,7 @@ let authorization: string
 
 beforeAll(async () => {
   if (isAvailable('git history')) {
-    releases['fcada91'] = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)
-    releases['0bb7eb0c'] = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
+    for (const { version, commit } of RELEASES.slice(0, 2)) releases[version] = await releasedBinary(commit)
   }
   const key = (await Bun.$`${binaryPath()} key new`.text()).trim()
   const keyFile = join(scratch.folder, 'key')
@@ -54,7 +54,7 @@ testRequiring('git history').each([
   ['fcada91', 64, 64],
   ['fcada91', 64, 76],
   ['fcada91', 128, 64],
-  ['0bb7eb0c', 64, 64],
+  ['0.1.0', 64, 64],
 ])(
   'forms a cluster with brokers of release %s if the base64 secret has %d bytes and is wrapped at %d columns',
   async (release, bytes, columns) => {

@@ -1,25 +1,41 @@
-// Checks that this build opens data folders written by a release and that all their contents are preserved.
+// Checks that this build opens data folders and backups written by a release and that all their contents are preserved.
 
 import { $ } from 'bun'
-import { test } from 'bun:test'
+import { describe, expect, test } from 'bun:test'
+import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { runBackup } from '../e2e/backup/support.ts'
 import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
+import { LATER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
+import { expectLevel6ShortLivedState, expectLevel6WorkContinues } from './golden/level-6-contents.ts'
 
 const HOUR_MS = 3_600_000
+/** An age at which tickets, idempotency keys and group offsets have not expired. */
+const RECENT_MS = HOUR_MS / 2
 const TWO_YEARS_MS = 2 * 365 * 24 * HOUR_MS
 
+interface Opening {
+  size: string
+  end: string
+  ageMs: number
+  /** Restores the folder's backup into an empty broker instead of opening the data directory. */
+  isRestored?: boolean
+}
+
 /** Opens the folders `ageMs` after they were written. If clocks cannot be set, it opens them at their real age. */
-async function openAndCheck(size: string, end: string, ageMs: number): Promise<void> {
+async function openAndCheck(release: Release, { size, end, ageMs, isRestored = false }: Opening): Promise<void> {
   const { folder, remove } = createScratchFolder('golden')
-  await $`tar -C ${folder} --no-same-owner -xzf ${tarballPath('0bb7eb0c', size, end)}`
+  await $`tar -C ${folder} --no-same-owner -xzf ${tarballPath(release, size, end)}`
+  if (isRestored) for (const name of ['data-1', 'archive']) rmSync(join(folder, name), { recursive: true })
+  mkdirSync(join(folder, 'archive'), { recursive: true })
   const writtenAt = Bun.file(join(folder, 'manifest.json')).lastModified
   const environment = CAN_SET_CLOCK ? fakeClockEnvironment(writtenAt + ageMs) : {}
-  const hasGroups = (CAN_SET_CLOCK ? ageMs : Date.now() - writtenAt) <= 24 * HOUR_MS
+  const isRecent = (CAN_SET_CLOCK ? ageMs : Date.now() - writtenAt) <= RECENT_MS
   const brokers = spawnBrokers(
     folder,
     Array.from({ length: size === 'one' ? 1 : 3 }, () => findFreePort()),
@@ -28,21 +44,38 @@ async function openAndCheck(size: string, end: string, ageMs: number): Promise<v
   try {
     const manifest = (await Bun.file(join(folder, 'manifest.json')).json()) as Manifest
     await Promise.all(brokers.map((broker) => broker.ready(60_000)))
+    if (isRestored) {
+      const restored = await runBackup('restore', join(folder, 'backup'), '--server', brokers[0].url)
+      expect(restored).toMatchObject({ code: 0 })
+    }
     for (const broker of brokers) await expectContents(broker, manifest)
-    if (hasGroups) await Promise.all(brokers.map(expectGroups))
+    if (isRecent) await Promise.all(brokers.map(expectGroups))
     await expectWorkContinues(brokers.at(-1)!)
+    if (manifest.level6 !== undefined) {
+      await expectLevel6WorkContinues(brokers.at(-1)!, manifest.level6)
+      if (isRecent) await expectLevel6ShortLivedState(brokers.at(-1)!, manifest.level6)
+    }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))
     remove()
   }
 }
 
-test.each(SHAPES)(
-  'the broker opens data directories written by release 0bb7eb0c with all contents intact (brokers: %s, shutdown: %s)',
-  (size, end) => openAndCheck(size, end, HOUR_MS),
-)
+describe.each(LATER_RELEASES)('release $version', (release) => {
+  // These tests run concurrently, because each one mostly waits for the open transaction to time out.
+  test.concurrent.each(SHAPES)(
+    'opens the data folders with all contents intact (brokers: %s, shutdown: %s)',
+    (size, end) => openAndCheck(release, { size, end, ageMs: RECENT_MS }),
+  )
 
-testRequiring('faketime').each(['one', 'three'])(
-  'opens the data folders of release 0bb7eb0c two years after they were written (brokers: %s)',
-  (size) => openAndCheck(size, 'killed', TWO_YEARS_MS),
-)
+  if (release.featureLevel >= 6) {
+    test.concurrent('restores a backup with all contents intact', () =>
+      openAndCheck(release, { size: 'one', end: 'stopped', ageMs: RECENT_MS, isRestored: true }),
+    )
+  }
+
+  testRequiring('faketime').each(['one', 'three'])(
+    'opens the data folders two years after they were written (brokers: %s)',
+    (size) => openAndCheck(release, { size, end: 'killed', ageMs: TWO_YEARS_MS }),
+  )
+})

@@ -1,17 +1,24 @@
-// Tests a rolling upgrade of three brokers from the last release to this build while clients use every broker.
+// Tests a rolling upgrade of three brokers from each release to this build while clients use every broker.
 
 import { expect } from 'bun:test'
+import { NEWEST_FEATURE_LEVEL } from '../../src/core/cluster/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { COMMIT_BEFORE_RECOVERY_LEVEL, releasedBinary } from '../support/released.ts'
+import { releasedBinary } from '../support/released.ts'
+import { LATER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
 
 const test = testRequiring('git history')
 
 const BROKERS = [1, 2, 3]
-const RELEASED_LEVEL = 5
 const WITHIN_MS = 90_000
+
+/** Requests that an upgraded broker must reject until the cluster is at their feature level. */
+const GATED_REQUESTS = [
+  { level: 6, method: 'POST', path: '/v1/topics/jobs/queues/work/pause' },
+  { level: 6, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { ratePerS: 1 } },
+]
 
 /** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */
 async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
@@ -31,8 +38,8 @@ async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
   }
 }
 
-test('loses no acknowledged record under load during a rolling upgrade from 0bb7eb0c, a rollback of one broker and a feature level upgrade', async () => {
-  const released = await releasedBinary(COMMIT_BEFORE_RECOVERY_LEVEL)
+async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
+  const released = await releasedBinary(commit)
   const cluster = new ClusterProcesses()
   const loads: MixedLoad[] = []
   const levelAt = async (id: number) =>
@@ -68,15 +75,13 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
       await cluster.startBroker(id, [], binary)
       await cluster.settled(3)
       await runRounds()
-      expect(await levelAt(id)).toBe(RELEASED_LEVEL)
+      expect(await levelAt(id)).toBe(featureLevel)
     }
-    for (const [method, path, body] of [
-      ['POST', '/pause'],
-      ['PUT', '', { ratePerS: 1 }],
-    ] as const) {
-      const call = (): Promise<unknown> => cluster.broker(1).call(method, `/v1/topics/jobs/queues/work${path}`, body)
+    for (const { level, method, path, body } of GATED_REQUESTS) {
+      if (level <= featureLevel) continue
+      const call = (): Promise<unknown> => cluster.broker(1).call(method, path, body)
       await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
-        String(await call().catch(String)).includes('requires feature level 6'),
+        String(await call().catch(String)).includes(`requires feature level ${level}`),
       )
     }
 
@@ -90,7 +95,7 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
       100,
     )
     await runRounds()
-    for (const id of BROKERS) expect(await levelAt(id)).toBeGreaterThan(RELEASED_LEVEL)
+    for (const id of BROKERS) expect(await levelAt(id)).toBe(NEWEST_FEATURE_LEVEL)
 
     for (const load of loads) load.stop()
     await running
@@ -99,4 +104,10 @@ test('loses no acknowledged record under load during a rolling upgrade from 0bb7
     for (const load of loads) load.stop()
     await cluster.end()
   }
-}, 280_000)
+}
+
+test.each(LATER_RELEASES)(
+  'loses no acknowledged record under load during a rolling upgrade from $version, a rollback of one broker and a feature level upgrade',
+  upgradeFrom,
+  280_000,
+)

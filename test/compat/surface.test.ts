@@ -4,6 +4,7 @@
 import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath } from '../support/broker-process.ts'
+import { FIRST_RELEASE, RELEASES } from '../support/releases.ts'
 import { findBreaks } from './surface/breaks.ts'
 import { extractSurface } from './surface/extract.ts'
 import { readSnapshot, type Surface } from './surface/surface.ts'
@@ -11,13 +12,13 @@ import { readSnapshot, type Surface } from './surface/surface.ts'
 const ROOT = join(import.meta.dir, '../..')
 
 /** Differences that break no correct program. Each entry needs a reason, and must match a difference. */
-const ACCEPTED: Readonly<Record<string, readonly RegExp[]>> = {
+const ACCEPTED: Partial<Record<string, readonly RegExp[]>> = {
   // This release documented each NDJSON line as a record. A line is the bare value unless `format=record` is given.
   fcada91: [/ response 200 application\/x-ndjson\.\w+: was removed$/],
   // This release documented relative times such as `-1h` for the produce parameter `at`, but rejected them.
   // It also documented `value` as the default of the produce parameter `format`. That was, and still is, the default
   // only for NDJSON, the one media type with which the release accepted the parameter.
-  '0bb7eb0c': [
+  '0.1.0': [
     /^operation POST \S+\/records query format: default changed from "value"/,
     /^operation POST \S+\/records query at: pattern narrowed/,
   ],
@@ -30,12 +31,12 @@ beforeAll(async () => {
   current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
 })
 
-test.each(Object.keys(ACCEPTED))(
-  'the public interfaces of release %s have no breaking change in this build',
+test.each([...RELEASES])(
+  'the public interfaces of release $version have no breaking change in this build',
   async (release) => {
     // The documents of the first release omit most of the patterns and bounds that its broker enforced.
-    const breaks = findBreaks(await readSnapshot(release), current, { namesOnly: release === 'fcada91' })
-    const accepted = ACCEPTED[release]
+    const breaks = findBreaks(await readSnapshot(release.commit), current, { namesOnly: release === FIRST_RELEASE })
+    const accepted = ACCEPTED[release.version] ?? []
     expect(breaks.filter((one) => !accepted.some((pattern) => pattern.test(one)))).toEqual([])
     expect(accepted.filter((pattern) => !breaks.some((one) => pattern.test(one)))).toEqual([])
   },

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { CAN_SET_CLOCK } from './fake-time.ts'
-import { COMMIT_BEFORE_FEATURE_LEVELS, COMMIT_BEFORE_RECOVERY_LEVEL } from './released.ts'
+import { RELEASES } from './releases.ts'
 import { SmallVolume } from './small-volume.ts'
 
 /** Starts each line of test output that reports a missing requirement. */
@@ -19,9 +19,7 @@ const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
   chromium: () => findChromium() !== null,
   faketime: () => CAN_SET_CLOCK,
   'git history': () =>
-    [COMMIT_BEFORE_FEATURE_LEVELS, COMMIT_BEFORE_RECOVERY_LEVEL].every((commit) =>
-      succeeds('git', '-C', REPOSITORY, 'cat-file', '-e', `${commit}^{tree}`),
-    ),
+    RELEASES.every(({ commit }) => succeeds('git', '-C', REPOSITORY, 'cat-file', '-e', `${commit}^{tree}`)),
   mount: () => {
     const volume = new SmallVolume(1 << 20)
     volume.end()

@@ -11,11 +11,6 @@ const REPOSITORY = join(import.meta.dir, '../..')
 /** The build script, which has the same path in earlier commits. */
 const BUILD_SCRIPT = 'scripts/build.ts'
 
-/** The last commit before feature levels were introduced. */
-export const COMMIT_BEFORE_FEATURE_LEVELS = 'fcada91cbcd742bcf370243809ca5d396973cf0e'
-/** The last release before feature level 6. */
-export const COMMIT_BEFORE_RECOVERY_LEVEL = '0bb7eb0c0b13fb29d619d1b82f53133f51a31ae7'
-
 /**
  * Returns the path of the executable for `commit`, which is built once and cached under `.tools`. Fails if the git
  * history does not include the commit.

@@ -1,7 +1,9 @@
 // Starts the brokers of a golden folder. The folder holds one data directory per broker, the archive and the secret.
+// From feature level 6, the folder of one stopped broker also holds a backup.
 
 import { join } from 'node:path'
 import { BrokerProcess } from '../../support/broker-process.ts'
+import type { Release } from '../../support/releases.ts'
 
 export const SHAPES = [
   ['one', 'stopped'],
@@ -10,8 +12,8 @@ export const SHAPES = [
   ['three', 'killed'],
 ] as const
 
-export function tarballPath(release: string, size: string, end: string): string {
-  return join(import.meta.dir, `${release}-${size}-${end}.tar.gz`)
+export function tarballPath({ commit }: Release, size: string, end: string): string {
+  return join(import.meta.dir, `${commit}-${size}-${end}.tar.gz`)
 }
 
 /** Starts one broker per port. The caller waits until they are ready. */

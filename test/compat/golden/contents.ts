@@ -5,21 +5,20 @@
 import { expect } from 'bun:test'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from '../../e2e/archive/archived-topic.ts'
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
+import { expectLevel6Contents, type Level6Manifest, writeLevel6Contents } from './level-6-contents.ts'
+import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
 export interface Manifest {
   key: string
   revokedKey: string
-}
-
-interface Records {
-  records: { value: unknown; receipt: string }[]
+  /** Absent if the release does not support feature level 6. */
+  level6?: Level6Manifest | undefined
 }
 
 const ARCHIVED_RECORDS = 500
-const WITHIN_MS = 40_000
 
-export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
+export async function writeContents(broker: BrokerProcess, featureLevel: number): Promise<Manifest> {
   const produce = (topic: string, values: unknown[], query = '') =>
     broker.call(
       'POST',
@@ -45,10 +44,10 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
   const [done, dead] = (await broker.call<Records>('POST', `${queue}/receive?limit=2&wait=5s`)).records
   await broker.call('POST', `${queue}/ack`, { receipts: [done.receipt] })
   await broker.call('POST', `${queue}/nack`, { receipts: [dead.receipt], dead: true })
-  await pollUntilTrue(Date.now() + WITHIN_MS, async () => (await read(broker, 'jobs.dead')).length === 1)
+  await pollUntilTrue(Date.now() + WITHIN_MS, async () => (await readValues(broker, 'jobs.dead')).length === 1)
 
   await produce('delayed', ['delivered'], '?delay=1ms')
-  await pollUntilTrue(Date.now() + WITHIN_MS, async () => (await read(broker, 'delayed')).length === 1)
+  await pollUntilTrue(Date.now() + WITHIN_MS, async () => (await readValues(broker, 'delayed')).length === 1)
   await produce('delayed', ['cancelled'], '?delay=1h&scheduleId=cancelled')
   await broker.call('DELETE', '/v1/topics/delayed/scheduled/cancelled')
   await produce('delayed', ['distant'], '?delay=364d')
@@ -60,6 +59,8 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
   const key = await broker.call<{ id: string; key: string }>('POST', '/v1/keys', { name: 'reader', grants })
   const revoked = await broker.call<typeof key>('POST', '/v1/keys', { name: 'revoked', grants })
   await broker.call('DELETE', `/v1/keys/${revoked.id}`)
+
+  const level6 = featureLevel >= 6 ? await writeLevel6Contents(broker) : undefined
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
@@ -77,28 +78,28 @@ export async function writeContents(broker: BrokerProcess): Promise<Manifest> {
   await produce('ledger', ['behind the open transaction'])
   await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
   await produce('delayed', ['overdue'], '?delay=10s')
-  return { key: key.key, revokedKey: revoked.key }
+  return { key: key.key, revokedKey: revoked.key, level6 }
 }
 
 /**
  * Checks the stored contents through `broker`. The check is read-only, so it can be repeated for each broker of a
  * cluster.
  */
-export async function expectContents(broker: BrokerProcess, { key, revokedKey }: Manifest): Promise<void> {
+export async function expectContents(broker: BrokerProcess, { key, revokedKey, level6 }: Manifest): Promise<void> {
   const get = (path: string) => () => broker.call('GET', path)
-  await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c'])
+  await expectEventually(() => readValues(broker, 'orders'), ['a', 'b', 'c'])
   await expectEventually(() => readRecordNumbers(broker, 'history'), [...Array(ARCHIVED_RECORDS).keys()])
   await waitUntilArchived(broker, 'history', 250)
 
-  await expectEventually(() => read(broker, 'ledger'), ['commit', 'behind the open transaction'])
+  await expectEventually(() => readValues(broker, 'ledger'), ['commit', 'behind the open transaction'])
 
   await expectEventually(get('/v1/topics/jobs/queues/send'), { attemptsMax: 7, deadLetter: 'jobs.dead' })
-  await expectEventually(() => read(broker, 'jobs.dead'), ['dead'])
+  await expectEventually(() => readValues(broker, 'jobs.dead'), ['dead'])
 
   // The distant record is either still scheduled or delivered, depending on the date.
   await expectEventually(
     async () => {
-      const delivered = await read(broker, 'delayed')
+      const delivered = await readValues(broker, 'delayed')
       const { scheduled } = await broker.call<{ scheduled: { value: unknown }[] }>(
         'GET',
         '/v1/topics/delayed/scheduled',
@@ -112,9 +113,15 @@ export async function expectContents(broker: BrokerProcess, { key, revokedKey }:
 
   const whoami = (text: string) => fetch(`${broker.url}/v1/whoami`, { headers: { authorization: `Bearer ${text}` } })
   expect([(await whoami(key)).status, (await whoami(revokedKey)).status]).toEqual([200, 401])
-  await expectEventually(get('/v1/keys'), {
-    keys: [{ name: 'reader', grants: [{ actions: ['read'], topics: ['orders'] }] }],
-  })
+  const reader = { name: 'reader', grants: [{ actions: ['read'], topics: ['orders'] }] }
+  await expectEventually(
+    async () => {
+      const { keys } = await broker.call<{ keys: { name: string }[] }>('GET', '/v1/keys')
+      return keys.toSorted((a, b) => a.name.localeCompare(b.name))
+    },
+    level6 === undefined ? [reader] : [reader, { name: 'writer' }],
+  )
+  if (level6 !== undefined) await expectLevel6Contents(broker, level6)
 }
 
 /**
@@ -140,22 +147,5 @@ export async function expectWorkContinues(broker: BrokerProcess): Promise<void> 
     Date.now() + WITHIN_MS,
     async () => (await fetch(`${broker.url}/v1/topics/orders/records`, request)).ok,
   )
-  await expectEventually(() => read(broker, 'orders'), ['a', 'b', 'c', 'd'])
-}
-
-async function read(broker: BrokerProcess, topic: string): Promise<unknown[]> {
-  const { records } = await broker.call<Records>('GET', `/v1/topics/${topic}/records?from=earliest&isolation=committed`)
-  return records.map(({ value }) => value)
-}
-
-/**
- * Polls until `actual` matches `expected`, because leaders and coordinators are not available immediately after a
- * start. Throws the last failure if the value never matches.
- */
-async function expectEventually(actual: () => Promise<unknown>, expected: object): Promise<void> {
-  const check = async (): Promise<boolean> => {
-    expect(await actual()).toMatchObject(expected)
-    return true
-  }
-  await pollUntilTrue(Date.now() + WITHIN_MS, check, 100).catch(check)
+  await expectEventually(() => readValues(broker, 'orders'), ['a', 'b', 'c', 'd'])
 }

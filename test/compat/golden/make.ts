@@ -1,11 +1,13 @@
 // Writes the golden folders of a release. Run it once for each release and commit the result.
 //
-//   NARU_BINARY=path/to/released/naru bun test/compat/golden/make.ts RELEASE
+//   bun test/compat/golden/make.ts VERSION
 
 import { $ } from 'bun'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { releasedBinary } from '../../support/released.ts'
+import { LATER_RELEASES } from '../../support/releases.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './brokers.ts'
 import { writeContents } from './contents.ts'
 
@@ -15,10 +17,10 @@ import { writeContents } from './contents.ts'
  */
 const PORTS = [7461, 7462, 7463]
 
-const release = process.argv.at(2)
-if (release === undefined || process.env['NARU_BINARY'] === undefined) {
-  throw new Error('usage: NARU_BINARY=path bun test/compat/golden/make.ts RELEASE')
-}
+const release = LATER_RELEASES.find(({ version }) => version === process.argv.at(2))
+if (release === undefined) throw new Error('pass a version that is listed in test/support/releases.ts')
+const binary = await releasedBinary(release.commit)
+process.env['NARU_BINARY'] = binary
 
 for (const [size, end] of SHAPES) {
   const { folder, remove } = createScratchFolder('golden')
@@ -31,7 +33,12 @@ for (const [size, end] of SHAPES) {
       const { voters } = await brokers[0].call<{ voters: number[] }>('GET', '/v1/cluster')
       return voters.length === brokers.length
     })
-    await Bun.write(join(folder, 'manifest.json'), JSON.stringify(await writeContents(brokers[0])))
+    await Bun.write(
+      join(folder, 'manifest.json'),
+      JSON.stringify(await writeContents(brokers[0], release.featureLevel)),
+    )
+    if (release.featureLevel >= 6 && size === 'one' && end === 'stopped')
+      await $`${binary} backup create ${join(folder, 'backup')} --server ${brokers[0].url}`.quiet()
     await Promise.all(brokers.map((broker) => (end === 'stopped' ? broker.stop() : broker.kill())))
     await $`tar -C ${folder} --owner=0 --group=0 -cSf - . | gzip -9n > ${tarballPath(release, size, end)}`
   } finally {

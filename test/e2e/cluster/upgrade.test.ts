@@ -6,7 +6,8 @@ import { join } from 'node:path'
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { COMMIT_BEFORE_FEATURE_LEVELS, releasedBinary, stopReleasedBroker } from '../../support/released.ts'
+import { releasedBinary, stopReleasedBroker } from '../../support/released.ts'
+import { FIRST_RELEASE } from '../../support/releases.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 
 const WAIT_TIMEOUT_MS = 20_000
@@ -15,7 +16,7 @@ let olderBinary = ''
 const { beforeAll, test } = suiteRequiring('git history')
 
 beforeAll(async () => {
-  olderBinary = await releasedBinary(COMMIT_BEFORE_FEATURE_LEVELS)
+  olderBinary = await releasedBinary(FIRST_RELEASE.commit)
 }, 240_000)
 
 interface UpgradeResponse {

@@ -1,0 +1,21 @@
+// Lists the releases with which this build must stay compatible.
+
+export interface Release {
+  /** The version number, or the abbreviated commit of the first release, which had no number of its own. */
+  readonly version: string
+  /** The abbreviated commit, which names the release's snapshot and golden folders. */
+  readonly commit: string
+  /** The highest feature level that the release supports. */
+  readonly featureLevel: number
+}
+
+/** Every release, oldest first. */
+export const RELEASES: readonly Release[] = [
+  { version: 'fcada91', commit: 'fcada91', featureLevel: 0 },
+  { version: '0.1.0', commit: '0bb7eb0c', featureLevel: 5 },
+  { version: '0.2.0', commit: '9235546e', featureLevel: 6 },
+]
+
+/** The release that predates feature levels, replication and queues. */
+export const FIRST_RELEASE = RELEASES[0]
+export const LATER_RELEASES = RELEASES.slice(1)
