@@ -416,7 +416,7 @@ const LAYERS: readonly Layer[] = [
     },
     'edge/console': {
       summary: 'The web console, API reference and manual',
-      imports: ['core/cluster'],
+      imports: ['core/cluster', 'core/queues'],
       packages: [
         '@preact/signals',
         '@tanstack/virtual-core',
@@ -700,6 +700,7 @@ const LAYERS: readonly Layer[] = [
         'core/record',
         'core/ports',
         'core/cluster',
+        'core/queues',
         'core/backup',
         'edge/config',
         'edge/host',

@@ -16,10 +16,16 @@ export type {
 } from './machine/commands.ts'
 export { CONNECTION_LOST_REASON } from './machine/failure-reasons.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
-export { PUSH_FORMATS, type PushSettings, type PushUpdate, pushOrigin } from './machine/push-settings.ts'
+export { PUSH_SETTINGS, type PushSettings, type PushUpdate, pushOrigin } from './machine/push-settings.ts'
 export { QueueMachine } from './machine/queue-machine.ts'
 export { queueRecordCodec } from './machine/records.ts'
-export type { QueueSettings } from './machine/settings.ts'
+export {
+  gatedSettingsInUse,
+  type QueueSetting,
+  type SettingTable,
+  type SettingValues,
+} from './machine/setting-table.ts'
+export { QUEUE_SETTINGS, type QueueSettings } from './machine/settings.ts'
 export { createQueueTopicLookup } from './queue-topics.ts'
 export { QueueService } from './queues.ts'
 export { QUEUE_PROTOCOL } from './peer-commands.ts'

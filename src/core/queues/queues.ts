@@ -12,12 +12,14 @@ import {
   QUEUE_CONTROLS_FEATURE_LEVEL,
   QUEUES_FEATURE_LEVEL,
   QUEUES_TOPIC,
-  TTL_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleDeadRecordsCommand } from './machine/commands.ts'
+import { PUSH_SETTINGS } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
+import { requiredFeatureLevel } from './machine/setting-table.ts'
+import { QUEUE_SETTINGS } from './machine/settings.ts'
 import {
   type CoordinatorServiceLifecycle,
   CoordinatorRegistry,
@@ -197,8 +199,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if ('kind' in name) return name
     if (!isValidResourceName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
     const { featureLevel } = this.#routes.image
-    if ((request.push ?? null) !== null && featureLevel < PUSH_FEATURE_LEVEL)
-      return queueUpgradeRefusal(featureLevel, PUSH_FEATURE_LEVEL)
+    const required = Math.max(
+      requiredFeatureLevel(QUEUE_SETTINGS, request.settings),
+      request.push ? Math.max(PUSH_FEATURE_LEVEL, requiredFeatureLevel(PUSH_SETTINGS, { ...request.push })) : 0,
+    )
+    if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
     // Workers declare their queue on every start. Read the current settings first, so that no other broker is contacted
     // if they are unchanged.
     const known = await this.#submit(name, { kind: 'describe', ...name })
@@ -233,22 +238,13 @@ export class QueueService implements CoordinatorServiceLifecycle {
     }
   }
 
-  /** Checks the settings against the feature level and the topic's other queues. Returns null if they are valid. */
+  /** Checks the settings against the topic's other queues. Returns null if they are valid. */
   async #validateSettings(
     name: QueueId,
-    { order, deleteDone, deadLetterExpired, ratePerS, inFlightMax }: PutQueueRequest['settings'],
+    { deleteDone }: PutQueueRequest['settings'],
     previousDeleteDone: boolean | null,
   ): Promise<QueueServiceRefusal | null> {
-    const { featureLevel } = this.#routes.image
-    if ((ratePerS ?? inFlightMax ?? null) !== null && featureLevel < QUEUE_CONTROLS_FEATURE_LEVEL)
-      return queueUpgradeRefusal(featureLevel, QUEUE_CONTROLS_FEATURE_LEVEL)
-    if (deadLetterExpired === true && featureLevel < TTL_FEATURE_LEVEL)
-      return queueUpgradeRefusal(featureLevel, TTL_FEATURE_LEVEL)
-    if (featureLevel < ORDERED_QUEUES_FEATURE_LEVEL) {
-      return order === 'key' || deleteDone === true
-        ? queueUpgradeRefusal(featureLevel, ORDERED_QUEUES_FEATURE_LEVEL)
-        : null
-    }
+    if (this.#routes.image.featureLevel < ORDERED_QUEUES_FEATURE_LEVEL) return null
     if (previousDeleteDone !== null && (deleteDone ?? previousDeleteDone) === previousDeleteDone) return null
     return this.#trimmer.checkDeleteDoneConflict(name, deleteDone ?? false)
   }

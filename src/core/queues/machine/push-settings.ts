@@ -1,17 +1,40 @@
 // The settings of a queue that pushes its records to a URL. The signing secret and the header values are kept apart
 // from `QueueSettings`, so that no view or reply of the state machine contains them.
 
-export const PUSH_FORMATS = ['value', 'record', 'cloudevents'] as const
-export type PushFormat = (typeof PUSH_FORMATS)[number]
+import { limits } from '../../base/index.ts'
+import { type SettingTable, type SettingValues, withDefaults } from './setting-table.ts'
 
-export interface PushSettings {
+export const PUSH_SETTINGS = {
+  concurrency: {
+    kind: 'integer',
+    default: 8,
+    min: 1,
+    max: limits.QUEUE_PUSH_CONCURRENCY_MAX,
+    about: 'Maximum number of concurrent requests.',
+  },
+  /** Covers one request from name resolution to the response status. */
+  timeoutMs: {
+    kind: 'integer',
+    default: 15_000,
+    min: limits.QUEUE_PUSH_TIMEOUT_MS_MIN,
+    max: limits.QUEUE_PUSH_TIMEOUT_MS_MAX,
+    about: 'Time in milliseconds within which the endpoint must respond.',
+    help: 'how long the endpoint has to respond',
+  },
+  format: {
+    kind: 'choice',
+    default: 'value',
+    choices: ['value', 'record', 'cloudevents'],
+    about:
+      'The request body: `value` is the exact value of the record, `record` is the record as a JSON object, and ' +
+      '`cloudevents` is a CloudEvent in structured mode.',
+    help: 'request body',
+  },
+} as const satisfies SettingTable
+
+export interface PushSettings extends SettingValues<typeof PUSH_SETTINGS> {
   /** An absolute, normalized `http` or `https` URL without user information. */
   readonly url: string
-  /** Maximum number of concurrent requests. */
-  readonly concurrency: number
-  /** Time allowed for one request, from name resolution to the response status. */
-  readonly timeoutMs: number
-  readonly format: PushFormat
   /** The names of the additional request headers. Their values are in `PushCredentials`. */
   readonly headerNames: readonly string[]
 }
@@ -39,8 +62,6 @@ export interface PushUpdate extends Pick<PushSettings, 'url'>, Partial<Omit<Push
   readonly secretIfNew: string
 }
 
-const DEFAULT_PUSH_SETTINGS = { concurrency: 8, timeoutMs: 15_000, format: 'value' } as const
-
 /** The default retry schedule of a push queue. The nine attempts span almost 24 hours. */
 export const DEFAULT_PUSH_RETRIES = {
   attemptsMax: 9,
@@ -64,9 +85,9 @@ export function mergePushUpdate(
 ): { readonly push: PushSettings; readonly credentials: PushCredentials } {
   const isSameOrigin = current !== null && pushOrigin(current.url) === pushOrigin(given.url)
   const headers = givenHeaders ?? (isSameOrigin ? (credentials?.headers ?? []) : [])
-  const { url, concurrency, timeoutMs, format } = { ...DEFAULT_PUSH_SETTINGS, ...current, ...given }
+  const settings = withDefaults(PUSH_SETTINGS, { ...current, ...given })
   return {
-    push: { url, concurrency, timeoutMs, format, headerNames: headers.map(({ name }) => name) },
+    push: { url: given.url, ...settings, headerNames: headers.map(({ name }) => name) },
     credentials: { secret: credentials?.secret ?? secretIfNew, previous: credentials?.previous ?? null, headers },
   }
 }

@@ -12,11 +12,12 @@
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../machine/index.ts'
 import type { QueueId } from './commands.ts'
-import { PUSH_FORMATS, type PushCredentials } from './push-settings.ts'
-import type { QueueSettings } from './settings.ts'
+import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
+import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
+import { QUEUE_SETTINGS, type QueueSettings } from './settings.ts'
 import { type QueueTotals, QUEUE_TOTALS_SCHEMA } from './totals.ts'
 
-const { isBoolean, isCount, isNumber, isString, listOf, nullable, oneOf, optional, strictObject } = schema
+const { isCount, isString, listOf, nullable, oneOf, optional, strictObject } = schema
 
 /** Number of offsets per block. It is small, because an acknowledgement rewrites the entire block. */
 export const OFFSETS_PER_QUEUE_BLOCK = 64
@@ -48,13 +49,7 @@ const RUN_SCHEMA = { offset: isCount, count: isCount, ...UNACKNOWLEDGED_SCHEMA }
 /** A range of consecutive offsets with the same state. */
 export type UnacknowledgedOffsetRange = Infer<typeof RUN_SCHEMA>
 
-const PUSH_SCHEMA = {
-  url: isString,
-  concurrency: isCount,
-  timeoutMs: isCount,
-  format: oneOf(...PUSH_FORMATS),
-  headerNames: listOf(isString),
-}
+const PUSH_SCHEMA = { url: isString, ...storedSettingsSchema(PUSH_SETTINGS), headerNames: listOf(isString) }
 
 const PUSH_CREDENTIALS_SCHEMA = {
   secret: isString,
@@ -62,22 +57,8 @@ const PUSH_CREDENTIALS_SCHEMA = {
   headers: listOf(strictObject({ name: isString, value: isString })),
 }
 
-/** The stored form of a queue. `storedSettings` omits the optional settings that have their default values. */
 const QUEUE_SCHEMA = {
-  settings: strictObject({
-    tags: listOf(isString),
-    leaseMs: isCount,
-    attemptsMax: isCount,
-    backoffMs: listOf(isCount),
-    order: optional(oneOf('key')),
-    deleteDone: optional(isBoolean),
-    deadLetter: nullable(isString),
-    deadLetterExpired: optional(isBoolean),
-    paused: optional(isBoolean),
-    ratePerS: optional(isNumber),
-    inFlightMax: optional(isCount),
-    push: optional(strictObject(PUSH_SCHEMA)),
-  }),
+  settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
   createdAt: isCount,
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
@@ -169,8 +150,13 @@ export const queueRecordCodec = {
     if (kind === 'queue' && numbers.length === 0) {
       if (value === null) return { kind: 'queue-removed', topicId, queue }
       const { settings, createdAt, pushCredentials } = parseStoredJson(kind, value, QUEUE_SCHEMA)
-      // Parsed JSON contains no undefined values, so every omitted setting takes its default.
-      const complete = { ...OPTIONAL_SETTING_DEFAULTS, ...settings } as QueueSettings
+      const { push: stored } = settings
+      const push = stored && {
+        url: stored.url,
+        ...withDefaults(PUSH_SETTINGS, stored),
+        headerNames: stored.headerNames,
+      }
+      const complete = { ...withDefaults(QUEUE_SETTINGS, settings), push: push ?? null }
       if ((complete.push === null) !== (pushCredentials === undefined))
         throw new UnreadableRecordError('the push settings and their credentials are not stored together')
       return { kind, topicId, queue, settings: complete, createdAt, ...(pushCredentials && { pushCredentials }) }
@@ -222,7 +208,7 @@ function valueOf(record: QueueRecord): Uint8Array | null {
       return encoder.encode(JSON.stringify(record.totals))
     case 'queue': {
       const { settings, createdAt, pushCredentials } = record
-      return encoder.encode(JSON.stringify({ settings: storedSettings(settings), createdAt, pushCredentials }))
+      return encoder.encode(JSON.stringify({ settings: storedQueueSettings(settings), createdAt, pushCredentials }))
     }
     case 'place':
       return encoder.encode(JSON.stringify({ nextOffset: record.nextOffset, deferred: record.deferred }))
@@ -231,31 +217,11 @@ function valueOf(record: QueueRecord): Uint8Array | null {
   }
 }
 
-const OPTIONAL_SETTING_DEFAULTS = {
-  order: 'none',
-  deleteDone: false,
-  deadLetterExpired: false,
-  paused: false,
-  ratePerS: null,
-  inFlightMax: null,
-  push: null,
-} as const
-
-/**
- * Omits newer settings that have their default values, so that brokers at an earlier feature level can read the record.
- */
-function storedSettings(all: QueueSettings): object {
-  const { order, deleteDone, deadLetterExpired, paused, ratePerS, inFlightMax, push, ...settings } = all
-  return {
-    ...settings,
-    ...(order === 'none' ? null : { order }),
-    ...(deleteDone ? { deleteDone } : null),
-    ...(deadLetterExpired ? { deadLetterExpired } : null),
-    ...(paused ? { paused } : null),
-    ...(ratePerS === null ? null : { ratePerS }),
-    ...(inFlightMax === null ? null : { inFlightMax }),
-    ...(push === null ? null : { push }),
-  }
+function storedQueueSettings({ push, ...settings }: QueueSettings): object {
+  const stored = storedSettings(QUEUE_SETTINGS, settings)
+  if (push === null) return stored
+  const { url, headerNames, ...rest } = push
+  return { ...stored, push: { url, ...storedSettings(PUSH_SETTINGS, rest), headerNames } }
 }
 
 function areWithin(runs: readonly UnacknowledgedOffsetRange[], block: number): boolean {

@@ -2,18 +2,13 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import { PUSH_FORMATS } from '../../../core/queues/index.ts'
+import { PUSH_SETTINGS } from '../../../core/queues/index.ts'
+import { settingRequestFields, settingResponseFields } from './setting-schemas.ts'
 
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,64}$/
 /** Printable ASCII only, so that a value cannot end its header line. */
 const HEADER_VALUE = /^[ -~]*$/
 export const SECRET_ROTATION_GRACE_MS_DEFAULT = 86_400_000
-
-const CONCURRENCY = 'Maximum number of concurrent requests.'
-const TIMEOUT = 'Time in milliseconds within which the endpoint must respond.'
-const FORMAT =
-  'The request body: `value` is the exact value of the record, `record` is the record as a JSON object, and ' +
-  '`cloudevents` is a CloudEvent in structured mode.'
 
 export const PushRequestSchema = z
   .strictObject({
@@ -23,19 +18,7 @@ export const PushRequestSchema = z
       .regex(/^https?:\/\/[^ ]+$/, 'must be an http:// or https:// URL')
       .describe("URL that receives one POST request per record. The broker's `--push-allow` setting must allow it.")
       .openapi({ example: 'https://hooks.example.org/orders' }),
-    concurrency: z
-      .int()
-      .min(1)
-      .max(limits.QUEUE_PUSH_CONCURRENCY_MAX)
-      .optional()
-      .describe(`${CONCURRENCY} Defaults to 8.`),
-    timeoutMs: z
-      .int()
-      .min(limits.QUEUE_PUSH_TIMEOUT_MS_MIN)
-      .max(limits.QUEUE_PUSH_TIMEOUT_MS_MAX)
-      .optional()
-      .describe(`${TIMEOUT} Defaults to 15000.`),
-    format: z.enum(PUSH_FORMATS).optional().describe(`${FORMAT} Defaults to \`value\`.`),
+    ...settingRequestFields(PUSH_SETTINGS),
     headers: z
       .record(
         z.string(),
@@ -74,9 +57,7 @@ export const QueuePushSchema = z
     url: z
       .string()
       .describe('URL that receives the records. A caller without the `push` permission sees only its origin.'),
-    concurrency: z.int().describe(CONCURRENCY),
-    timeoutMs: z.int().describe(TIMEOUT),
-    format: z.enum(PUSH_FORMATS).describe(FORMAT),
+    ...settingResponseFields(PUSH_SETTINGS),
     headerNames: z.array(z.string()).describe('Names of the additional request headers, in lower case.'),
     secret: SigningSecret.optional().describe(
       'Secret that the endpoint uses to verify request signatures. It is returned only once, when push is enabled.',

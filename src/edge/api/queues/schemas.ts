@@ -2,9 +2,10 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
-import type { DescribedQueue, UnacknowledgedState } from '../../../core/queues/index.ts'
+import { type DescribedQueue, QUEUE_SETTINGS, type UnacknowledgedState } from '../../../core/queues/index.ts'
 import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
+import { settingRequestFields, settingResponseFields, settingsView } from './setting-schemas.ts'
 import {
   FetchedRecordSchema,
   ResourceNameSchema,
@@ -27,9 +28,6 @@ export const ReceiptSchema = z
 const Delay = z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX)
 const Lease = z.int().min(limits.QUEUE_LEASE_MS_MIN).max(limits.QUEUE_LEASE_MS_MAX)
 
-/** The lowest `ratePerS`, which is less than one delivery per day. */
-const RATE_PER_S_MIN = 0.00001
-
 export const UNACKNOWLEDGED_STATES = [
   'ready',
   'leased',
@@ -39,78 +37,7 @@ export const UNACKNOWLEDGED_STATES = [
 
 // --- Requests ---
 
-const settings = {
-  tags: z
-    .array(z.string().min(1).max(limits.TAG_BYTES_MAX))
-    .max(limits.QUEUE_TAGS_MAX)
-    .optional()
-    .describe('Deliver only records that have at least one of these tags. An empty list delivers all records.'),
-  leaseMs: Lease.optional().describe(
-    'Default lease duration in milliseconds. A record that is not acknowledged within its lease is redelivered. ' +
-      'Defaults to 30000.',
-  ),
-  attemptsMax: z
-    .int()
-    .min(0)
-    .max(limits.QUEUE_ATTEMPTS_MAX)
-    .optional()
-    .describe('Number of failed deliveries after which a record is dead. 0 means no limit. Defaults to 5.'),
-  backoffMs: z
-    .array(Delay)
-    .max(limits.QUEUE_BACKOFFS_MAX)
-    .optional()
-    .describe(
-      'Redelivery delays in milliseconds. The first value applies after the first failure, the second after ' +
-        'the second failure, and so on. The last value applies to all further failures. Defaults to [1000, ' +
-        '5000, 30000, 120000].',
-    ),
-  order: z
-    .enum(['none', 'key'])
-    .optional()
-    .describe(
-      'Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous ' +
-        'one is acknowledged or dead. Cannot be changed later. Defaults to `none`.',
-    ),
-  deleteDone: z
-    .boolean()
-    .optional()
-    .describe(
-      'If true, a record is deleted from the topic once every queue of the topic has finished processing it ' +
-        'and every consumer group has consumed it. Must be the same for all queues of the topic. Defaults to ' +
-        'false.',
-    ),
-  deadLetter: TopicNameSchema.nullable()
-    .optional()
-    .describe(
-      'Dead-letter topic that receives a copy of each dead record. It must not be compacted. Null disables the ' +
-        'copies. Defaults to {topic}.{queue}.dead.',
-    ),
-  deadLetterExpired: z
-    .boolean()
-    .optional()
-    .describe(
-      'If true, the queue dead-letters any unacknowledged record whose TTL expires. If false (the ' +
-        'default), the queue skips the expired record.',
-    ),
-  ratePerS: z
-    .number()
-    .min(RATE_PER_S_MIN)
-    .max(limits.QUEUE_RATE_PER_S_MAX)
-    .nullable()
-    .optional()
-    .describe(
-      'Maximum number of deliveries per second across all receivers, including redeliveries. 0.5 allows one ' +
-        'delivery every two seconds. Null (the default) means no limit.',
-    ),
-  inFlightMax: z
-    .int()
-    .min(1)
-    .max(limits.QUEUE_IN_FLIGHT_MAX)
-    .nullable()
-    .optional()
-    .describe('Maximum number of leased records across all receivers. Null (the default) means no limit.'),
-  push: PushRequestSchema,
-}
+const settings = { ...settingRequestFields(QUEUE_SETTINGS), push: PushRequestSchema }
 
 export const QueuePutRequestSchema = z.strictObject({ from: z.string().optional(), ...settings })
 
@@ -250,36 +177,7 @@ export const QueueSchema = z
   .object({
     topic: TopicNameSchema,
     queue: QueueName,
-    tags: z
-      .array(z.string())
-      .describe('The queue delivers only records with at least one of these tags. Empty if there is no filter.'),
-    leaseMs: z.int().describe('Default lease duration in milliseconds.'),
-    attemptsMax: z.int().describe('Number of failed deliveries after which a record is dead. 0 means no limit.'),
-    backoffMs: z
-      .array(z.int())
-      .describe(
-        'Redelivery delays in milliseconds, one per failed attempt. Further failures use the last delay in the list.',
-      ),
-    order: z
-      .enum(['none', 'key'])
-      .describe('Delivery order. With `key`, records with the same key are delivered one at a time.'),
-    deleteDone: z
-      .boolean()
-      .describe(
-        'True if records are deleted from the topic once all queues and consumer groups have finished ' +
-          'processing them.',
-      ),
-    deadLetterExpired: z
-      .boolean()
-      .describe('True if records whose TTL expires are dead-lettered instead of being skipped.'),
-    paused: z.boolean().describe('True if the queue is paused and delivers no records.'),
-    ratePerS: z.number().nullable().describe('Maximum number of deliveries per second, or null for no limit.'),
-    inFlightMax: z.int().nullable().describe('Maximum number of leased records, or null for no limit.'),
-    deadLetter: TopicNameSchema.nullable()
-      .optional()
-      .describe(
-        'Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.',
-      ),
+    ...settingResponseFields(QUEUE_SETTINGS),
     push: QueuePushSchema.optional(),
     createdAt: z.string().describe('Time when the queue was created, in RFC 3339 format.'),
     oldestAt: z
@@ -436,9 +334,7 @@ export function queueView(
     sums.waiting += waiting
     sums.dead += dead
   }
-  const { tags, backoffMs, deadLetter, push: _push, ...rest } = given
-  const isVisible = deadLetter === null || isTopicVisible(deadLetter)
-  const about = { tags: [...tags], backoffMs: [...backoffMs], ...rest, ...(isVisible && { deadLetter }) }
+  const about = settingsView(QUEUE_SETTINGS, given, isTopicVisible)
   const isEstimate = partitions.some((partition) => partition.isEstimate)
   const { completed = 0, failed = 0, lost = 0 } = described.totals ?? {}
   return { topic, queue, ...about, createdAt, oldestAt, ...sums, isEstimate, completed, failed, lost, partitions }

@@ -3,10 +3,12 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { PushSecret } from '../../../../openapi/client/types.gen.ts'
+import { PUSH_SETTINGS } from '../../../core/queues/index.ts'
 import type { QueueView } from '../../api/queues/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { print, printJson, warn } from '../output.ts'
+import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
 
 interface CommandOptions {
   server: string
@@ -14,9 +16,6 @@ interface CommandOptions {
 }
 
 interface PushOptions extends CommandOptions {
-  concurrency?: number
-  timeoutMs?: number
-  format?: string
   header?: readonly string[]
   /** False if `--no-headers` is given. */
   headers: boolean
@@ -28,20 +27,11 @@ export function addPushCommands(
   sub: (nameAndArguments: string, description: string) => Command,
   queuePath: (topic: string, queue: string) => string,
 ): void {
-  sub('push <topic> <queue> <url>', 'make a queue send each record to a URL, and print its signing secret once')
-    .option(
-      '--concurrency <number>',
-      'maximum number of concurrent requests (default: 8)',
-      parseNonNegativeIntegerOption,
-    )
-    .option(
-      '--timeout-ms <number>',
-      'how long the endpoint has to respond (default: 15000)',
-      parseNonNegativeIntegerOption,
-    )
-    .addOption(
-      new Option('--format <format>', 'request body (default: value)').choices(['value', 'record', 'cloudevents']),
-    )
+  const push = sub(
+    'push <topic> <queue> <url>',
+    'make a queue send each record to a URL, and print its signing secret once',
+  )
+  addSettingOptions(push, PUSH_SETTINGS, { showsDefaults: true })
     .option(
       '--header <name: value>',
       'header to add to each request (repeatable); replaces all previously configured headers',
@@ -61,9 +51,9 @@ export function addPushCommands(
         '  naru queue push orders billing https://billing.example.org/hooks --order key',
     )
     .action(async (topic: string, queue: string, url: string, options: PushOptions) => {
-      const { concurrency, timeoutMs, format, from, order } = options
+      const { from, order } = options
       const headers = options.headers ? options.header && Object.fromEntries(options.header.map(splitHeader)) : {}
-      const body = { from, order, push: { url, concurrency, timeoutMs, format, headers } }
+      const body = { from, order, push: { url, ...settingsFromOptions(PUSH_SETTINGS, options), headers } }
       const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
       if (options.json === true) return printJson(view)
       const secret = view.push?.secret
@@ -114,10 +104,11 @@ export function formatPushSummary({ push }: QueueView): string {
   if (push === undefined) return ''
   const { url, format, concurrency, timeoutMs, headerNames, status } = push
   const headers = headerNames.length === 0 ? '' : `, headers ${headerNames.join(',')}`
+  const newer = formatNewerSettings(PUSH_SETTINGS, push)
   const state = status.downSince === null ? 'up' : `down since ${status.downSince}`
   const failure = status.lastFailure === null ? '' : `, last failure at ${status.lastFailureAt}: ${status.lastFailure}`
   return (
-    `pushes to ${url}  (format ${format}, concurrency ${concurrency}, timeout ${timeoutMs} ms${headers})\n` +
+    `pushes to ${url}  (format ${format}, concurrency ${concurrency}, timeout ${timeoutMs} ms${headers}${newer})\n` +
     `endpoint ${state}${failure}\n`
   )
 }

@@ -3,6 +3,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
+import { QUEUE_SETTINGS } from '../../../core/queues/index.ts'
 import type { QueueView } from '../../api/queues/index.ts'
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
@@ -12,27 +13,11 @@ import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { addPushCommands, formatPushSummary } from './push.ts'
+import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
 
 interface QueueCommandOptions {
   server: string
   json?: boolean
-}
-
-interface CreateOptions extends QueueCommandOptions {
-  from?: string
-  tags?: string
-  leaseMs?: number
-  attemptsMax?: number
-  backoffMs?: number[]
-  order?: 'none' | 'key'
-  deleteDone?: boolean
-  /** The dead-letter topic, or false if dead records are not copied to any topic. */
-  deadLetter?: string | false
-  deadLetterExpired?: boolean
-  /** The limit, or false to remove it. */
-  ratePerS?: number | false
-  /** The limit, or false to remove it. */
-  inFlightMax?: number | false
 }
 
 interface RecordLocation {
@@ -67,51 +52,14 @@ export function addQueueCommand(program: Command): void {
     .description('create, list, describe, pause, receive from, redrive and delete queues')
   const sub = createRemoteSubcommandFactory(group)
 
-  sub('create <topic> <queue>', 'create a queue, or update the given settings of an existing queue')
-    .option(
-      '--from <position>',
-      'where a new queue starts: earliest, latest, -N (the last N records) or @time (@-1h is an hour ago)',
-    )
-    .option('--tags <a,b>', 'deliver only records that have one of these comma-separated tags')
-    .option(
-      '--lease-ms <number>',
-      'how long a worker has to acknowledge a record before it is redelivered',
-      parseNonNegativeIntegerOption,
-    )
-    .option(
-      '--attempts-max <number>',
-      'maximum delivery attempts before a record is dead-lettered; 0 means unlimited',
-      parseNonNegativeIntegerOption,
-    )
-    .option(
-      '--backoff-ms <a,b>',
-      'comma-separated retry delays: after the first failed attempt, after the second, and so on',
-      parseNonNegativeIntegers,
-    )
-    .addOption(
-      new Option(
-        '--order <order>',
-        'delivery order; with "key", records that have the same key are delivered one at a time, in order',
-      ).choices(['none', 'key']),
-    )
-    .option(
-      '--delete-done',
-      'delete a record from the topic once all queues have processed it and all consumer ' + 'groups have read it',
-    )
-    .option('--dead-letter <topic>', 'dead-letter topic (default: <topic>.<queue>.dead)')
-    .option('--no-dead-letter', 'do not copy failed records to a dead-letter topic after their last attempt')
-    .option(
-      '--dead-letter-expired',
-      'dead-letter records whose TTL expires before they are acknowledged, instead of skipping them',
-    )
-    .option('--rate-per-s <number>', 'maximum deliveries per second across all workers, such as 10 or 0.5', parseRate)
-    .option('--no-rate-per-s', 'remove the rate limit')
-    .option(
-      '--in-flight-max <number>',
-      'maximum number of leased records across all workers',
-      parseNonNegativeIntegerOption,
-    )
-    .option('--no-in-flight-max', 'remove the in-flight limit')
+  const createCommand = sub(
+    'create <topic> <queue>',
+    'create a queue, or update the given settings of an existing queue',
+  ).option(
+    '--from <position>',
+    'where a new queue starts: earliest, latest, -N (the last N records) or @time (@-1h is an hour ago)',
+  )
+  addSettingOptions(createCommand, QUEUE_SETTINGS)
     .addHelpText('after', '\nExample:\n  naru queue create mail send --attempts-max 3 --backoff-ms 1000,60000')
     .action(create)
 
@@ -199,14 +147,8 @@ export function addQueueCommand(program: Command): void {
     })
 }
 
-async function create(topic: string, queue: string, options: CreateOptions): Promise<void> {
-  const { from, tags, leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetterExpired } = options
-  const deadLetter = options.deadLetter === false ? null : options.deadLetter
-  const settings = { leaseMs, attemptsMax, backoffMs, order, deleteDone, deadLetter, deadLetterExpired }
-  const [ratePerS, inFlightMax] = [options.ratePerS, options.inFlightMax].map((limit) =>
-    limit === false ? null : limit,
-  )
-  const body = { from, tags: tags?.split(','), ...settings, ratePerS, inFlightMax }
+async function create(topic: string, queue: string, options: QueueCommandOptions & { from?: string }): Promise<void> {
+  const body = { from: options.from, ...settingsFromOptions(QUEUE_SETTINGS, options) }
   const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
   for (const warning of view.warnings ?? []) warn(warning)
   await printQueue(options, view)
@@ -259,10 +201,10 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   )
 }
 
-function formatControls({ ratePerS, inFlightMax, paused }: QueueView): string {
+function formatControls({ ratePerS, inFlightMax, paused, ...rest }: QueueView): string {
   const rate = typeof ratePerS === 'number' ? `, at most ${ratePerS} per second` : ''
   const inFlight = typeof inFlightMax === 'number' ? `, at most ${inFlightMax} in flight` : ''
-  return `${rate}${inFlight}${paused ? ', paused' : ''}`
+  return `${rate}${inFlight}${paused ? ', paused' : ''}${formatNewerSettings(QUEUE_SETTINGS, rest)}`
 }
 
 function printQueues(queues: QueueList['queues'], hasTopic: boolean): Promise<void> {
@@ -275,17 +217,8 @@ function printQueues(queues: QueueList['queues'], hasTopic: boolean): Promise<vo
   )
 }
 
-function parseRate(text: string): number {
-  if (!/^\d*\.?\d+$/.test(text)) throw new InvalidArgumentError('It must be a number such as 10 or 0.5.')
-  return Number(text)
-}
-
 function addRecordLocation(text: string, earlier: readonly RecordLocation[] = []): RecordLocation[] {
   const parts = /^(\d{1,5}):(\d{1,15})$/.exec(text)
   if (parts === null) throw new InvalidArgumentError('Expected a partition and an offset, such as 0:17.')
   return [...earlier, { partition: Number(parts[1]), offset: Number(parts[2]) }]
-}
-
-function parseNonNegativeIntegers(text: string): number[] {
-  return text.split(',').map(parseNonNegativeIntegerOption)
 }

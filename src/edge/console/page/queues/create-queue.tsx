@@ -10,9 +10,9 @@ import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField, NAME_HINT, NAME_PATTERN } from '../parts/form-field.tsx'
 import { navigateTo } from '../router.ts'
 import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
-import { QUEUE_SETTINGS } from './setting-fields.ts'
+import { QUEUE_FIELDS } from './setting-fields.ts'
 
-const OPTIONAL_SETTINGS = QUEUE_SETTINGS.filter(({ name }) => ['attemptsMax', 'ratePerS', 'inFlightMax'].includes(name))
+const OPTIONAL_SETTINGS = QUEUE_FIELDS.filter(({ name }) => ['attemptsMax', 'ratePerS', 'inFlightMax'].includes(name))
 
 /** If `topic` is null, the dialog asks for the topic. */
 export function CreateQueueDialog({ topic, onClose }: { topic: string | null; onClose: () => void }) {
@@ -22,7 +22,7 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
   const [texts, setTexts] = useState<Readonly<Record<string, string>>>({})
   const [warnings, setWarnings] = useState<readonly string[]>([])
   const given = OPTIONAL_SETTINGS.filter((setting) => (texts[setting.name] ?? '') !== '')
-  const body = { from, order, ...Object.fromEntries(given.map((one) => [one.name, one.parse!(texts[one.name])])) }
+  const body = { from, order, ...Object.fromEntries(given.map((one) => [one.name, one.parse(texts[one.name])])) }
   const openQueue = (): void => {
     onClose()
     navigateTo(linkToQueue(name))

@@ -8,19 +8,16 @@ import { sendJson } from '../api/request.ts'
 import { LabeledValue } from '../parts/figure.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
-import { escapeBidiControls, formatExactDuration, formatTimeOfDay } from '../parts/format.ts'
+import { escapeBidiControls, formatTimeOfDay } from '../parts/format.ts'
 import { EmptyState } from '../parts/notice.tsx'
 import { RotateSecretDialog, SecretDialog } from '../parts/secret-dialog.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
 import { RelativeTime } from '../parts/time.tsx'
 import { mayConfigureQueue, queuePath } from './queue-paths.ts'
-import { INTEGER_PATTERN } from './setting-fields.ts'
+import { PUSH_FIELDS } from './setting-fields.ts'
 
 const EXPLANATIONS = {
   url: "This URL receives one POST request per record. The broker's --push-allow setting must allow the host.",
-  format: 'The request body: the exact value, the record as a JSON object, or a CloudEvent.',
-  concurrency: 'Maximum number of concurrent requests.',
-  timeoutMs: 'Time in milliseconds within which the endpoint must respond.',
   headers: 'Additional request headers, such as Authorization. Header values are not shown after you save them.',
 }
 
@@ -127,20 +124,12 @@ function EndpointStatus({ status }: { status: QueuePush['status'] }) {
 }
 
 function PushSettings({ push }: { push: QueuePush }) {
-  const values: Readonly<Record<string, string | number>> = {
-    url: escapeBidiControls(push.url),
-    format: push.format,
-    concurrency: push.concurrency,
-    timeoutMs: formatExactDuration(push.timeoutMs),
-    headers: push.headerNames.join(', ') || 'none',
-  }
-  const settings = Object.entries(EXPLANATIONS).map(([name, explanation]) => ({
-    name,
-    explanation,
-    value: values[name],
-    onEdit: null,
-  }))
-  return <SettingList settings={settings} />
+  const settings = [
+    { name: 'url', explanation: EXPLANATIONS.url, value: escapeBidiControls(push.url) },
+    ...PUSH_FIELDS.map(({ name, explanation, format }) => ({ name, explanation, value: format(push) })),
+    { name: 'headers', explanation: EXPLANATIONS.headers, value: push.headerNames.join(', ') || 'none' },
+  ]
+  return <SettingList settings={settings.map((setting) => ({ ...setting, onEdit: null }))} />
 }
 
 interface PushDialogProps {
@@ -153,9 +142,7 @@ interface PushDialogProps {
 function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
   const { push } = queue
   const [url, setUrl] = useState(push?.url ?? '')
-  const [format, setFormat] = useState<string>(push?.format ?? 'value')
-  const [concurrency, setConcurrency] = useState(String(push?.concurrency ?? ''))
-  const [timeoutMs, setTimeoutMs] = useState(String(push?.timeoutMs ?? ''))
+  const [texts, setTexts] = useState(() => Object.fromEntries(PUSH_FIELDS.map((one) => [one.name, one.toText(push)])))
   const hasStoredHeaders = (push?.headerNames.length ?? 0) > 0
   const [headerMode, setHeaderMode] = useState(hasStoredHeaders ? 'keep' : 'replace')
   const [headerText, setHeaderText] = useState('')
@@ -163,9 +150,7 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
   const body = {
     push: {
       url: url.trim(),
-      format,
-      ...(concurrency !== '' && { concurrency: Number(concurrency) }),
-      ...(timeoutMs !== '' && { timeoutMs: Number(timeoutMs) }),
+      ...Object.fromEntries(PUSH_FIELDS.map(({ name, parse }) => [name, parse(texts[name])])),
       ...(headerMode === 'replace' && { headers }),
     },
   }
@@ -174,7 +159,6 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
     if (!isValid) throw new Error('Write each header on its own line as "name: value"')
     onSaved((await sendJson<Queue>('PUT', queuePath(queue), body)).push?.secret)
   }
-  const integer = { pattern: INTEGER_PATTERN, placeholder: 'default', isRequired: push !== undefined }
   return (
     <FormDialog
       title="Push to a URL"
@@ -191,21 +175,18 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
         value={url}
         onChange={setUrl}
       />
-      <FormField
-        label="Format"
-        hint={EXPLANATIONS.format}
-        choices={{ value: 'value', record: 'record', cloudevents: 'cloudevents' }}
-        value={format}
-        onChange={setFormat}
-      />
-      <FormField
-        label="Concurrency"
-        hint={EXPLANATIONS.concurrency}
-        {...integer}
-        value={concurrency}
-        onChange={setConcurrency}
-      />
-      <FormField label="Timeout" hint={EXPLANATIONS.timeoutMs} {...integer} value={timeoutMs} onChange={setTimeoutMs} />
+      {PUSH_FIELDS.map(({ name, explanation, pattern, choices, isOptional }) => (
+        <FormField
+          key={name}
+          label={name[0].toUpperCase() + name.slice(1).replace(/Ms$/, '').replace(/[A-Z]/g, ' $&').toLowerCase()}
+          hint={explanation}
+          isRequired={!isOptional}
+          pattern={pattern}
+          choices={choices}
+          value={texts[name]}
+          onChange={(text) => setTexts({ ...texts, [name]: text })}
+        />
+      ))}
       {hasStoredHeaders && (
         <FormField
           label="Stored headers"

@@ -12,10 +12,10 @@ import { formatCountWithNoun } from '../parts/format.ts'
 import { SettingList } from '../parts/setting-list.tsx'
 import { buildRouteLink, navigateTo } from '../router.ts'
 import { mayConfigureQueue, queuePath } from './queue-paths.ts'
-import { QUEUE_SETTINGS, type QueueSetting } from './setting-fields.ts'
+import { QUEUE_FIELDS, type SettingField } from './setting-fields.ts'
 
 export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: () => void }) {
-  const [edited, setEdited] = useState<QueueSetting | null>(null)
+  const [edited, setEdited] = useState<SettingField | null>(null)
   const [isDeleting, setDeleting] = useState(false)
   const close = (): void => {
     setEdited(null)
@@ -24,11 +24,11 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
   return (
     <div>
       <SettingList
-        settings={QUEUE_SETTINGS.map((setting) => ({
+        settings={QUEUE_FIELDS.map((setting) => ({
           name: setting.name,
           explanation: setting.explanation,
           value: setting.format(queue),
-          onEdit: setting.parse !== undefined && mayConfigureQueue(queue) ? () => setEdited(setting) : null,
+          onEdit: !setting.isFixed && mayConfigureQueue(queue) ? () => setEdited(setting) : null,
         }))}
       />
       {isAllowedOnTopic('alter', queue.topic) && (
@@ -62,11 +62,11 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
   )
 }
 
-function EditSettingDialog({ queue, setting, onClose }: { queue: Queue; setting: QueueSetting; onClose: () => void }) {
-  const { name, explanation, parse, pattern, choices, isOptional = false } = setting
-  const [initialText] = useState(() => [queue[name] as string | number | boolean | null].flat().join(', '))
+function EditSettingDialog({ queue, setting, onClose }: { queue: Queue; setting: SettingField; onClose: () => void }) {
+  const { name, explanation, parse, pattern, choices, isOptional } = setting
+  const [initialText] = useState(() => setting.toText(queue))
   const [text, setText] = useState(initialText)
-  const body = { [name]: parse!(text) }
+  const body = { [name]: parse(text) }
   return (
     <FormDialog
       title={`Edit ${name}`}

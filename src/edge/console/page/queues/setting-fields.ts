@@ -1,96 +1,77 @@
-// Describes the settings of a queue: their explanations, how they are displayed, and how form input is parsed.
+// Derives the form fields of the queue and push settings: their explanations, how they are displayed, and how form input
+// is parsed.
 
-import type { Queue, QueuePut } from '../../../../../openapi/client/types.gen.ts'
+import { describeQueueSettings } from '../../setting-descriptions.ts' with { type: 'macro' }
 import { splitCommaList } from '../parts/form-field.tsx'
 import { escapeBidiControls, formatCount, formatExactDuration } from '../parts/format.ts'
 
-export interface QueueSetting {
-  readonly name: keyof QueuePut & keyof Queue
+export interface SettingField {
+  readonly name: string
   readonly explanation: string
-  readonly format: (queue: Queue) => string
-  /** Converts form input to the value of the request field. Omitted if the setting cannot be changed. */
-  readonly parse?: (text: string) => unknown
-  readonly pattern?: string
-  readonly choices?: Readonly<Record<string, string>>
+  readonly isFixed: boolean
+  /** Returns the displayed value of the setting, given the queue or its push settings. */
+  readonly format: (owner: Readonly<Record<string, unknown>>) => string
+  /** Returns the form input for the current value, or for the default if there is no owner yet. */
+  readonly toText: (owner: Readonly<Record<string, unknown>> | undefined) => string
+  /** Converts form input to the value of the request field. */
+  readonly parse: (text: string) => unknown
+  readonly pattern: string | undefined
+  readonly choices: Readonly<Record<string, string>> | undefined
   /** Whether empty input is valid. */
-  readonly isOptional?: boolean
+  readonly isOptional: boolean
 }
 
-export const INTEGER_PATTERN = String.raw`\d{1,15}`
-const BOOLEAN = { choices: { false: 'false', true: 'true' }, parse: (text: string) => text === 'true' }
-const parseLimit = (text: string): number | null => (text === '' ? null : Number(text))
-
-export const QUEUE_SETTINGS: readonly QueueSetting[] = [
-  {
-    name: 'attemptsMax',
-    explanation: 'Number of failed attempts after which a record is dead (no longer retried). 0 means no limit.',
-    format: ({ attemptsMax }) => (attemptsMax === 0 ? 'no limit' : formatCount(attemptsMax)),
-    parse: Number,
-    pattern: INTEGER_PATTERN,
-  },
-  {
-    name: 'backoffMs',
-    explanation:
-      'Comma-separated delays in milliseconds before each retry. The last delay applies to all further retries.',
-    format: ({ backoffMs }) => backoffMs.map(formatExactDuration).join(', '),
+const TABLES = describeQueueSettings()
+const KINDS: Readonly<Record<string, { parse: (text: string) => unknown; pattern?: string; hint?: string }>> = {
+  boolean: { parse: (text) => text === 'true' },
+  integer: { parse: Number, pattern: String.raw`\d{1,15}` },
+  number: { parse: Number, pattern: String.raw`\d{1,15}(\.\d+)?|\.\d+` },
+  integers: {
     parse: (text) => splitCommaList(text).map(Number),
     pattern: String.raw`\d{1,15}( *, *\d{1,15})*`,
+    hint: ' Separate the values with commas.',
   },
-  {
-    name: 'leaseMs',
-    explanation:
-      'Time in milliseconds that a worker has to acknowledge a record or extend its lease before the attempt fails.',
-    format: ({ leaseMs }) => formatExactDuration(leaseMs),
-    parse: Number,
-    pattern: INTEGER_PATTERN,
-  },
-  {
-    name: 'ratePerS',
-    explanation: 'Maximum number of deliveries per second across all workers, including retries.',
-    format: ({ ratePerS }) => (ratePerS === null ? 'no limit' : `${ratePerS} per second`),
-    parse: parseLimit,
-    pattern: String.raw`\d{1,15}(\.\d+)?|\.\d+`,
-    isOptional: true,
-  },
-  {
-    name: 'inFlightMax',
-    explanation: 'Maximum number of records that all workers together process at the same time.',
-    format: ({ inFlightMax }) => (inFlightMax === null ? 'no limit' : formatCount(inFlightMax)),
-    parse: parseLimit,
-    pattern: INTEGER_PATTERN,
-    isOptional: true,
-  },
-  {
-    name: 'order',
-    explanation:
-      'With "key", records with the same key are delivered one at a time, in order. This setting cannot be changed later.',
-    format: ({ order }) => order,
-  },
-  {
-    name: 'tags',
-    explanation: 'The queue delivers only records that have at least one of these comma-separated tags.',
-    format: ({ tags }) => escapeBidiControls(tags.join(', ')) || 'all records',
-    parse: splitCommaList,
-    isOptional: true,
-  },
-  {
-    name: 'deadLetter',
-    explanation: 'Topic that receives a copy of each dead record.',
-    format: ({ deadLetter }) => (deadLetter === undefined ? 'not visible to your API key' : (deadLetter ?? 'none')),
-    parse: (text) => (text === '' ? null : text),
-    isOptional: true,
-  },
-  {
-    name: 'deadLetterExpired',
-    explanation: 'If true, a record whose TTL expires is dead-lettered. If false, the queue skips the record.',
-    format: ({ deadLetterExpired }) => String(deadLetterExpired),
-    ...BOOLEAN,
-  },
-  {
-    name: 'deleteDone',
-    explanation:
-      'If true, a record is deleted from the topic once all queues and consumer groups of the topic have processed it.',
-    format: ({ deleteDone }) => String(deleteDone),
-    ...BOOLEAN,
-  },
-]
+  strings: { parse: splitCommaList, hint: ' Separate the values with commas.' },
+  time: { parse: String, hint: ' Write the time as 2030-01-31T08:00:00Z.' },
+}
+
+/** Formats one value. The suffix of the setting's name gives the unit. */
+function formatValue(name: string, value: unknown): string {
+  if (typeof value !== 'number') return escapeBidiControls(String(value))
+  if (name.endsWith('Ms')) return formatExactDuration(value)
+  return name.endsWith('PerS') ? `${value} per second` : formatCount(value)
+}
+
+function buildFields(table: typeof TABLES.queue): readonly SettingField[] {
+  const settings = Object.entries(table).filter(([, setting]) => setting.access !== 'read-only')
+  return settings.map(([name, setting]) => {
+    const { kind, about, summary = about, emptyLabel } = setting
+    const { parse, pattern, hint = '' } = KINDS[kind] ?? { parse: String }
+    const choices = kind === 'choice' ? setting.choices : kind === 'boolean' ? ['false', 'true'] : undefined
+    const isFixed = setting.access === 'fixed'
+    return {
+      name,
+      explanation: (isFixed ? about : summary).replaceAll('`', '"') + hint,
+      isFixed,
+      format: ({ [name]: value }) => {
+        if (value === undefined && kind === 'topic') return 'not visible to your API key'
+        if (value === 0 && emptyLabel !== undefined) return emptyLabel
+        return (
+          [value ?? []]
+            .flat()
+            .map((item) => formatValue(name, item))
+            .join(', ') ||
+          (emptyLabel ?? 'none')
+        )
+      },
+      toText: (owner) => [(owner?.[name] ?? setting.default) as typeof setting.default].flat().join(', '),
+      parse: (text) => (text === '' && setting.default === null ? null : parse(text)),
+      pattern,
+      choices: choices && Object.fromEntries(choices.map((choice) => [choice, choice])),
+      isOptional: setting.default === null || kind === 'strings',
+    }
+  })
+}
+
+export const QUEUE_FIELDS = buildFields(TABLES.queue)
+export const PUSH_FIELDS = buildFields(TABLES.push)

@@ -1,0 +1,54 @@
+// Derives the flags of a table of queue or push settings, and converts their values to the fields of a request.
+
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { QUEUE_CONTROLS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
+import { gatedSettingsInUse, type QueueSetting, type SettingTable } from '../../../core/queues/index.ts'
+import { settingFlagName } from '../../config.ts'
+import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
+
+const ARGUMENTS: Partial<Record<QueueSetting['kind'], [placeholder: string, parse: (text: string) => unknown]>> = {
+  integer: ['number', parseNonNegativeIntegerOption],
+  number: ['number', parseDecimal],
+  integers: ['a,b', (text) => text.split(',').map(parseNonNegativeIntegerOption)],
+  strings: ['a,b', (text) => text.split(',')],
+  topic: ['topic', String],
+  time: ['time', String],
+}
+
+export function addSettingOptions(command: Command, table: SettingTable, { showsDefaults = false } = {}): Command {
+  for (const [name, setting] of Object.entries(table)) {
+    if (setting.access === 'read-only') continue
+    const { kind, about, negatedHelp = kind === 'boolean' ? `set ${name} to false` : `unset ${name}` } = setting
+    const flag = settingFlagName(name)
+    const text = setting.help ?? about[0].toLowerCase() + about.slice(1, -1)
+    const help = showsDefaults ? `${text} (default: ${String(setting.default)})` : text
+    const argument = ARGUMENTS[kind]
+    if (kind === 'choice') command.addOption(new Option(`${flag} <${name}>`, help).choices(setting.choices))
+    else if (argument === undefined) command.option(flag, help)
+    else command.option(`${flag} <${argument[0]}>`, help, argument[1])
+    if (negatedHelp !== null && (kind === 'boolean' || setting.default === null))
+      command.option(`--no-${flag.slice(2)}`, negatedHelp)
+  }
+  return command
+}
+
+/** Returns the request fields for the parsed options. The `--no-` flag of a nullable setting becomes null. */
+export function settingsFromOptions(table: SettingTable, options: object): Record<string, unknown> {
+  const given = Object.entries(options).filter(([name]) => Object.hasOwn(table, name))
+  return Object.fromEntries(
+    given.map(([name, value]) => [name, value === false && table[name].default === null ? null : value]),
+  )
+}
+
+/** Lists the changed settings that are newer than the queue controls, for the end of a summary line. */
+export function formatNewerSettings(table: SettingTable, view: Readonly<Record<string, unknown>>): string {
+  return gatedSettingsInUse(table, view)
+    .filter(([, setting]) => setting.featureLevel! > QUEUE_CONTROLS_FEATURE_LEVEL)
+    .map(([name]) => `, ${name} ${String(view[name])}`)
+    .join('')
+}
+
+function parseDecimal(text: string): number {
+  if (!/^\d*\.?\d+$/.test(text)) throw new InvalidArgumentError('It must be a number such as 10 or 0.5.')
+  return Number(text)
+}
