@@ -486,11 +486,6 @@ const LAYERS: readonly Layer[] = [
       ],
       packages: ['@hono/zod-openapi'],
     },
-    'edge/api/queues': {
-      summary: 'Routes for queues',
-      imports: ['core/base', 'core/queues', 'edge/wire', 'edge/auth', 'edge/outbound', 'edge/http'],
-      packages: ['@hono/zod-openapi'],
-    },
     'edge/api/archive': {
       summary: 'Routes for archive status and restore',
       imports: ['core/ports', 'core/archive', 'edge/wire', 'edge/http'],
@@ -534,7 +529,7 @@ const LAYERS: readonly Layer[] = [
         'edge/http',
         'edge/api/schedules',
       ],
-      packages: ['node'],
+      packages: ['@hono/zod-openapi', 'node'],
     },
     'edge/api/replication': {
       summary: 'Routes for brokers, replica placement and verification',
@@ -568,6 +563,11 @@ const LAYERS: readonly Layer[] = [
         'edge/api/admin',
       ],
       packages: ['@hono/zod-openapi', 'node'],
+    },
+    'edge/api/queues': {
+      summary: 'Routes for queues',
+      imports: ['core/base', 'core/queues', 'edge/wire', 'edge/auth', 'edge/outbound', 'edge/http', 'edge/api/records'],
+      packages: ['@hono/zod-openapi'],
     },
     'edge/api/groups': {
       summary: 'Routes for consumer groups',

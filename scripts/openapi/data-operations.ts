@@ -1,46 +1,42 @@
-// OpenAPI definitions of the record routes. Their handlers parse the query and headers manually for speed, so these
-// definitions are maintained separately. The conformance suite checks that every parameter that a handler accepts is
-// documented.
+// OpenAPI definitions of the record routes. Their query parameters are defined next to the handlers.
 
 import { z } from '@hono/zod-openapi'
-import { limits } from '../../src/core/base/index.ts'
 import {
   CLOUD_EVENT_BATCH_MEDIA_TYPE,
-  durationTextSchema,
   FetchResponseSchema,
   type ProblemCode,
   ProduceBodySchema,
   StreamingProduceResponseLineSchema,
   ProduceResponseSchema,
   SearchResponseLineSchema,
-  TopicNameListSchema,
+  PartitionStartPositionSchema,
 } from '../../src/edge/wire/index.ts'
 import { ServerSentEventSchema } from '../../src/edge/push/index.ts'
-import { GroupPollResponseSchema } from '../../src/edge/api/groups/index.ts'
+import { GroupPollResponseSchema, POLL_QUERY } from '../../src/edge/api/groups/index.ts'
 import {
+  PEEK_QUERY,
+  RECEIVE_QUERY,
   QueueAckRequestSchema,
   UnacknowledgedRecordsSchema,
   QueueReceiveResponseSchema,
 } from '../../src/edge/api/queues/index.ts'
 import { WebhookDeliverySchema } from '../../src/edge/api/webhooks/index.ts'
-import { AtomicProduceResponseSchema, AtomicProduceRequestSchema } from '../../src/edge/api/transactions/index.ts'
 import {
-  produceAckParameters,
-  recordFieldParameters,
-  idempotencyKeyHeader,
-  delayedDeliveryParameters,
-  partitionProduceHeaders,
-  fetchRangeParameters,
-  recordFetchParameters,
-  toPartitionRouteParameters,
-  eventStreamParameters,
-  eventStreamHeaders,
-  groupPollParameters,
-  queuePeekParameters,
-  queueReceiveParameters,
-  searchParameters,
-} from './data-parameters.ts'
-import type { QueryParameter } from '../../src/edge/http/index.ts'
+  ATOMIC_PRODUCE_QUERY,
+  AtomicProduceResponseSchema,
+  AtomicProduceRequestSchema,
+} from '../../src/edge/api/transactions/index.ts'
+import {
+  BATCH_FETCH_QUERY,
+  BATCH_PRODUCE_QUERY,
+  FETCH_QUERY,
+  PRODUCE_QUERY,
+  SEARCH_QUERY,
+  STREAM_QUERY,
+  TOPICS_QUERY,
+} from '../../src/edge/api/records/index.ts'
+import { eventStreamHeaders, idempotencyKeyHeader, partitionProduceHeaders } from './data-headers.ts'
+import { listQueryParameters, type QueryParameter } from '../../src/edge/http/index.ts'
 import type { DataOperationId } from '../../src/edge/server/index.ts'
 
 export interface DataOperation {
@@ -67,6 +63,8 @@ const Line = z.unknown().openapi({
 const CloudEvents = z.array(z.record(z.string(), z.unknown())).openapi({
   description: 'The records as CloudEvents in the JSON batch format. The cursor is in the `Naru-Cursor` header.',
 })
+/** On a single-partition route, `from` can also be a plain offset. */
+const partitionStart = { ...FETCH_QUERY.from, shape: PartitionStartPositionSchema.default('earliest') }
 const produceBodies = {
   'application/json': ProduceBodySchema,
   'application/x-ndjson': Lines,
@@ -190,7 +188,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   produce: {
     tag: 'records',
     summary: 'Produce records to a topic',
-    query: [...produceAckParameters, ...delayedDeliveryParameters, ...recordFieldParameters],
+    query: listQueryParameters(PRODUCE_QUERY),
     headers: [idempotencyKeyHeader],
     bodies: produceBodies,
     answers: produceResponses,
@@ -199,7 +197,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   produceToPartition: {
     tag: 'records',
     summary: 'Produce records to a partition',
-    query: [...produceAckParameters, ...delayedDeliveryParameters, ...recordFieldParameters],
+    query: listQueryParameters(PRODUCE_QUERY),
     headers: [idempotencyKeyHeader, ...partitionProduceHeaders],
     bodies: produceBodies,
     answers: produceResponses,
@@ -208,7 +206,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   produceBatches: {
     tag: 'records',
     summary: 'Produce binary record batches to a partition',
-    query: produceAckParameters,
+    query: listQueryParameters(BATCH_PRODUCE_QUERY),
     headers: partitionProduceHeaders,
     bodies: { 'application/vnd.naru.batch': Binary },
     answers: {
@@ -231,13 +229,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   produceTopics: {
     tag: 'transactions',
     summary: 'Produce records to several topics atomically',
-    query: [
-      {
-        name: 'timeout',
-        about: 'How long to wait for all partitions to store the records. The transaction is aborted after this time.',
-        shape: durationTextSchema(limits.TRANSACTION_MS_MAX).default('15s'),
-      },
-    ],
+    query: listQueryParameters(ATOMIC_PRODUCE_QUERY),
     headers: [idempotencyKeyHeader],
     bodies: { 'application/json': AtomicProduceRequestSchema },
     answers: {
@@ -253,7 +245,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   fetch: {
     tag: 'records',
     summary: 'Fetch records from a topic',
-    query: recordFetchParameters,
+    query: listQueryParameters(FETCH_QUERY),
     headers: [],
     answers: fetchResponses,
     problems: fetchProblems,
@@ -261,7 +253,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   fetchPartition: {
     tag: 'records',
     summary: 'Fetch records from a partition',
-    query: toPartitionRouteParameters(recordFetchParameters),
+    query: listQueryParameters({ ...FETCH_QUERY, from: partitionStart }),
     headers: [],
     answers: fetchResponses,
     problems: fetchProblems,
@@ -269,15 +261,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   fetchTopics: {
     tag: 'records',
     summary: 'Fetch records from several topics',
-    query: [
-      {
-        name: 'topics',
-        about: 'Comma-separated names of the topics to read.',
-        shape: TopicNameListSchema,
-        isRequired: true,
-      },
-      ...recordFetchParameters,
-    ],
+    query: listQueryParameters({ ...TOPICS_QUERY, ...FETCH_QUERY }),
     headers: [],
     answers: fetchResponses,
     problems: fetchProblems,
@@ -285,7 +269,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   stream: {
     tag: 'records',
     summary: 'Stream records from a topic as server-sent events',
-    query: eventStreamParameters,
+    query: listQueryParameters(STREAM_QUERY),
     headers: eventStreamHeaders,
     answers: eventStreamResponses,
     problems: streamProblems,
@@ -293,15 +277,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   streamTopics: {
     tag: 'records',
     summary: 'Stream records from several topics as server-sent events',
-    query: [
-      {
-        name: 'topics',
-        about: 'Comma-separated names of the topics to read.',
-        shape: TopicNameListSchema,
-        isRequired: true,
-      },
-      ...eventStreamParameters,
-    ],
+    query: listQueryParameters({ ...TOPICS_QUERY, ...STREAM_QUERY }),
     headers: eventStreamHeaders,
     answers: eventStreamResponses,
     problems: streamProblems,
@@ -309,7 +285,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   search: {
     tag: 'records',
     summary: 'Search a topic for matching records',
-    query: searchParameters,
+    query: listQueryParameters(SEARCH_QUERY),
     headers: [],
     answers: {
       200: {
@@ -324,7 +300,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   fetchBatches: {
     tag: 'records',
     summary: 'Fetch binary record batches from a partition',
-    query: toPartitionRouteParameters(fetchRangeParameters),
+    query: listQueryParameters({ ...BATCH_FETCH_QUERY, from: partitionStart }),
     headers: [],
     answers: {
       200: { about: 'Zero or more complete batches.', content: { 'application/vnd.naru.batch': Binary } },
@@ -359,7 +335,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   poll: {
     tag: 'groups',
     summary: 'Poll a group member: heartbeat, commit and fetch in one request',
-    query: groupPollParameters,
+    query: listQueryParameters(POLL_QUERY),
     headers: [],
     answers: {
       200: {
@@ -372,7 +348,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   receive: {
     tag: 'queues',
     summary: 'Receive records from a queue',
-    query: queueReceiveParameters,
+    query: listQueryParameters(RECEIVE_QUERY),
     headers: [],
     bodies: { 'application/json': QueueAckRequestSchema },
     isBodyOptional: true,
@@ -390,7 +366,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
   getQueueRecords: {
     tag: 'queues',
     summary: 'Inspect the dead or unacknowledged records of a queue',
-    query: queuePeekParameters,
+    query: listQueryParameters(PEEK_QUERY),
     headers: [],
     answers: {
       200: {

@@ -2,12 +2,19 @@
 // the member's assigned partitions. A poll reads and waits like any fetch, but also wakes when the member's status
 // changes. The response ends with that status.
 
+import { z } from '@hono/zod-openapi'
 import type { FetchPosition, FetchRefusal, FetchRequest, TransactionHandle } from '../../../core/contracts/index.ts'
 import type { FetchSession } from '../../../core/fetch/index.ts'
 import { type GroupServiceRefusal, MemberPoll, type Membership, type OffsetCommit } from '../../../core/groups/index.ts'
 import { CURSOR_START_OFFSETS_FEATURE_LEVEL } from '../../../core/cluster/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
-import { fetchSessionCursor, parseOwnedTransactionId, Problem, refusalToProblem } from '../../wire/index.ts'
+import {
+  fetchSessionCursor,
+  parseOwnedTransactionId,
+  Problem,
+  refusalToProblem,
+  ResponseCursorSchema,
+} from '../../wire/index.ts'
 import { isMembership, formatMemberStatusJson } from './group-views.ts'
 import { memberRefusalToProblem } from './group-problems.ts'
 import {
@@ -17,11 +24,15 @@ import {
   parseContentLength,
   type HttpRequestContext,
   type DataPathDeps,
+  integerParameter,
+  pickParameters,
   QueryParams,
+  textParameter,
   type RouteParams,
   type ResponseMemoryReservation,
 } from '../../http/index.ts'
 import {
+  FETCH_QUERY,
   parseFetchLimits,
   type ParsedFetchRequest,
   negotiateFetchFormat,
@@ -49,7 +60,25 @@ interface MemberFetch extends ParsedFetchRequest {
   readonly isTopicVisible: (topic: string) => boolean
 }
 
-const POLL_PARAMETERS = ['wait', 'limit', 'maxBytes', 'isolation', 'commit', 'generation', 'transaction', 'format']
+export const POLL_QUERY = {
+  commit: textParameter(
+    'Cursor from an earlier poll. Commits the offsets of all records up to that cursor. An empty or outdated ' +
+      'cursor commits nothing.',
+    z.literal('').or(ResponseCursorSchema),
+  ),
+  generation: integerParameter(
+    'Expected generation of the member. If the current generation differs, the request fails with `fenced`.',
+    z.int().min(0).max(Number.MAX_SAFE_INTEGER),
+  ),
+  transaction: textParameter(
+    'Id of the open transaction in which the client processes the records. If that transaction ' +
+      'contains pending offset commits, the poll starts at those offsets. ' +
+      'Cannot be combined with `commit`.',
+  ),
+  ...pickParameters(FETCH_QUERY, 'maxBytes', 'wait', 'isolation', 'limit', 'format'),
+}
+
+const POLL_PARAMETERS = Object.keys(POLL_QUERY)
 const NO_COMMIT: readonly OffsetCommit[] = []
 const NO_BYTES = new Uint8Array(0)
 const EMPTY_POSITION_JSON = '"cursor":"","caughtUp":false,"partitions":[]'
@@ -130,7 +159,7 @@ function readPollCall({ request, queryText, headers, caller }: HttpRequestContex
   if (commit instanceof Problem) return commit
   const isUncommitted = parseReadUncommitted(query)
   if (isUncommitted instanceof Problem) return isUncommitted
-  const generation = query.integer('generation', -1, 0, Number.MAX_SAFE_INTEGER)
+  const generation = POLL_QUERY.generation.parse(query, 'generation')
   if (generation instanceof Problem) return generation
   const transactionText = query.get('transaction')
   const transaction = transactionText === undefined ? null : parseOwnedTransactionId(transactionText, caller)
@@ -156,7 +185,7 @@ function readPollCall({ request, queryText, headers, caller }: HttpRequestContex
       match: null,
     },
     commit,
-    generation: generation < 0 ? null : generation,
+    generation: generation ?? null,
   }
 }
 

@@ -15,3 +15,4 @@ export {
   TransactionOffsetsRequestSchema,
   TransactionOffsetsOpenApiSchema,
 } from './schemas.ts'
+export { POLL_QUERY } from './group-poll.ts'

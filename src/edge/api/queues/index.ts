@@ -13,3 +13,4 @@ export {
   ReceivedRecordSchema,
   QueueReceiveResponseSchema,
 } from './schemas.ts'
+export { PEEK_QUERY, RECEIVE_QUERY } from './queue-records.ts'

@@ -2,13 +2,14 @@
 // expires. Its optional body acknowledges earlier records first. GET …/records lists the records that were delivered but
 // not acknowledged.
 
+import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '../../../core/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 import { parseReceipts } from './receipt.ts'
 import { QueueAckRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
-import { parseJsonWithSchema, Problem } from '../../wire/index.ts'
+import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import {
   type RouteParams,
@@ -20,13 +21,44 @@ import {
   restoreIdleTimeout,
   mediaTypeOf,
   negotiateFormat,
+  enumParameter,
+  integerParameter,
+  optionalDurationParameter,
+  pickParameters,
   QueryParams,
   type ResponseMemoryReservation,
 } from '../../http/index.ts'
+import { FETCH_QUERY } from '../records/index.ts'
 
-const RECEIVE_PARAMETERS = ['limit', 'wait', 'lease', 'maxBytes', 'ack']
-const PEEK_PARAMETERS = ['state', 'partition', 'offset', 'limit', 'maxBytes']
-const PEEK_RECORDS_DEFAULT = 100
+export const RECEIVE_QUERY = {
+  limit: integerParameter('Maximum number of records to receive.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 1),
+  lease: optionalDurationParameter(
+    'How long the records stay leased to this receiver, at least 1s. Defaults to the `leaseMs` setting of ' +
+      'the queue.',
+    limits.QUEUE_LEASE_MS_MAX,
+    limits.QUEUE_LEASE_MS_MIN,
+  ),
+  ack: enumParameter(
+    '`later` leases the records until you acknowledge them. `now` acknowledges them on delivery (at most once).',
+    ['later', 'now'],
+    'later',
+  ),
+  ...pickParameters(FETCH_QUERY, 'wait', 'maxBytes'),
+}
+
+export const PEEK_QUERY = {
+  state: enumParameter('State of the records to return.', UNACKNOWLEDGED_STATES, 'dead'),
+  partition: integerParameter('Return only records of this partition.', PartitionNumberSchema),
+  offset: integerParameter(
+    'Return only records at or after this offset. Use it with `partition` to get one record or the next page.',
+    z.int().min(0).max(Number.MAX_SAFE_INTEGER),
+  ),
+  limit: integerParameter('Maximum number of records to return.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 100),
+  maxBytes: FETCH_QUERY.maxBytes,
+}
+
+const RECEIVE_PARAMETERS = Object.keys(RECEIVE_QUERY)
+const PEEK_PARAMETERS = Object.keys(PEEK_QUERY)
 const encoder = new TextEncoder()
 const RECORDS_JSON_PREFIX = encoder.encode('{"records":[')
 
@@ -129,21 +161,15 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
   }
   const query = QueryParams.parse(queryText, RECEIVE_PARAMETERS)
   if (query instanceof Problem) return query
-  const recordsMax = query.integer('limit', 1, 1, limits.QUEUE_RECORDS_MAX)
+  const recordsMax = RECEIVE_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return recordsMax
-  const bytesMax = query.size('maxBytes', limits.FETCH_BYTES_DEFAULT, limits.FETCH_BYTES_MAX)
+  const bytesMax = RECEIVE_QUERY.maxBytes.parse(query, 'maxBytes')
   if (bytesMax instanceof Problem) return bytesMax
-  const waitMs = query.duration('wait', 0, limits.FETCH_WAIT_MS_MAX)
+  const waitMs = RECEIVE_QUERY.wait.parse(query, 'wait')
   if (waitMs instanceof Problem) return waitMs
-  const leaseMs = query.duration('lease', 0, limits.QUEUE_LEASE_MS_MAX)
+  const leaseMs = RECEIVE_QUERY.lease.parse(query, 'lease')
   if (leaseMs instanceof Problem) return leaseMs
-  const hasLease = query.get('lease') !== undefined
-  if (hasLease && leaseMs < limits.QUEUE_LEASE_MS_MIN) {
-    return new Problem('malformed', `The "lease" parameter must be at least ${limits.QUEUE_LEASE_MS_MIN}ms`, {
-      parameter: 'lease',
-    })
-  }
-  const ack = query.oneOf('ack', ['later', 'now'], 'later')
+  const ack = RECEIVE_QUERY.ack.parse(query, 'ack')
   if (ack instanceof Problem) return ack
   const form = negotiateFormat(headers['accept'], ['json', 'lines'])
   if (form === null) return new Problem('not-acceptable', 'Accept must allow application/json or application/x-ndjson')
@@ -152,7 +178,7 @@ function readReceiveCall({ request, queryText, headers }: HttpRequestContext): R
     recordsMax,
     bytesMax,
     waitMs,
-    ...(hasLease ? { leaseMs } : null),
+    ...(leaseMs === undefined ? null : { leaseMs }),
     isDone: ack === 'now',
     // An NDJSON response has no field in which to report the receipts whose leases were lost.
     isLines: form === 'lines' && !hasBody,
@@ -188,15 +214,15 @@ export async function peekQueue(
 ): Promise<Response> {
   const query = QueryParams.parse(call.queryText, PEEK_PARAMETERS)
   if (query instanceof Problem) return problemResponse(query)
-  const state = query.oneOf('state', UNACKNOWLEDGED_STATES, 'dead')
+  const state = PEEK_QUERY.state.parse(query, 'state')
   if (state instanceof Problem) return problemResponse(state)
-  const partition = query.integer('partition', -1, 0, Number.MAX_SAFE_INTEGER)
+  const partition = PEEK_QUERY.partition.parse(query, 'partition')
   if (partition instanceof Problem) return problemResponse(partition)
-  const firstOffset = query.integer('offset', 0, 0, Number.MAX_SAFE_INTEGER)
+  const firstOffset = PEEK_QUERY.offset.parse(query, 'offset') ?? 0
   if (firstOffset instanceof Problem) return problemResponse(firstOffset)
-  const recordsMax = query.integer('limit', PEEK_RECORDS_DEFAULT, 1, limits.QUEUE_RECORDS_MAX)
+  const recordsMax = PEEK_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return problemResponse(recordsMax)
-  const bytesMax = query.size('maxBytes', limits.FETCH_BYTES_DEFAULT, limits.FETCH_BYTES_MAX)
+  const bytesMax = PEEK_QUERY.maxBytes.parse(query, 'maxBytes')
   if (bytesMax instanceof Problem) return problemResponse(bytesMax)
   const share = path.responseMemory.reserve(call)
   try {
@@ -205,7 +231,7 @@ export async function peekQueue(
       topic,
       queue,
       state,
-      partition: partition < 0 ? undefined : partition,
+      partition,
       firstOffset,
       recordsMax,
       bytesMax,

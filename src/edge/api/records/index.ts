@@ -14,3 +14,5 @@ export { prefersEventStream, parseEventStreamRequest } from './fetch/stream-call
 export { IDEMPOTENCY_REPLAYED_HEADERS } from './produce/produce-response.ts'
 export { produceBatches } from './produce/produce-batches.ts'
 export { produceRecords } from './produce/produce.ts'
+export { BATCH_FETCH_QUERY, FETCH_QUERY, SEARCH_QUERY, STREAM_QUERY, TOPICS_QUERY } from './fetch/fetch-parameters.ts'
+export { BATCH_PRODUCE_QUERY, PRODUCE_QUERY } from './produce/produce-parameters.ts'

@@ -8,3 +8,4 @@ export {
   type TransactionView,
 } from './schemas.ts'
 export { transactionOperations } from './transactions.ts'
+export { ATOMIC_PRODUCE_QUERY } from './produce-topics.ts'

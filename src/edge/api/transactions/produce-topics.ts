@@ -32,12 +32,20 @@ import {
   mediaTypeOf,
   type HttpRequestContext,
   type DataPathDeps,
+  durationParameter,
   QueryParams,
   traceHeaders,
 } from '../../http/index.ts'
 import { IDEMPOTENCY_REPLAYED_HEADERS } from '../records/index.ts'
 
-const TRANSACTION_TIMEOUT_DEFAULT_MS = 15_000
+export const ATOMIC_PRODUCE_QUERY = {
+  timeout: durationParameter(
+    'How long to wait for all partitions to store the records. The transaction is aborted after this time.',
+    limits.TRANSACTION_MS_MAX,
+    '15s',
+  ),
+}
+
 const OffsetsFieldSchema = z.strictObject({ offsets: TransactionOffsetsRequestSchema })
 
 /** The destination of some of the request's records: a topic, or one partition if the records specify it. */
@@ -94,9 +102,9 @@ function parseOptions(
   if (contentType !== undefined && mediaTypeOf(contentType) !== 'application/json') {
     return new Problem('unsupported-media-type', 'This operation requires Content-Type: application/json')
   }
-  const query = QueryParams.parse(queryText, ['timeout'])
+  const query = QueryParams.parse(queryText, Object.keys(ATOMIC_PRODUCE_QUERY))
   if (query instanceof Problem) return query
-  const timeoutMs = query.duration('timeout', TRANSACTION_TIMEOUT_DEFAULT_MS, limits.TRANSACTION_MS_MAX)
+  const timeoutMs = ATOMIC_PRODUCE_QUERY.timeout.parse(query, 'timeout')
   if (timeoutMs instanceof Problem) return timeoutMs
   const key = headers['idempotency-key']
   const shared = traceHeaders(headers)

@@ -1,16 +1,30 @@
-// Query parameters of control operations. One definition provides both the OpenAPI schema and the parser of a
+// Query parameters of the API operations. One definition provides both the OpenAPI schema and the parser of a
 // parameter, so the document and the broker use the same bounds and defaults.
 
 import { z } from '@hono/zod-openapi'
 import { assert } from '../../../core/base/index.ts'
-import { durationTextSchema, parseDurationMs, parseTimeParam, Problem, TimeTextSchema } from '../../wire/index.ts'
+import {
+  durationTextSchema,
+  parseDurationMs,
+  parseTimeParam,
+  Problem,
+  sizeTextSchema,
+  TimeTextSchema,
+} from '../../wire/index.ts'
 import type { QueryParams } from '../query.ts'
 import { problemResponse } from '../responses.ts'
 import type { ControlOperation, ControlPathDeps, ControlRequestContext, QueryParameter } from './table.ts'
 
+const MIB = 1024 * 1024
+
 interface ParameterDefinition<Value> extends Omit<QueryParameter, 'name'> {
   /** Validates and converts the parameter's value. Returns the default if the parameter is absent. */
   parse(query: QueryParams, name: string, path: ControlPathDeps): Value | Problem
+}
+
+/** A parameter that is parsed from the query alone, so that the record routes can use it too. */
+interface PlainParameter<Value> extends ParameterDefinition<Value> {
+  parse(query: QueryParams, name: string): Value | Problem
 }
 
 /** The query parameters of an operation by name, in the order in which the OpenAPI document lists them. */
@@ -60,8 +74,16 @@ export function parseQueryValues<Definition extends QueryDefinition>(
   return values as QueryValues<Definition>
 }
 
+/** Returns the named parameters of `definition`, in the order given. */
+export function pickParameters<Definition extends QueryDefinition, Name extends keyof Definition>(
+  definition: Definition,
+  ...names: readonly Name[]
+): Pick<Definition, Name> {
+  return Object.fromEntries(names.map((name) => [name, definition[name]])) as Pick<Definition, Name>
+}
+
 /** Defines an optional text parameter. `schema` only documents the format, so the handler must validate the text. */
-export function textParameter(about: string, schema: z.ZodType = z.string()): ParameterDefinition<string | undefined> {
+export function textParameter(about: string, schema: z.ZodType = z.string()): PlainParameter<string | undefined> {
   return { about, shape: schema, parse: (query, name) => query.get(name) }
 }
 
@@ -69,7 +91,7 @@ export function textParameter(about: string, schema: z.ZodType = z.string()): Pa
  * Defines a text parameter that must be present and not empty. `schema` only documents the format, as in
  * `textParameter`.
  */
-export function requiredTextParameter(about: string, schema: z.ZodType): ParameterDefinition<string> {
+export function requiredTextParameter(about: string, schema: z.ZodType): PlainParameter<string> {
   return {
     about,
     shape: schema,
@@ -80,7 +102,7 @@ export function requiredTextParameter(about: string, schema: z.ZodType): Paramet
 }
 
 /** Defines a boolean parameter that defaults to false. */
-export function flagParameter(about: string): ParameterDefinition<boolean> {
+export function flagParameter(about: string): PlainParameter<boolean> {
   return { about, shape: z.boolean(), parse: (query, name) => query.flag(name) }
 }
 
@@ -89,7 +111,7 @@ export function integerParameter<Default extends number | undefined = undefined>
   about: string,
   schema: z.ZodNumber,
   defaultValue?: Default,
-): ParameterDefinition<number | Default> {
+): PlainParameter<number | Default> {
   const { minValue: min, maxValue: max } = schema
   assert(min !== null && min >= 0 && max !== null, 'an integer parameter needs a non-negative minimum and a maximum')
   return {
@@ -100,7 +122,7 @@ export function integerParameter<Default extends number | undefined = undefined>
 }
 
 /** Defines a duration parameter such as `30s`, whose parsed value is in milliseconds. Without a default, it is 0. */
-export function durationParameter(about: string, maxMs: number, defaultText?: string): ParameterDefinition<number> {
+export function durationParameter(about: string, maxMs: number, defaultText?: string): PlainParameter<number> {
   const schema = durationTextSchema(maxMs)
   const defaultMs = defaultText === undefined ? 0 : parseDurationMs(defaultText)
   assert(defaultMs !== null, 'the default of a duration parameter must be a valid duration')
@@ -108,6 +130,40 @@ export function durationParameter(about: string, maxMs: number, defaultText?: st
     about,
     shape: defaultText === undefined ? schema : schema.default(defaultText),
     parse: (query, name) => query.duration(name, defaultMs, maxMs),
+  }
+}
+
+/** Defines a duration parameter that is undefined if it is absent. */
+export function optionalDurationParameter(about: string, maxMs: number, minMs = 0): PlainParameter<number | undefined> {
+  return {
+    about,
+    // Only the OpenAPI document needs the pattern, and building it would slow down a start.
+    get shape() {
+      return durationTextSchema(maxMs, minMs)
+    },
+    parse(query, name) {
+      if (query.get(name) === undefined) return undefined
+      const ms = query.duration(name, 0, maxMs)
+      if (ms instanceof Problem || ms >= minMs) return ms
+      return new Problem('malformed', `${name} must be at least ${minMs}ms`, { parameter: name })
+    },
+  }
+}
+
+/** Defines a size parameter such as `64KiB`, whose parsed value is in bytes. */
+export function sizeParameter<Default extends number | undefined = undefined>(
+  about: string,
+  maxBytes: number,
+  defaultBytes?: Default,
+): PlainParameter<number | Default> {
+  return {
+    about,
+    get shape() {
+      const schema = sizeTextSchema(maxBytes)
+      if (defaultBytes === undefined) return schema
+      return schema.default(defaultBytes % MIB === 0 ? `${defaultBytes / MIB}MiB` : `${defaultBytes}B`)
+    },
+    parse: (query, name) => (query.get(name) === undefined ? (defaultBytes as Default) : query.size(name, 0, maxBytes)),
   }
 }
 
@@ -128,7 +184,7 @@ export function enumParameter<Choice extends string, Default extends Choice | un
   about: string,
   choices: readonly Choice[],
   defaultValue?: Default,
-): ParameterDefinition<Choice | Default> {
+): PlainParameter<Choice | Default> {
   const schema = z.enum<readonly string[]>(choices)
   return {
     about,

@@ -12,6 +12,7 @@ import {
   QueryParams,
   type RouteParams,
 } from '../../../http/index.ts'
+import { BATCH_FETCH_QUERY, FETCH_QUERY, TOPICS_QUERY } from './fetch-parameters.ts'
 
 export interface ParsedFetchRequest {
   readonly request: FetchRequest
@@ -34,32 +35,12 @@ export interface ParsedFetchRequest {
   readonly match: RecordMatcher | null
 }
 
-const BATCH_FETCH_PARAMETERS = [
-  'cursor',
-  'from',
-  'until',
-  'clamp',
-  'maxBytes',
-  'minBytes',
-  'wait',
-  'replica',
-  'isolation',
-]
-const RECORD_FETCH_PARAMETERS = [
-  ...BATCH_FETCH_PARAMETERS,
-  'limit',
-  'key',
-  'tag',
-  'tags',
-  'follow',
-  'format',
-  'preview',
-]
-const MULTI_TOPIC_FETCH_PARAMETERS = [...RECORD_FETCH_PARAMETERS, 'topics']
+const BATCH_FETCH_PARAMETERS = Object.keys(BATCH_FETCH_QUERY)
+const RECORD_FETCH_PARAMETERS = Object.keys(FETCH_QUERY)
+const MULTI_TOPIC_FETCH_PARAMETERS = Object.keys({ ...FETCH_QUERY, ...TOPICS_QUERY })
 const RECORD_FORMATS = ['json', 'lines'] as const
 const TOPIC_FETCH_FORMATS = [...RECORD_FORMATS, 'cloudevents'] as const
 const EARLIEST: FetchStart = { kind: 'earliest' }
-const PREVIEW_BYTES_MAX = 64 * 1024
 const ENCODER = new TextEncoder()
 
 export function parseFetchRequest(
@@ -77,7 +58,7 @@ export function parseFetchRequest(
   if (topics instanceof Problem) return topics
   const request = parseFetchRange(query, topics, address.partition, nowMs)
   if (request instanceof Problem) return request
-  const follow = query.flag('follow')
+  const follow = FETCH_QUERY.follow.parse(query, 'follow')
   if (follow instanceof Problem) return follow
   const form = what === 'batches' ? 'json' : negotiateFetchFormat(query, headers, follow, TOPIC_FETCH_FORMATS)
   if (form instanceof Problem) return form
@@ -99,7 +80,7 @@ export function parsePreviewParam(query: QueryParams, form: ParsedFetchRequest['
     return new Problem('malformed', 'preview and a CloudEvents response cannot be used together', {
       parameter: 'preview',
     })
-  if (form !== 'values') return query.size('preview', 0, PREVIEW_BYTES_MAX)
+  if (form !== 'values') return FETCH_QUERY.preview.parse(query, 'preview') ?? Infinity
   return new Problem('malformed', 'To use the "preview" parameter with an NDJSON response, also pass format=record', {
     parameter: 'preview',
   })
@@ -130,7 +111,7 @@ function parseFetchRange(
   if (start instanceof Problem) return start
   const until = parseUntilParam(query, nowMs)
   if (until instanceof Problem) return until
-  const clamp = query.flag('clamp')
+  const clamp = FETCH_QUERY.clamp.parse(query, 'clamp')
   if (clamp instanceof Problem) return clamp
   const mode = parseReadMode(query)
   if (mode instanceof Problem) return mode
@@ -147,14 +128,14 @@ export function parseUntilParam(query: QueryParams, nowMs: number): FetchEndBoun
  * level.
  */
 export function parseReadMode(query: QueryParams): ReadMode | Problem {
-  const replica = query.oneOf('replica', ['leader', 'nearest'], 'leader')
+  const replica = FETCH_QUERY.replica.parse(query, 'replica')
   if (replica instanceof Problem) return replica
   const isUncommitted = parseReadUncommitted(query)
   return isUncommitted instanceof Problem ? isUncommitted : { isNearest: replica === 'nearest', isUncommitted }
 }
 
 export function parseReadUncommitted(query: QueryParams): boolean | Problem {
-  const isolation = query.oneOf('isolation', ['committed', 'uncommitted'], 'committed')
+  const isolation = FETCH_QUERY.isolation.parse(query, 'isolation')
   return isolation instanceof Problem ? isolation : isolation === 'uncommitted'
 }
 
@@ -189,15 +170,13 @@ export function parseFetchLimits(
   follow: boolean,
 ): Pick<ParsedFetchRequest, 'recordsMax' | 'bytesMax' | 'bytesMin' | 'waitMs'> | Problem {
   const recordsMax =
-    follow && query.get('limit') === undefined
-      ? Number.POSITIVE_INFINITY
-      : query.integer('limit', limits.FETCH_RECORDS_DEFAULT, 1, limits.FETCH_RECORDS_MAX)
+    follow && query.get('limit') === undefined ? Number.POSITIVE_INFINITY : FETCH_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return recordsMax
-  const bytesMax = query.size('maxBytes', limits.FETCH_BYTES_DEFAULT, limits.FETCH_BYTES_MAX)
+  const bytesMax = FETCH_QUERY.maxBytes.parse(query, 'maxBytes')
   if (bytesMax instanceof Problem) return bytesMax
-  const bytesMin = query.size('minBytes', 1, limits.FETCH_BYTES_MAX)
+  const bytesMin = FETCH_QUERY.minBytes.parse(query, 'minBytes') ?? 1
   if (bytesMin instanceof Problem) return bytesMin
-  const waitMs = query.duration('wait', 0, limits.FETCH_WAIT_MS_MAX)
+  const waitMs = FETCH_QUERY.wait.parse(query, 'wait')
   if (waitMs instanceof Problem) return waitMs
   if (follow) {
     for (const name of ['wait', 'minBytes', 'maxBytes']) {
@@ -242,7 +221,7 @@ export function negotiateFetchFormat(
   follow: boolean,
   offered: readonly (typeof TOPIC_FETCH_FORMATS)[number][] = RECORD_FORMATS,
 ): ParsedFetchRequest['form'] | Problem {
-  const format = query.oneOf('format', ['value', 'record'], 'value')
+  const format = FETCH_QUERY.format.parse(query, 'format')
   if (format instanceof Problem) return format
   const accepted = negotiateFormat(headers['accept'], offered)
   if (accepted === null) {

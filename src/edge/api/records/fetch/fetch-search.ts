@@ -27,25 +27,13 @@ import {
   parseTagParams,
   parseUntilParam,
 } from './fetch-call.ts'
+import { SEARCH_QUERY } from './fetch-parameters.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { authorizeFetchSession } from './long-poll.ts'
 import { refusalIfAllPartitionsFailed } from './fetch-position.ts'
 import { LineResponseStream } from './line-stream.ts'
 
-const SEARCH_PARAMETERS = [
-  'key',
-  'contains',
-  'pointer',
-  'equals',
-  'tags',
-  'tag',
-  'from',
-  'cursor',
-  'until',
-  'isolation',
-]
-const LIMIT_DEFAULT = 100
-const LIMIT_MAX = 10_000
+const SEARCH_PARAMETERS = Object.keys(SEARCH_QUERY)
 /** Maximum number of bytes that one search request scans. */
 const SCAN_BYTES_MAX = 1024 * 1024 * 1024
 const CHUNK_BYTES_MAX = 256 * 1024
@@ -87,7 +75,7 @@ export async function searchRecords(
 }
 
 function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: number): ParsedFetchRequest | Problem {
-  const query = QueryParams.parse(queryText, [...SEARCH_PARAMETERS, 'limit', 'preview'])
+  const query = QueryParams.parse(queryText, SEARCH_PARAMETERS)
   if (query instanceof Problem) return query
   const [key, contains, pointer, equals] = ['key', 'contains', 'pointer', 'equals'].map((name) => query.get(name))
   const match = RecordMatcher.of({ key, contains, pointer, equals })
@@ -107,7 +95,7 @@ function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: nu
   if (until instanceof Problem) return until
   const isUncommitted = parseReadUncommitted(query)
   if (isUncommitted instanceof Problem) return isUncommitted
-  const recordsMax = query.integer('limit', LIMIT_DEFAULT, 1, LIMIT_MAX)
+  const recordsMax = SEARCH_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return recordsMax
   const previewBytes = parsePreviewParam(query, 'records')
   if (previewBytes instanceof Problem) return previewBytes

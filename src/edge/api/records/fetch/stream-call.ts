@@ -12,13 +12,10 @@ import {
   type RouteParams,
 } from '../../../http/index.ts'
 import { parseReadMode, parseCursorStart, parseFetchStart, parseRecordFilter, parseTopicsParam } from './fetch-call.ts'
+import { STREAM_QUERY, TOPICS_QUERY } from './fetch-parameters.ts'
 
-/**
- * Accepted query parameters. EventSource polyfills add `lastEventId`, because they cannot set the `Last-Event-ID`
- * header. They also add `_` to bypass caches.
- */
-const STREAM_PARAMETERS = ['cursor', 'from', 'key', 'tag', 'tags', 'replica', 'isolation', 'lastEventId', '_']
-const MULTI_TOPIC_STREAM_PARAMETERS = [...STREAM_PARAMETERS, 'topics']
+const STREAM_PARAMETERS = Object.keys(STREAM_QUERY)
+const MULTI_TOPIC_STREAM_PARAMETERS = Object.keys({ ...STREAM_QUERY, ...TOPICS_QUERY })
 
 /** Returns true if a request to a records route prefers Server-Sent Events. */
 export function prefersEventStream(headers: RequestHeaderMap): boolean {

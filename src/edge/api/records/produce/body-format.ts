@@ -4,14 +4,13 @@
 import {
   type ChunkDecoder,
   createCsvDecoder,
-  CSV_DELIMITER_NAMES,
-  CSV_HEADER_LINE_MAX,
   findEncoding,
   type JsonPointerPath,
   parseJsonPointer,
   Problem,
 } from '../../../wire/index.ts'
 import { charsetOf, type ProduceBodyKind, type QueryParams } from '../../../http/index.ts'
+import { PRODUCE_QUERY } from './produce-parameters.ts'
 
 export type LineFormat = 'none' | 'text' | 'values' | 'records'
 
@@ -52,7 +51,6 @@ const PARAMETERS_BY_KIND: Readonly<Record<BodyParserKind, readonly string[]>> = 
   cloudevent: [...COMMON, ...RECORD_FIELDS],
   'cloudevent-batch': [...COMMON, ...RECORD_FIELDS],
 }
-export const PRODUCE_PARAMETERS = [...new Set(Object.values(PARAMETERS_BY_KIND).flat())]
 const EXCLUSIVE_PARAMETERS = [
   ['key', 'keyPointer'],
   ['tag', 'tagPointer'],
@@ -100,14 +98,12 @@ export function parsePointerParam(query: QueryParams, name: string): JsonPointer
   return new Problem('malformed', `${name} must be a JSON Pointer, such as /user/id`, { parameter: name })
 }
 
-const FORMAT_NAMES = ['value', 'record', 'raw', 'csv'] as const
-const SPLIT_NAMES = ['lines', 'array'] as const
 const VALUE_FORMAT = createFormat('value')
 
 function selectFormat(query: QueryParams, mediaKind: ProduceBodyKind, contentType?: string): BodyFormat | Problem {
-  const format = query.oneOf('format', FORMAT_NAMES, undefined)
+  const format = PRODUCE_QUERY.format.parse(query, 'format')
   if (format instanceof Problem) return format
-  const split = query.oneOf('split', SPLIT_NAMES, undefined)
+  const split = PRODUCE_QUERY.split.parse(query, 'split')
   if (split instanceof Problem) return split
   const splitPointer = parsePointerParam(query, 'splitPointer')
   if (splitPointer instanceof Problem) return splitPointer
@@ -132,9 +128,9 @@ function selectFormat(query: QueryParams, mediaKind: ProduceBodyKind, contentTyp
 }
 
 function parseCsvFormat(query: QueryParams, contentType: string | undefined): BodyFormat | Problem {
-  const delimiter = query.oneOf('delimiter', CSV_DELIMITER_NAMES, undefined) ?? null
+  const delimiter = PRODUCE_QUERY.delimiter.parse(query, 'delimiter') ?? null
   if (delimiter instanceof Problem) return delimiter
-  const headerLine = query.integer('headerLine', null, 1, CSV_HEADER_LINE_MAX)
+  const headerLine = PRODUCE_QUERY.headerLine.parse(query, 'headerLine') ?? null
   if (headerLine instanceof Problem) return headerLine
   const charset = charsetOf(contentType)
   const encoding = charset === undefined ? null : findEncoding(charset)

@@ -22,7 +22,9 @@ import {
 } from '../../../http/index.ts'
 import { produceSuccessResponse, produceErrorResponse } from './produce-response.ts'
 import { parseProduceOptions } from './produce-call.ts'
+import { BATCH_PRODUCE_QUERY } from './produce-parameters.ts'
 
+const BATCH_PRODUCE_PARAMETERS = Object.keys(BATCH_PRODUCE_QUERY)
 const BATCH_TYPE = 'application/vnd.naru.batch'
 
 export async function produceBatches(
@@ -73,7 +75,7 @@ function parseBatchRequest(address: RouteParams, call: HttpRequestContext): Prod
         'instead.',
     )
   }
-  const query = QueryParams.parse(queryText, ['acks', 'timeout', 'transaction'])
+  const query = QueryParams.parse(queryText, BATCH_PRODUCE_PARAMETERS)
   return query instanceof Problem ? query : parseProduceOptions(address, query, call)
 }
 

@@ -34,14 +34,9 @@ import {
   traceHeaders,
 } from '../../../http/index.ts'
 import { addBinaryCloudEventAttributes, isBinaryCloudEvent } from './binary-cloud-event.ts'
-import {
-  type BodyFormat,
-  DEFAULT_BODY_FORMATS,
-  parseBodyFormat,
-  parsePointerParam,
-  PRODUCE_PARAMETERS,
-} from './body-format.ts'
+import { type BodyFormat, DEFAULT_BODY_FORMATS, parseBodyFormat, parsePointerParam } from './body-format.ts'
 import { decodeHeaderValue } from './header-value.ts'
+import { PRODUCE_QUERY } from './produce-parameters.ts'
 
 export interface ParsedProduceRequest {
   readonly request: ProduceRequest
@@ -58,6 +53,7 @@ export interface ParsedProduceRequest {
   readonly delay: RecordDelayFields | null
 }
 
+const PRODUCE_PARAMETERS = Object.keys(PRODUCE_QUERY)
 const RECORD_HEADER_PREFIX = 'naru-header-'
 const UINT32_MAX = 0xffff_ffff
 
@@ -162,31 +158,30 @@ export function parseProduceOptions(
   { headers, caller }: HttpRequestContext,
   sharedHeaders?: Uint8Array,
 ): ProduceRequest | Problem {
-  const acks = query.oneOf('acks', ['all', '1', '0'], 'all')
+  const acks = PRODUCE_QUERY.acks.parse(query, 'acks')
   if (acks instanceof Problem) return acks
-  const timeoutMs = query.duration('timeout', -1, limits.PRODUCE_TIMEOUT_MS_MAX)
+  const timeoutMs = PRODUCE_QUERY.timeout.parse(query, 'timeout')
   if (timeoutMs instanceof Problem) return timeoutMs
   const expectOffset = parseExpectedOffset(headers['if-match'], address.partition)
   if (expectOffset instanceof Problem) return expectOffset
   const producer = parseProducerHeaders(headers, address.partition)
   if (producer instanceof Problem) return producer
-  const ttlMs = query.duration('ttl', 0, limits.TTL_MS_MAX)
+  const ttlMs = PRODUCE_QUERY.ttl.parse(query, 'ttl')
   if (ttlMs instanceof Problem) return ttlMs
-  if (ttlMs === 0 && query.get('ttl') !== undefined) return new Problem('malformed', 'ttl must be at least 1ms')
   const transaction = parseTransactionParam(query, caller, acks, producer)
   if (transaction instanceof Problem) return transaction
   return {
     topic: address.topic,
     partition: address.partition,
     acks,
-    timeoutMs: timeoutMs < 0 ? null : timeoutMs,
+    timeoutMs: timeoutMs ?? null,
     streaming: false,
     expectOffset,
     producer,
     idempotency: null,
     headers: sharedHeaders ?? traceHeaders(headers),
     transaction,
-    ttlMs: ttlMs === 0 ? undefined : ttlMs,
+    ttlMs,
     author: caller,
     mayCreate: () => caller.mayOnTopic('create', address.topic),
     producerRefusal: (id, epoch) => caller.producerRefusal(id, epoch),
@@ -220,7 +215,7 @@ function parseDelayParams(query: QueryParams): RecordDelayFields | null | Proble
       parameter: 'scheduleId',
     })
   }
-  const delayMs = hasDelay ? query.duration('delay', 0, limits.SCHEDULE_MS_MAX) : null
+  const delayMs = PRODUCE_QUERY.delay.parse(query, 'delay') ?? null
   if (delayMs instanceof Problem) return delayMs
   const deliverAt = at === undefined ? null : parseTimeParam(at.replace(/^@/, ''), null, 'at')
   return deliverAt instanceof Problem ? deliverAt : { delayMs, deliverAt, scheduleId }
@@ -249,7 +244,7 @@ function parseRecordParameters(
   if (tags !== undefined || query.tag.length > 0) {
     given.tags = [...(tags === undefined ? [] : tags.split(',')), ...query.tag]
   }
-  const isTombstone = query.flag('tombstone')
+  const isTombstone = PRODUCE_QUERY.tombstone.parse(query, 'tombstone')
   if (isTombstone instanceof Problem) return isTombstone
   given.isTombstone = isTombstone
   const timestamp = query.get('timestamp')
