@@ -1,10 +1,17 @@
 // Generates openapi/openapi.json and openapi/asyncapi.json from the schemas and route tables of the HTTP API. With
-// `--check`, it writes nothing and fails if a committed file is out of date.
+// `--check`, it writes nothing and fails if a committed file is out of date. With `--record [OPERATION_ID...]`, it first
+// records the examples from running brokers.
 
 import { join } from 'node:path'
 import { routes } from '../src/edge/server/index.ts'
 import { generateAsyncApiDocument } from './openapi/asyncapi-document.ts'
 import { generateOpenApiDocument } from './openapi/openapi-document.ts'
+
+if (process.argv[2] === '--record') {
+  const { recordExamples } = await import('./openapi/examples/record-examples.ts')
+  const { paths } = JSON.parse(generateOpenApiDocument(routes)) as { paths: Parameters<typeof recordExamples>[0] }
+  await recordExamples(paths, process.argv.slice(3))
+}
 
 const EMITTED: Readonly<Record<string, string>> = {
   'openapi.json': generateOpenApiDocument(routes),

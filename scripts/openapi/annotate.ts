@@ -2,9 +2,8 @@
 // table, so that the broker does not build them at startup.
 
 import { operationDescriptions } from './descriptions.ts'
-import { clusterExamples } from './examples/cluster.ts'
-import type { OperationExample } from './examples/operation-example.ts'
-import { standaloneBrokerExamples } from './examples/index.ts'
+import type { OperationExample } from './examples/example-session.ts'
+import { readRecordings } from './examples/recordings.ts'
 import { pathParameterDescriptions, responseHeaderDescriptions } from './parameters.ts'
 
 interface Body {
@@ -34,7 +33,7 @@ export type DocumentedPaths = Record<string, Record<string, DocumentedOperation>
  */
 export function annotateOpenApiPaths(paths: DocumentedPaths): void {
   const descriptions = operationDescriptions()
-  const examples: Record<string, OperationExample | undefined> = { ...standaloneBrokerExamples(), ...clusterExamples() }
+  const examples = readRecordings()
   const pathParameters = pathParameterDescriptions()
   const headers = responseHeaderDescriptions()
   for (const operation of Object.values(paths).flatMap((methods) => Object.values(methods))) {

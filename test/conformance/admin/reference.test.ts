@@ -2,15 +2,12 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
-import { basename } from 'node:path'
 import { z } from 'zod'
 import { parseApiKey, generateApiKey } from '../../../src/edge/auth/index.ts'
-import {
-  BINARY_BODY_PLACEHOLDER,
-  clusterExamples,
-  type OperationExample,
-  standaloneBrokerExamples,
-} from '../../../scripts/openapi/examples/index.ts'
+import { CLUSTER_REQUESTS, WRITTEN_EXAMPLES } from '../../../scripts/openapi/examples/cluster-requests.ts'
+import { ExampleSession, missingFields } from '../../../scripts/openapi/examples/example-session.ts'
+import { readRecordings } from '../../../scripts/openapi/examples/recordings.ts'
+import { STANDALONE_REQUESTS } from '../../../scripts/openapi/examples/standalone-requests.ts'
 import { operationDescriptions } from '../../../scripts/openapi/descriptions.ts'
 import { problemCodes } from '../../../src/edge/wire/index.ts'
 import { startInProcessTarget } from '../target.ts'
@@ -62,6 +59,7 @@ const VERBS = new Set(
   ).split(' '),
 )
 
+const RECORD_HINT = 'run `bun scripts/openapi.ts --record`'
 const adminKey = generateApiKey(randomFillSync)
 let broker: Awaited<ReturnType<typeof startInProcessTarget>>
 let http: { paths: Record<string, Record<string, Operation>>; tags: Tag[]; components: { schemas: Schemas } }
@@ -159,7 +157,8 @@ describe('OpenAPI document', () => {
   test('the API reference has a description and an example for every OpenAPI operation, and none for unknown operations', () => {
     const ids = operations.map(({ operationId }) => operationId).sort()
     expect(Object.keys(operationDescriptions()).sort()).toEqual(ids)
-    expect([...Object.keys(standaloneBrokerExamples()), ...Object.keys(clusterExamples())].sort()).toEqual(ids)
+    expect([STANDALONE_REQUESTS, CLUSTER_REQUESTS, WRITTEN_EXAMPLES].flatMap(Object.keys).sort()).toEqual(ids)
+    expect(Object.keys(readRecordings()).sort(), RECORD_HINT).toEqual(ids)
   })
 
   test('every parameter, response and response header has a description', () => {
@@ -199,7 +198,7 @@ describe('OpenAPI document', () => {
         ),
       ]
     })
-    expect(errors).toEqual([])
+    expect(errors, RECORD_HINT).toEqual([])
   })
 })
 
@@ -240,131 +239,12 @@ test('every error code has an explanation and a remedy', () => {
   expect(incomplete).toEqual([])
 })
 
-/** Sends example requests to the broker. Ids and receipts in them are replaced by the ones that this broker issued. */
-class Session {
-  readonly #issued = new Map<string, string>()
-  #batches: Uint8Array = new Uint8Array(0)
-
-  async send(id: string, example: Partial<OperationExample>): Promise<{ status: number; response: unknown }> {
-    const { path: template, method, parameters: declared = [] } = operations.find((one) => one.operationId === id)!
-    const { parameters = {}, body } = this.#withIssuedValues(example)
-    let path = template
-    const query = new URLSearchParams()
-    const headers = new Headers({ authorization: `Bearer ${adminKey}` })
-    for (const [name, value] of Object.entries(parameters)) {
-      const location = declared.find((one) => one.name === name)!.in
-      if (location === 'path') path = path.replace(`{${name}}`, String(value))
-      else if (location === 'query') query.set(name, String(value))
-      else headers.set(name, String(value))
-    }
-    const init: RequestInit = { method, headers }
-    if (body !== undefined) {
-      const isBinary = body === BINARY_BODY_PLACEHOLDER
-      headers.set('content-type', isBinary ? 'application/vnd.naru.batch' : 'application/json')
-      init.body = isBinary ? this.#batches : JSON.stringify(body)
-    }
-    const reply = await broker.fetch(`${path}?${query.toString()}`, init)
-    const response = method === 'HEAD' ? undefined : await this.#read(reply)
-    this.#rememberIssued(example.response, response)
-    return { status: reply.status, response }
-  }
-
-  /** Leases the next record, so that later examples use its receipt. */
-  async receive(): Promise<void> {
-    await this.send('receive', standaloneBrokerExamples()['receive'])
-  }
-
-  #withIssuedValues(example: Partial<OperationExample>): Partial<OperationExample> {
-    let text = JSON.stringify(example)
-    for (const [documented, issued] of this.#issued) text = text.replaceAll(documented, issued)
-    return JSON.parse(text) as Partial<OperationExample>
-  }
-
-  #rememberIssued(documented: unknown, actual: unknown): void {
-    if (typeof documented !== 'object' || typeof actual !== 'object' || documented === null || actual === null) return
-    for (const [name, value] of Object.entries(documented)) {
-      const issued = (actual as Record<string, unknown>)[name]
-      if (name === 'url' && String(value).startsWith('/hooks/'))
-        this.#issued.set(basename(String(value)), basename(String(issued)))
-      const isId =
-        ['id', 'receipt', 'transaction'].includes(name) && typeof value === 'string' && typeof issued === 'string'
-      if (!isId) this.#rememberIssued(value, issued)
-      else if (![...this.#issued.keys()].some((known) => known !== value && known.startsWith(value)))
-        this.#issued.set(value, issued)
-    }
-  }
-
-  async #read(reply: Response): Promise<unknown> {
-    const type = reply.headers.get('content-type') ?? ''
-    if (type.startsWith('text/event-stream')) return firstRecordsEvent(reply)
-    if (type.startsWith('text/')) return reply.text()
-    if (type.includes('ndjson')) return JSON.parse((await reply.text()).trim().split('\n')[0])
-    if (type.includes('json')) return reply.json()
-    this.#batches = await reply.bytes()
-    return BINARY_BODY_PLACEHOLDER
-  }
-}
-
-async function firstRecordsEvent(reply: Response): Promise<unknown> {
-  let text = ''
-  for await (const chunk of reply.body!) {
-    text += Buffer.from(chunk).toString()
-    const data = /^data: (\{"type":"records".*)\n/m.exec(text)
-    if (data !== null) return JSON.parse(data[1])
-  }
-  throw new Error(`the stream ended without records: ${text}`)
-}
-
-/** Returns the paths of the fields in `documented` that `actual` lacks or has with another type. */
-function missingFields(path: string, documented: unknown, actual: unknown): string[] {
-  if (typeof documented !== typeof actual || (documented === null) !== (actual === null)) return [path]
-  if (typeof documented !== 'object' || documented === null) return []
-  return Object.entries(documented).flatMap(([name, value]) =>
-    missingFields(`${path}.${name}`, value, (actual as Record<string, unknown>)[name]),
-  )
-}
-
 test('a standalone broker responds to the example requests with the documented status and fields', async () => {
-  const session = new Session()
-  const examples = standaloneBrokerExamples()
-  const enqueue = async (): Promise<void> => {
-    await session.send('produce', { parameters: { topic: 'emails' }, body: { value: 1 } })
-    await session.receive()
-  }
-  const prepare: Record<string, (() => Promise<unknown>) | undefined> = {
-    putPlan: () =>
-      session.send('joinGroup', {
-        parameters: { group: 'shipping', member: 'worker-1' },
-        body: { topics: ['orders'], assignor: 'leader' },
-      }),
-    abortTransaction: () => session.send('beginTransaction', { response: examples['abortTransaction'].response }),
-    deleteGroup: () =>
-      session.send('putGroupOffsets', {
-        parameters: { group: 'billing' },
-        body: { offsets: [{ topic: 'orders', partition: 0, nextOffset: 1 }] },
-      }),
-    rotatePushSecret: () =>
-      session.send('putQueue', {
-        parameters: { topic: 'orders', queue: 'billing' },
-        body: { from: 'latest', push: { url: 'https://hooks.example/orders' } },
-      }),
-    nackRecords: () => session.receive(),
-    ackRecords: () => session.receive(),
-    ackRecord: enqueue,
-    discardRecords: () => enqueue().then(() => session.send('nackRecords', examples['nackRecords'])),
-    discardDead: () => enqueue().then(() => session.send('nackRecords', examples['nackRecords'])),
-    listScheduled: () =>
-      session.send('produce', {
-        parameters: { topic: 'emails', delay: '1d', scheduleId: 'reminder-17' },
-        body: { value: { to: 'ann@example.com' } },
-      }),
-  }
-  // These lists are empty here, because the in-process broker has no log and has not sampled statistics yet.
-  const emptyInProcess = /^(listEvents\.events|getStats\.brokers\.0\.series\.\w+)\.\d+$/
-  for (const [id, example] of Object.entries(examples)) {
-    await prepare[id]?.()
-    const { status, response } = await session.send(id, example)
-    const missing = missingFields(id, example.response, response).filter((path) => !emptyInProcess.test(path))
-    expect({ id, status, missing }, JSON.stringify(response)).toEqual({ id, status: example.status, missing: [] })
+  const session = new ExampleSession(http.paths, (path, init) => broker.fetch(path, init), adminKey)
+  const recordings = readRecordings()
+  for (const [id, request] of Object.entries(STANDALONE_REQUESTS)) {
+    const { status, response } = await session.send(id, request)
+    const missing = missingFields(id, recordings[id]?.response, response)
+    expect<unknown>({ id, status, missing }, RECORD_HINT).toEqual({ id, status: recordings[id]?.status, missing: [] })
   }
 })
