@@ -48,8 +48,11 @@ function abridge(id: string, example: OperationExample): OperationExample {
     return { ...example, response: Object.fromEntries(entries) }
   }
   if (id !== 'getSettings' && id !== 'getStats') return example
-  const keepFirst = (_: string, value: unknown): unknown => (Array.isArray(value) ? value.slice(0, 1) : value)
-  return JSON.parse(JSON.stringify(example, keepFirst)) as OperationExample
+  const shorten = (name: string, value: unknown): unknown => {
+    if (name === 'settings' || name === 'brokers') return (value as unknown[]).slice(0, 1)
+    return name === 'series' ? { memoryBytes: (value as { memoryBytes: number[] }).memoryBytes.slice(-2) } : value
+  }
+  return JSON.parse(JSON.stringify(example, shorten)) as OperationExample
 }
 
 async function recordStandalone(paths: Paths): Promise<Recording[]> {

@@ -4,7 +4,6 @@ export { queueRefusalToProblem } from './queue-problems.ts'
 export { queueOperations } from './queues.ts'
 export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {
-  UNACKNOWLEDGED_STATES,
   UnacknowledgedRecordsSchema,
   queueSocketMessageSchemas,
   QueueAckRequestSchema,
