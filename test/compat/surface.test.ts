@@ -11,6 +11,9 @@ import { readSnapshot, type Surface } from './surface/surface.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 
+/** These releases documented `preview` sizes up to 8 MiB, but rejected those above 64 KiB. */
+const PREVIEW_BOUND = /^operation GET \S+ query preview: pattern narrowed$/
+
 /** Differences that break no correct program. Each entry needs a reason, and must match a difference. */
 const ACCEPTED: Partial<Record<string, readonly RegExp[]>> = {
   // This release documented each NDJSON line as a record. A line is the bare value unless `format=record` is given.
@@ -21,7 +24,9 @@ const ACCEPTED: Partial<Record<string, readonly RegExp[]>> = {
   '0.1.0': [
     /^operation POST \S+\/records query format: default changed from "value"/,
     /^operation POST \S+\/records query at: pattern narrowed/,
+    PREVIEW_BOUND,
   ],
+  '0.2.0': [PREVIEW_BOUND],
 }
 
 let current: Surface
