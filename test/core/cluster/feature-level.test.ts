@@ -8,8 +8,10 @@ import {
   ProducerIdPrefixAllocator,
   REPLICATION_FEATURE_LEVEL,
   TRANSACTIONS_FEATURE_LEVEL,
+  V0_3_FEATURE_LEVEL,
 } from '../../../src/core/cluster/index.ts'
 import { UnreadableRecordError } from '../../../src/core/machine/index.ts'
+import { RELEASES } from '../../support/releases.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
 const encoder = new TextEncoder()
@@ -131,4 +133,9 @@ describe('metadata records written by a newer version', () => {
     expect(ofKind('topic-created')).toMatchObject({ owner: 'ann' })
     expect(ofKind('partition-changed')).toMatchObject({ elr: [7], leader: null })
   })
+})
+
+test('the formats of version 0.3.0 have a level that this build supports and version 0.2.0 does not', () => {
+  expect(V0_3_FEATURE_LEVEL).toBeGreaterThan(RELEASES.find(({ version }) => version === '0.2.0')!.featureLevel)
+  expect(V0_3_FEATURE_LEVEL).toBeLessThanOrEqual(NEWEST_FEATURE_LEVEL)
 })
