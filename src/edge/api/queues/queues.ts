@@ -3,7 +3,7 @@
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
 import {
   type DeadRecordSelection,
-  pushOrigin,
+  pushOrigin, QUEUE_SETTINGS,
   type QueueServiceRefusal,
   type QueueSettlement,
 } from '../../../core/queues/index.ts'
@@ -328,9 +328,13 @@ async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Pro
   if (from instanceof Problem) return problemResponse(from)
   const { topic, queue } = address
   const { deadLetter = null } = settings
-  if (deadLetter === topic) return problemResponse(Problem.at('/deadLetter', 'must differ from the topic of the queue'))
-  if (deadLetter !== null && isInternalName(deadLetter)) {
-    return problemResponse(refusalToProblem({ kind: 'internal-topic', topic: deadLetter }))
+  for (const [name, { kind }] of Object.entries(QUEUE_SETTINGS)) {
+    const target = settings[name as keyof typeof settings]
+    if (kind !== 'topic' || typeof target !== 'string') continue
+    if (target === topic) return problemResponse(Problem.at(`/${name}`, 'must differ from the topic of the queue'))
+    if (isInternalName(target)) return problemResponse(refusalToProblem({ kind: 'internal-topic', topic: target }))
+    const refusal = await authorizeRecordCopyToTopics(path, caller, [target])
+    if (refusal !== null) return problemResponse(refusal)
   }
   const denied =
     (deadLetter === null ? null : await validateDeadLetterTopic(path, caller, deadLetter)) ??
