@@ -3,7 +3,8 @@
 import { isInternalName, isValidResourceName } from '../../../core/base/index.ts'
 import {
   type DeadRecordSelection,
-  pushOrigin, QUEUE_SETTINGS,
+  pushOrigin,
+  QUEUE_SETTINGS,
   type QueueServiceRefusal,
   type QueueSettlement,
 } from '../../../core/queues/index.ts'
