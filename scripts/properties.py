@@ -1,4 +1,4 @@
-"""Schemathesis hooks for scripts/properties: test data, valid example requests and one custom check.
+"""Schemathesis hooks for scripts/properties: test data, valid example requests and two custom checks.
 
 When run as a program, it prints the response statuses of each operation and fails if a tested operation never
 succeeded.
@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 
 import requests
 import schemathesis
+from schemathesis.specs.openapi.checks import negative_data_rejection
 
 URL = os.environ["NARU_URL"]
 STATUSES = os.environ["NARU_STATUSES"]
@@ -330,6 +331,18 @@ def deserialize_lines(context, response):
     """Parses the first non-empty line. All other lines have the same schema."""
     first = next((line for line in response.text.split("\n") if line), "")
     return json.loads(first) if first else ""
+
+
+def has_null_field(value) -> bool:
+    if isinstance(value, dict):
+        return any(member is None or has_null_field(member) for member in value.values())
+    return isinstance(value, list) and any(has_null_field(element) for element in value)
+
+
+@schemathesis.check
+def rejects_what_it_forbids(context, response, case):
+    """Checks that a request that the OpenAPI document forbids is rejected. A null field may count as absent."""
+    return None if has_null_field(case.body) else negative_data_rejection(context, response, case)
 
 
 @schemathesis.check

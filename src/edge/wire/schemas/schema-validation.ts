@@ -3,6 +3,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { checkJsonSize } from '../json/json-size.ts'
+import { removeAbsentNulls } from './absent-nulls.ts'
 import { findClosestKnownName } from '../problems/nearest-name.ts'
 import { PROBLEM_FIELD_ERRORS_MAX, type FieldValidationError, Problem } from '../problems/problem.ts'
 
@@ -31,7 +32,10 @@ export function parseJsonWithSchema<Schema extends z.ZodType>(
   return validateWithSchema(schema, value)
 }
 
-/** Validates an already parsed value. Returns the value, or a problem that lists the first errors. */
+/**
+ * Validates an already parsed value. Returns the value, or a problem that lists the first errors. A field that is null
+ * counts as absent, unless its schema accepts null.
+ */
 export function validateWithSchema<Schema extends z.ZodType>(
   schema: Schema,
   value: unknown,
@@ -39,7 +43,8 @@ export function validateWithSchema<Schema extends z.ZodType>(
   const { prototype, entries } = inspect(value)
   if (prototype !== null) return Problem.at(prototype, 'unknown field')
   const context: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: entries > FULLY_VALIDATED_ENTRIES_MAX }
-  const result = schema.safeParse(value, context)
+  let result = schema.safeParse(value, context)
+  if (!result.success && removeAbsentNulls(schema, value)) result = schema.safeParse(value, context)
   if (result.success) return result.data
   const issues = result.error.issues.slice(0, PROBLEM_FIELD_ERRORS_MAX)
   return Problem.ofErrors(issues.flatMap((issue) => toFieldErrors(issue, schema, value)))

@@ -32,8 +32,14 @@ const UnvalidatedConfig = z.record(z.string(), z.unknown())
 export const CreateTopicRequestSchema = z.strictObject({
   partitions: z.int().optional(),
   replicationFactor: z.int().optional(),
-  config: UnvalidatedConfig.optional(),
+  /** A setting that is null takes its default, as it does in an update. */
+  config: UnvalidatedConfig.transform(omitNullSettings).optional(),
 })
+
+function omitNullSettings(config: Record<string, unknown>): Record<string, unknown> {
+  const isAbsent = (name: string): boolean => config[name] === null && Object.hasOwn(TOPIC_SETTINGS, name)
+  return Object.fromEntries(Object.entries(config).filter(([name]) => !isAbsent(name)))
+}
 
 export const AlterTopicRequestSchema = z
   .strictObject({ config: UnvalidatedConfig.optional(), replicationFactor: z.int().optional() })
