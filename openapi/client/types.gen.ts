@@ -1389,6 +1389,14 @@ export type Queue = {
      */
     inFlightMax: number | null;
     /**
+     * True if a record that may crash its receivers is redelivered without other records.
+     */
+    redeliverAlone: boolean;
+    /**
+     * True if dead records stay in the queue after they are copied to the dead-letter topic.
+     */
+    keepDead: boolean;
+    /**
      * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
@@ -1607,6 +1615,14 @@ export type QueuePut = {
      */
     inFlightMax?: number | null;
     /**
+     * If true, a record that may crash its receivers is redelivered without other records. This applies after its lease has expired twice, or has expired before its last attempt. Defaults to true.
+     */
+    redeliverAlone?: boolean;
+    /**
+     * If true, a dead record stays in the queue for a redrive. If false, the queue removes it once its copy is in the dead-letter topic. Defaults to true.
+     */
+    keepDead?: boolean;
+    /**
      * Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the `push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 attempts over about 24 hours.
      */
     push?: {
@@ -1703,9 +1719,9 @@ export type QueueExtend = {
      */
     receipts: Array<string>;
     /**
-     * New lease duration in milliseconds, counted from now.
+     * New lease duration in milliseconds, counted from now. Defaults to the current duration of each lease.
      */
-    leaseMs: number;
+    leaseMs?: number;
 };
 
 export type QueueRedrive = {
@@ -4690,13 +4706,20 @@ export type Received = {
      */
     lost?: Array<string>;
     /**
-     * Present if the record is delivered on its own because its previous receiver neither acknowledged nor rejected it. The record may have crashed that receiver, so do not process other records at the same time.
+     * Present if the record is delivered on its own because it may have crashed its previous receivers. Do not process other records at the same time. If you release the record, it is delivered on its own again.
      */
     alone?: true;
     /**
      * Partitions that deliver no new records because they have reached the limit of unacknowledged and dead records.
      */
     full?: Array<number>;
+};
+
+export type QueueReceive = {
+    /**
+     * Receipts of the records, as returned when they were received.
+     */
+    receipts?: Array<string>;
 };
 
 export type HeldRecords = {
@@ -13650,7 +13673,7 @@ export type PollResponses = {
 export type PollResponse = PollResponses[keyof PollResponses];
 
 export type ReceiveData = {
-    body?: QueueAck;
+    body?: QueueReceive;
     path: {
         /**
          * Name of the topic.

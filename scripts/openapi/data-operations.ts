@@ -16,7 +16,7 @@ import { GroupPollResponseSchema, POLL_QUERY } from '../../src/edge/api/groups/i
 import {
   PEEK_QUERY,
   RECEIVE_QUERY,
-  QueueAckRequestSchema,
+  QueueReceiveRequestSchema,
   UnacknowledgedRecordsSchema,
   QueueReceiveResponseSchema,
 } from '../../src/edge/api/queues/index.ts'
@@ -350,7 +350,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
     summary: 'Receive records from a queue',
     query: listQueryParameters(RECEIVE_QUERY),
     headers: [],
-    bodies: { 'application/json': QueueAckRequestSchema },
+    bodies: { 'application/json': QueueReceiveRequestSchema },
     isBodyOptional: true,
     answers: {
       200: {

@@ -7,7 +7,8 @@ WebSockets and server-sent events are described in [/asyncapi.json](/asyncapi.js
 ## Requests
 
 You can send any request to any broker of a cluster, and the broker forwards it if necessary. Bodies are JSON unless an
-operation says otherwise. Unknown query parameters and unknown body fields are rejected.
+operation says otherwise. Unknown query parameters and unknown body fields are rejected. A body field that is null
+counts as absent, unless its description gives null a meaning. An empty list of receipts or records does nothing.
 
 In query parameters, durations and sizes need a unit, such as \`30s\`, \`5m\` or \`64KiB\`. In JSON, the name of a field
 gives its unit, such as \`leaseMs\`. To give a read position as a time, prefix the time with \`@\`,

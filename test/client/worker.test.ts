@@ -106,8 +106,7 @@ test('a worker extends the lease of a long job and picks up a job whose lease ha
   await waitFor(() => tried.length === 2)
   await worker.close()
   await running
-  // The job whose lease expired runs alone, so it waits for the long job.
-  expect(tried).toEqual(['1 false', '2 false'])
+  expect(tried.sort()).toEqual(['1 false', '2 false'])
   expect(await fetchQueueCounts(queue)).toMatchObject({ leased: 0 })
 })
 
@@ -389,8 +388,8 @@ test.each([
   await proxy.end()
 })
 
-test('if the lease of a job expired on another worker, the worker runs that job only while it runs no other job', async () => {
-  const queue = await createQueueWithJobs(2, { backoffMs: [0] })
+test('if the lease of a job expired before its last attempt, the worker runs that job only while it runs no other job', async () => {
+  const queue = await createQueueWithJobs(2, { backoffMs: [0], attemptsMax: 2 })
   const path = `/v1/topics/${queue.topic}`
   const worker = new Worker({ ...queue, concurrency: 5 })
   const events: string[] = []

@@ -1,5 +1,5 @@
 // The named timers of one state machine, backed by a timing wheel and a single alarm. While the state machine loads,
-// timer changes are only recorded. The timers start with their full duration when it becomes active.
+// timer changes are only recorded. The timers start when it becomes active.
 
 import { TimingWheel, type TimingWheelHandle } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
@@ -8,6 +8,7 @@ import type { TimerChange } from './machine.ts'
 interface SetTimer<Command> {
   timer: string
   afterMs: number
+  dueAt?: number | undefined
   command: Command
 }
 
@@ -38,7 +39,8 @@ export class MachineTimers<Command> {
       this.#deferred.set(timer.timer, timer)
       return
     }
-    const deadlineMs = this.#clock.monotonic() + timer.afterMs
+    const leftMs = timer.dueAt === undefined ? Infinity : Math.max(0, timer.dueAt - this.#clock.now())
+    const deadlineMs = this.#clock.monotonic() + Math.min(timer.afterMs, leftMs)
     this.#handles.set(timer.timer, this.#wheel.add(deadlineMs, timer))
     if (deadlineMs < this.#alarmAtMs) this.#setAlarm(deadlineMs)
   }

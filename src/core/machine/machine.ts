@@ -37,10 +37,11 @@ export interface StateMachineDecision<Rec, Reply, Command = never> {
 
 /**
  * Sets, resets or clears the named timer. When a timer fires, its command is submitted like any other. Timers are soft
- * state of the leader and restart with their full duration after a load.
+ * state of the leader and restart with their full duration after a load, unless they have a `dueAt`. Such a timer fires
+ * at that wall-clock time, but never later than `afterMs` from its start, in case the clock was set back.
  */
 export type TimerChange<Command> =
-  | { readonly timer: string; readonly afterMs: number; readonly command: Command }
+  | { readonly timer: string; readonly afterMs: number; readonly dueAt?: number | undefined; readonly command: Command }
   | { readonly timer: string; readonly afterMs: null }
 
 export const NO_TIMERS: readonly never[] = []

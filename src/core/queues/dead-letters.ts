@@ -151,6 +151,7 @@ function headersOf(
     ['naru-dead-queue', queue],
     ['naru-dead-attempts', String(attempts)],
     ['naru-dead-at', String(now)],
-    ...(reason === null ? [] : [['naru-dead-reason', reason] as const]),
+    // Null removes the reason that an earlier dead-letter copy carried.
+    ['naru-dead-reason', reason],
   ]
 }

@@ -6,7 +6,7 @@
 
 import type { WeightedSemaphore } from '../base/index.ts'
 import type { NextDeliverableRecords } from './machine/commands.ts'
-import { hasUnexplainedFailure } from './machine/failure-reasons.ts'
+import { needsIsolation } from './machine/failure-reasons.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueSettings } from './machine/settings.ts'
 import type { FetchPosition, FetchWaitList, FetchRefusal } from '../contracts/index.ts'
@@ -287,8 +287,7 @@ export class QueueRecordPrefetcher {
 
   /**
    * Reads the records that are ready for redelivery, starting at the lowest offset. Returns null if there are none or
-   * they are currently unreadable. If a receiver never responded to the last delivery of a record, that record is
-   * returned without any other record.
+   * they are currently unreadable. A record that needs isolation is returned without any other record.
    */
   async #findRedeliveries(
     queue: QueueState,
@@ -303,7 +302,9 @@ export class QueueRecordPrefetcher {
     const wanted = offsets.slice(0, bounds.recordsMax)
     const firstAlone = wanted.findIndex((offset) => {
       const unacknowledged = state?.at(offset)
-      return unacknowledged !== undefined && hasUnexplainedFailure(unacknowledged)
+      return (
+        unacknowledged !== undefined && queue.record !== null && needsIsolation(unacknowledged, queue.record.settings)
+      )
     })
     if (firstAlone === 0 && !mayBeAlone) return null
     if (firstAlone >= 0) wanted.length = Math.max(1, firstAlone)

@@ -12,6 +12,7 @@ import {
   QUEUE_CONTROLS_FEATURE_LEVEL,
   QUEUES_FEATURE_LEVEL,
   QUEUES_TOPIC,
+  V0_3_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Timers } from '../timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../ports/index.ts'
@@ -124,6 +125,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       topics: createQueueTopicLookup(routes),
       queueCount: () => this.#queueCount(),
       supportsControls: () => routes.image.featureLevel >= QUEUE_CONTROLS_FEATURE_LEVEL,
+      supportsFailureDetails: () => routes.image.featureLevel >= V0_3_FEATURE_LEVEL,
       notCoordinator: (partition: number) => this.#coordinators.notCoordinator(partition),
     }
     this.#coordinators = new CoordinatorRegistry(
@@ -382,13 +384,15 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async settle(request: QueueSettleRequest): Promise<{ readonly lost: readonly number[] } | QueueServiceRefusal> {
     const { receipts, settlement } = request
     const lost: number[] = []
-    for (let at = 0; at < receipts.length;) {
+    // Submit even an empty list, so that the request fails if the queue does not exist.
+    let at = 0
+    do {
       const settling = { timer: generateLeaseId(this.#random), receipts: receipts.slice(at), settlement }
       const reply = await this.#request(request, (name) => ({ kind: 'settle', ...name, ...settling }), 'settled')
       if (reply.kind !== 'settled') return reply
       for (const i of reply.lost) lost.push(at + i)
       at += reply.count
-    }
+    } while (at < receipts.length)
     return { lost }
   }
 

@@ -114,8 +114,8 @@ export interface QueueDelivery {
   /** Number of records that are waiting for their next attempt. */
   readonly waiting: number
   /**
-   * Whether the delivery consists of a single record that may crash its receiver. The previous receiver of that record
-   * never responded. The receiver should process no other record at the same time.
+   * Whether the delivery consists of a single record that may crash its receiver. The receiver
+   * should process no other record at the same time.
    */
   readonly isAlone: boolean
 }

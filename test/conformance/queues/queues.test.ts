@@ -81,6 +81,16 @@ forEachTarget((target) => {
     expect(await queue.counts()).toEqual({ backlog: 0, ready: 0, leased: 0, waiting: 0, dead: 0 })
   })
 
+  test('a dead letter that dies again carries only the headers of its latest death', async () => {
+    const queue = await new QueueCaller().put()
+    await queue.produce('{"value":"a","headers":{"naru-dead-reason":"earlier","naru-dead-queue":"other"}}')
+    await queue.say('nack', [(await queue.receive())[0].receipt], { dead: true })
+    const letters = (): Promise<TestResponse> => sendGet(target(), `/v1/topics/${queue.topic}.q.dead/records?wait=10s`)
+    while ((await letters()).status === 404) await Bun.sleep(10)
+    const [{ headers }] = (await letters()).json['records'] as DeadLetterRecord[]
+    expect([headers['naru-dead-queue'], headers['naru-dead-reason']]).toEqual(['q', undefined])
+  })
+
   test('a receive returns at least one record even if maxBytes is 0', async () => {
     const queue = await new QueueCaller().put()
     await queue.produce('[{"value":"a"},{"value":"b"}]')
@@ -312,7 +322,6 @@ forEachTarget((target) => {
       expectProblem(await sendJson(target(), 'PUT', queue.path, { deadLetter }), 422, 'invalid')
     }
     expectProblem(await queue.say('ack', ['0.0.']), 422, 'invalid')
-    expectProblem(await queue.say('ack', []), 422, 'invalid')
     expectProblem(await queue.say('extend', [receipt], { leaseMs: 0 }), 422, 'invalid')
     expectProblem(await queue.say('ack', ['0.0.abc', '7.0.abc', '0.99.abc']), 409, 'lease-lost')
     expect(await queue.counts()).toMatchObject({ leased: 1 })

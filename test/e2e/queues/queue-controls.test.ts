@@ -128,8 +128,8 @@ test('if one record crashes a WebSocket receiver that has a credit of 10, only t
   expect((await broker.call<HeldRecords>('GET', `${pathOf('poison')}/records`)).records).toMatchObject([{ value: 3 }])
 })
 
-test('after a lease expires, a late acknowledgement is still accepted, and the unacknowledged records are redelivered one at a time', async () => {
-  await createQueue('late', { backoffMs: [0] }, numbered(3))
+test('after a lease expires, a late acknowledgement is still accepted, and the other records get their last attempt one at a time', async () => {
+  await createQueue('late', { backoffMs: [0], attemptsMax: 2 }, numbered(3))
   const { records } = await receive('late', 'limit=3&lease=1s')
   await waitUntil(async () => (await getQueue('late')).ready === 3)
   expect(await settle('late', 'ack', records.slice(0, 1))).toEqual({ count: 1 })

@@ -121,8 +121,8 @@ export type QueueSettlement =
   | { readonly kind: 'nack'; readonly delayMs: number | null; readonly isDead: boolean; readonly reason: string | null }
   /** Makes the record ready again immediately, without counting the delivery as an attempt. */
   | { readonly kind: 'release' }
-  /** Restarts the lease with a duration of `leaseMs`. */
-  | { readonly kind: 'extend'; readonly leaseMs: number }
+  /** Restarts the lease with a duration of `leaseMs`, or with its current duration if that is null. */
+  | { readonly kind: 'extend'; readonly leaseMs: number | null }
 
 export interface SettleReceiptsCommand extends QueueId {
   readonly kind: 'settle'

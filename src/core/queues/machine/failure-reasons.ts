@@ -3,17 +3,28 @@
 
 import { limits } from '../../base/index.ts'
 import type { UnacknowledgedRecord } from './records.ts'
+import type { QueueSettings } from './settings.ts'
 
 export const LEASE_EXPIRED_REASON = 'the lease expired'
 export const CONNECTION_LOST_REASON = 'the connection of the receiver ended'
 
-/**
- * Whether the last delivery of a record failed without a response from its receiver. The record may have crashed that
- * receiver. It is therefore redelivered without any other record, so that another crash does not count as a failed
- * attempt for other records.
- */
-export function hasUnexplainedFailure({ reason }: UnacknowledgedRecord): boolean {
+/** Whether a delivery failed without a response from its receiver, which the record may have crashed. */
+export function isUnexplainedFailure(reason: string | null): boolean {
   return reason === LEASE_EXPIRED_REASON || reason === CONNECTION_LOST_REASON
+}
+
+/**
+ * Whether a record must be redelivered without any other record, so that a crash of its receiver affects no other. One
+ * unexplained failure is not enough, because it usually hits every record of a receiver that was killed. A record is
+ * isolated if such a failure repeats, or if another one would make it dead. If the unexplained failures were not
+ * counted, every attempt is assumed to be one.
+ */
+export function needsIsolation(
+  { reason, attempts, unexplainedCount = attempts }: UnacknowledgedRecord,
+  { redeliverAlone, attemptsMax }: QueueSettings,
+): boolean {
+  if (!redeliverAlone || !isUnexplainedFailure(reason)) return false
+  return unexplainedCount > 1 || (attemptsMax > 0 && attempts + 1 >= attemptsMax)
 }
 
 /** Truncates the failure reason that a receiver sent to the maximum stored length. Never splits a surrogate pair. */

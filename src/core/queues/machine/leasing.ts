@@ -9,6 +9,7 @@
 import { isBugInjected, limits } from '../../base/index.ts'
 import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, ResumeKeyCommand } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
+import { isUnexplainedFailure } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
@@ -96,10 +97,10 @@ class LeaseBuilder {
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
   /**
-   * The state objects for leased records, indexed by attempt number. Adjacent records share one object, so that they
-   * are stored as one offset range. In a key-ordered queue, a record with a key gets its own copy.
+   * The state objects for leased records, by their previous state or null if they are new. Adjacent records share one
+   * object, so that they are stored as one offset range. In a key-ordered queue, a record with a key gets its own copy.
    */
-  readonly #leased: UnacknowledgedRecord[] = []
+  readonly #leased = new Map<UnacknowledgedRecord | null, UnacknowledgedRecord>()
   /**
    * The number of records that this decision leases or marks as ready, by key hash. Later records with these keys must
    * wait.
@@ -146,7 +147,7 @@ class LeaseBuilder {
       const isNext =
         keyHash === undefined ||
         (!this.#keys.has(keyHash) && this.#queue.keyOrder?.isNext(keyHash, partition, offset) !== false)
-      if (isNext) this.#leaseRecord(offset, unacknowledged.attempts + 1, keyHash)
+      if (isNext) this.#leaseRecord(offset, unacknowledged, keyHash)
     }
   }
 
@@ -170,7 +171,7 @@ class LeaseBuilder {
         keyHash !== undefined &&
         (this.#keys.has(keyHash) || this.#queue.keyOrder?.isBusy(keyHash, partition) === true)
       if (isBlocked || this.taken.length >= recordsMax) this.#markReady(offset, keyHash)
-      else this.#leaseRecord(offset, 1, keyHash)
+      else this.#leaseRecord(offset, null, keyHash)
     }
     return nextOffset
   }
@@ -211,18 +212,28 @@ class LeaseBuilder {
     )
   }
 
-  #leaseRecord(offset: number, attempt: number, keyHash: number | undefined): void {
+  #leaseRecord(offset: number, before: UnacknowledgedRecord | null, keyHash: number | undefined): void {
     const { partition, isDone } = this.#take
+    const attempt = (before?.attempts ?? 0) + 1
     this.taken.push({ offset, attempt })
     const isSkipped = NARU_INJECT_BUGS && isBugInjected('pass-leased') && offset % 4 === 0
     if (isDone || isSkipped) return this.draft.set(partition, offset, null)
-    const leased = (this.#leased[attempt] ??= this.#leasedFor(attempt))
+    let leased = this.#leased.get(before)
+    if (leased === undefined) this.#leased.set(before, (leased = this.#leasedAfter(before, attempt)))
     this.draft.set(partition, offset, keyHash === undefined ? leased : { ...leased, keyHash })
     this.#countKey(keyHash)
   }
 
-  #leasedFor(attempts: number): UnacknowledgedRecord {
+  /** The leased state remembers unexplained failures, so that a released record is still isolated. */
+  #leasedAfter(before: UnacknowledgedRecord | null, attempts: number): UnacknowledgedRecord {
     const { lease, leaseMs: timerMs } = this.#take
-    return { state: 'leased', attempts, lease, timer: lease, timerMs, reason: null }
+    const leased: UnacknowledgedRecord = { state: 'leased', attempts, lease, timer: lease, timerMs, reason: null }
+    if (before === null) return leased
+    const { reason, unexplainedCount } = before
+    return {
+      ...leased,
+      reason: isUnexplainedFailure(reason) ? reason : null,
+      ...(unexplainedCount === undefined ? null : { unexplainedCount }),
+    }
   }
 }

@@ -29,6 +29,8 @@ export interface QueueMachineOptions {
   readonly queueCount: () => number
   /** Whether the cluster's feature level allows storing a queue's counters (`totals`) and its deferred record keys. */
   readonly supportsControls: () => boolean
+  /** Whether the cluster's feature level allows storing a failed record's due time and its unexplained failures. */
+  readonly supportsFailureDetails: () => boolean
 }
 
 /** The local broker's view of topics. The state machine consults it only while it decides a command. */
@@ -121,6 +123,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       return decideDeleteQueue(queue)
     }
     if (queue.record === null) return rejectQueueCommand({ kind: 'unknown-queue', ...queue.name })
+    const context = { now, canStoreDetails: this.#options.supportsFailureDetails() }
     switch (command.kind) {
       case 'take':
         return this.#withTotals(queue, decideLeaseRecords(queue, command, supportsControls()), now)
@@ -129,11 +132,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'set-paused':
         return decideSetPaused(queue, command.paused)
       case 'settle':
-        return this.#withTotals(queue, decideSettleReceipts(queue, command), now)
+        return this.#withTotals(queue, decideSettleReceipts(queue, command, context), now)
       case 'rotate-push-secret':
         return decideRotatePushSecret(queue.record, command, now)
       case 'time-up':
-        return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer), now)
+        return this.#withTotals(queue, decideQueueTimerExpiry(queue, command.timer, context), now)
       case 'dead-copied':
         return decideDeadLetterCopied(queue, command)
       case 'redrive':

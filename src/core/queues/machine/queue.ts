@@ -79,7 +79,7 @@ export class QueueState {
       const block = { partition: number, block: at, runs }
       partition.blocks.set(at, block)
       partition.count(runs, 1)
-      for (const { timer, timerMs } of runs) if (timer !== null) this.#attachTimer(timer, timerMs, block, changes)
+      for (const run of runs) if (run.timer !== null) this.#attachTimer(run.timer, run, block, changes)
     } else {
       partition.blocks.delete(at)
     }
@@ -95,11 +95,16 @@ export class QueueState {
    * Registers a block with a timer. The timer starts only when its first block is registered, so rewriting a block does
    * not restart it.
    */
-  #attachTimer(timer: string, afterMs: number, block: UnacknowledgedOffsetBlock, changes: Change[]): void {
+  #attachTimer(
+    timer: string,
+    { timerMs: afterMs, dueAt }: UnacknowledgedRecord,
+    block: UnacknowledgedOffsetBlock,
+    changes: Change[],
+  ): void {
     const blocks = this.timers.get(timer)
     if (blocks !== undefined) return void blocks.add(block)
     this.timers.set(timer, new Set([block]))
-    changes.push({ timer: this.timerName(timer), afterMs, command: { kind: 'time-up', ...this.name, timer } })
+    changes.push({ timer: this.timerName(timer), afterMs, dueAt, command: { kind: 'time-up', ...this.name, timer } })
   }
 
   #detachTimer(timer: string, block: UnacknowledgedOffsetBlock, changes: Change[]): void {

@@ -35,8 +35,12 @@ const UNACKNOWLEDGED_SCHEMA = {
   /** The name of the timer that ends the lease or the backoff. The timer fires `timerMs` after it was started. */
   timer: nullable(isString),
   timerMs: isCount,
-  /** The reason for the last failed delivery, if one was given. */
+  /** The wall-clock time at which the backoff of a waiting record ends. Stored from feature level 7. */
+  dueAt: optional(isCount),
+  /** The reason for the last failed delivery, if one was given. A leased record keeps only that of an unexplained failure. */
   reason: nullable(isString),
+  /** Number of deliveries that failed without a response from their receiver. Stored from feature level 7. */
+  unexplainedCount: optional(isCount),
   /** The hash of the record's key, if the queue preserves key order. Keys with the same hash are treated as one key. */
   keyHash: optional(isCount),
 }

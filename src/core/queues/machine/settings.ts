@@ -127,6 +127,28 @@ export const QUEUE_SETTINGS = {
     negatedHelp: 'remove the in-flight limit',
     emptyLabel: 'no limit',
   },
+  redeliverAlone: {
+    kind: 'boolean',
+    default: true,
+    featureLevel: 7,
+    about:
+      'If true, a record that may crash its receivers is redelivered without other records. This applies after its ' +
+      'lease has expired twice, or has expired before its last attempt.',
+    summary: 'True if a record that may crash its receivers is redelivered without other records.',
+    help: 'redeliver a record on its own if its lease expires twice, or before its last attempt',
+    negatedHelp: 'redeliver records in batches even if their leases expire repeatedly',
+  },
+  keepDead: {
+    kind: 'boolean',
+    default: true,
+    featureLevel: 7,
+    about:
+      'If true, a dead record stays in the queue for a redrive. If false, the queue removes it once its copy is in ' +
+      'the dead-letter topic.',
+    summary: 'True if dead records stay in the queue after they are copied to the dead-letter topic.',
+    help: 'keep dead records in the queue, so that they can be redriven',
+    negatedHelp: 'remove a dead record from the queue once its copy is in the dead-letter topic',
+  },
 } as const satisfies SettingTable
 
 export interface QueueSettings extends SettingValues<typeof QUEUE_SETTINGS> {

@@ -12,16 +12,24 @@ import type {
   QueueSettlement,
 } from './commands.ts'
 import type { QueueDecision } from './decision.ts'
-import { LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
+import { isUnexplainedFailure, LEASE_EXPIRED_REASON, truncateReason } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { isLeaseForPartition } from './lease-name.ts'
 import { isAwaitingDeadLetterCopy, deadLetterGroupLeaseId, type QueueState } from './queue.ts'
 import type { UnacknowledgedRecord } from './records.ts'
 import { redeliveryBackoffMs, DEAD_RECORDS_RETAINED_MAX, type QueueSettings } from './settings.ts'
 
+/** The circumstances under which a delivery fails. */
+export interface FailureContext {
+  readonly now: number
+  /** Whether the cluster's feature level allows storing a record's `dueAt` and `unexplainedCount`. */
+  readonly canStoreDetails: boolean
+}
+
 export function decideSettleReceipts(
   queue: QueueState,
   { receipts, settlement, timer }: SettleReceiptsCommand,
+  context: FailureContext,
 ): QueueDecision {
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
@@ -35,7 +43,7 @@ export function decideSettleReceipts(
     const isLateAck = settlement.kind === 'ack' && unacknowledged?.lease === lease && unacknowledged.state !== 'dead'
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
-      draft.set(partition, offset, applySettlement(unacknowledged, settlement, settings, timer))
+      draft.set(partition, offset, applySettlement(unacknowledged, settlement, settings, timer, context))
     } else if (unacknowledged !== null || settlement.kind !== 'ack' || !wasDelivered(queue, receipts[count])) {
       lost.push(count)
     }
@@ -59,6 +67,7 @@ function applySettlement(
   settlement: QueueSettlement,
   settings: QueueSettings,
   timer: string,
+  context: FailureContext,
 ): UnacknowledgedRecord | null {
   switch (settlement.kind) {
     case 'ack':
@@ -68,16 +77,18 @@ function applySettlement(
       const reason = truncateReason(settlement.reason)
       return isDead
         ? markDeadInGroup(unacknowledged, reason, timer)
-        : failDelivery(unacknowledged, settings, { delayMs, reason, timer, death: timer })
+        : failDelivery(unacknowledged, settings, { ...context, delayMs, reason, timer, death: timer })
     }
     case 'release':
       return ready(unacknowledged, unacknowledged.attempts - 1, unacknowledged.reason)
     case 'extend':
-      return { ...unacknowledged, timer, timerMs: settlement.leaseMs }
+      if (settlement.leaseMs !== null) return { ...unacknowledged, timer, timerMs: settlement.leaseMs }
+      // The records may have leases of different durations, and each duration needs its own timer.
+      return { ...unacknowledged, timer: `${timer}-${unacknowledged.timerMs}` }
   }
 }
 
-interface Failure {
+interface Failure extends FailureContext {
   /** The retry delay, or null to use the queue's backoff. */
   readonly delayMs: number | null
   readonly reason: string | null
@@ -90,14 +101,23 @@ interface Failure {
 function failDelivery(
   unacknowledged: UnacknowledgedRecord,
   settings: QueueSettings,
-  { delayMs, reason, timer, death }: Failure,
+  { delayMs, reason, timer, death, now, canStoreDetails }: Failure,
 ): UnacknowledgedRecord {
   const attempts = unacknowledged.attempts + (NARU_INJECT_BUGS && isBugInjected('count-failure-twice') ? 1 : 0)
   const { attemptsMax } = settings
   if (attemptsMax > 0 && attempts >= attemptsMax) return markDeadInGroup(unacknowledged, reason, death)
   const timerMs = delayMs ?? redeliveryBackoffMs(settings, attempts)
-  if (timerMs === 0) return ready(unacknowledged, attempts, reason)
-  return { ...unacknowledged, state: 'waiting', attempts, lease: null, timer: `${timer}.${timerMs}`, timerMs, reason }
+  const failed =
+    canStoreDetails && isUnexplainedFailure(reason)
+      ? { ...unacknowledged, unexplainedCount: (unacknowledged.unexplainedCount ?? 0) + 1 }
+      : unacknowledged
+  if (timerMs === 0) return ready(failed, attempts, reason)
+  const backoff = {
+    timer: `${timer}.${timerMs}`,
+    timerMs,
+    ...(canStoreDetails ? { dueAt: Math.ceil(now) + timerMs } : null),
+  }
+  return { ...failed, state: 'waiting', attempts, lease: null, ...backoff, reason }
 }
 
 /**
@@ -120,15 +140,21 @@ function dead(unacknowledged: UnacknowledgedRecord, reason: string | null): Unac
   return { ...unacknowledged, state: 'dead', timer: null, timerMs: 0, reason }
 }
 
-function ready(unacknowledged: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
+function ready(before: UnacknowledgedRecord, attempts: number, reason: string | null): UnacknowledgedRecord {
+  const { dueAt: _, ...unacknowledged } = before
   return { ...unacknowledged, state: 'ready', attempts, lease: null, timer: null, timerMs: 0, reason }
+}
+
+function redriven(before: UnacknowledgedRecord): UnacknowledgedRecord {
+  const { unexplainedCount: _, ...unacknowledged } = before
+  return ready(unacknowledged, 0, null)
 }
 
 /**
  * Handles an expired timer. If it is a lease timer, the leased records count as failed deliveries. If it is a backoff
  * timer, the waiting records become ready.
  */
-export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueDecision {
+export function decideQueueTimerExpiry(queue: QueueState, timer: string, context: FailureContext): QueueDecision {
   const { settings } = queue.record!
   const draft = new UnacknowledgedRecordChangeSet(queue)
   const reply = { kind: 'time-taken' } as const
@@ -137,7 +163,7 @@ export function decideQueueTimerExpiry(queue: QueueState, timer: string): QueueD
     if (draft.isFull) return { records: draft.records(), reply, counts, timers: [queue.refireTimer(timer)] }
     // Include the block number in the name of the group of dead records. This keeps the name unique if a later decision
     // handles the remaining blocks of this timer.
-    const failure = { delayMs: null, reason: LEASE_EXPIRED_REASON, timer, death: `${timer}.${block}` }
+    const failure = { ...context, delayMs: null, reason: LEASE_EXPIRED_REASON, timer, death: `${timer}.${block}` }
     for (const run of runs) {
       if (run.timer !== timer) continue
       if (run.state === 'leased') counts.failed += run.count
@@ -161,7 +187,7 @@ export function decideDeadLetterCopied(
     const unacknowledged = draft.get(partition, offset)
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
     const left = dead.get(partition) ?? queue.partitions.get(partition)?.unacknowledgedCounts.dead ?? 0
-    const isRetained = !wereCopied || left <= DEAD_RECORDS_RETAINED_MAX
+    const isRetained = !wereCopied || (queue.record!.settings.keepDead && left <= DEAD_RECORDS_RETAINED_MAX)
     if (!isRetained) dead.set(partition, left - 1)
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
   }
@@ -209,7 +235,7 @@ export function decideSettleDeadRecords(
       isMore = count === limit || draft.isFull
       if (isMore) break
       const unacknowledged = kind === 'redrive' ? draft.get(partition, offset) : null
-      draft.set(partition, offset, unacknowledged === null ? null : ready(unacknowledged, 0, null))
+      draft.set(partition, offset, unacknowledged === null ? null : redriven(unacknowledged))
       count++
     }
     if (isMore) break

@@ -19,7 +19,7 @@ import {
  */
 const DRAFT_BYTES_MAX = 512 * 1024
 /** Estimated JSON size of one range of offsets with the same state, excluding its failure reason. */
-const RUN_BYTES = 220
+const RUN_BYTES = 260
 /** Maximum JSON size of one character of a failure reason. */
 const CHAR_BYTES = 6
 
@@ -128,6 +128,8 @@ function isSame(a: UnacknowledgedRecord, b: UnacknowledgedRecord): boolean {
       a.lease === b.lease &&
       a.timer === b.timer &&
       a.timerMs === b.timerMs &&
+      a.dueAt === b.dueAt &&
+      a.unexplainedCount === b.unexplainedCount &&
       a.keyHash === b.keyHash &&
       a.reason === b.reason)
   )

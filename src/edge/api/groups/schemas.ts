@@ -178,7 +178,6 @@ export const GroupRetryRequestSchema = z
           offset: Offset.describe('Offset of the failed record.'),
         }),
       )
-      .min(1)
       .max(limits.GROUP_RETRIES_MAX)
       .describe('The records that failed.'),
     attemptsMax: z

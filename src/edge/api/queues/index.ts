@@ -6,7 +6,7 @@ export { formatLeaseToken, parseReceipts, formatReceipt } from './receipt.ts'
 export {
   UnacknowledgedRecordsSchema,
   queueSocketMessageSchemas,
-  QueueAckRequestSchema,
+  QueueReceiveRequestSchema,
   type QueueView,
   ReceiptSchema,
   ReceivedRecordSchema,

@@ -8,7 +8,7 @@ import type { QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from '..
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { toQueueOutputBatches, writeQueueRecords } from './queue-record-writer.ts'
 import { parseReceipts } from './receipt.ts'
-import { QueueAckRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
+import { QueueReceiveRequestSchema, UNACKNOWLEDGED_STATES } from './schemas.ts'
 import { parseJsonWithSchema, PartitionNumberSchema, Problem } from '../../wire/index.ts'
 import { queueRefusalToProblem } from './queue-problems.ts'
 import {
@@ -139,13 +139,15 @@ async function acknowledgeBody(
     const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
     if (body instanceof Problem) return await bodies.refuse(request, declared, body)
     if (body.length === 0) return null
-    const given = parseJsonWithSchema(QueueAckRequestSchema, body)
+    const given = parseJsonWithSchema(QueueReceiveRequestSchema, body)
     if (given instanceof Problem) return problemResponse(given)
-    const receipts = parseReceipts(given.receipts, caller)
+    const { receipts: texts = [] } = given
+    if (texts.length === 0) return { count: 0, lost: [] }
+    const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
     const done = await broker.queues.settle({ ...address, receipts, settlement: { kind: 'ack' } })
     if ('kind' in done) return queueErrorResponse(done, address.topic)
-    return { count: receipts.length - done.lost.length, lost: done.lost.map((i) => given.receipts[i]) }
+    return { count: receipts.length - done.lost.length, lost: done.lost.map((i) => texts[i]) }
   } finally {
     share.end()
   }

@@ -242,7 +242,8 @@ export const queueOperations: readonly ControlOperation[] = [
     body: { shape: ExtendLeaseRequestSchema, isOptional: false },
     responses: settleResponses,
     problems: SETTLE_PROBLEMS,
-    run: (path, call) => settle(path, call, ExtendLeaseRequestSchema, ({ leaseMs }) => ({ kind: 'extend', leaseMs })),
+    run: (path, call) =>
+      settle(path, call, ExtendLeaseRequestSchema, ({ leaseMs = null }) => ({ kind: 'extend', leaseMs })),
   },
   {
     id: 'redrive',

@@ -55,11 +55,11 @@ export const QueuePutOpenApiSchema = z
 
 const receipts = z
   .array(ReceiptSchema)
-  .min(1)
   .max(limits.QUEUE_RECORDS_MAX)
   .describe('Receipts of the records, as returned when they were received.')
 
 export const QueueAckRequestSchema = z.strictObject({ receipts }).openapi('QueueAck')
+export const QueueReceiveRequestSchema = z.strictObject({ receipts: receipts.optional() }).openapi('QueueReceive')
 export const QueueNackRequestSchema = z
   .strictObject({
     receipts,
@@ -76,13 +76,16 @@ export const QueueNackRequestSchema = z
       ),
   })
   .openapi('QueueNack')
+const NewLease = Lease.describe('New lease duration in milliseconds, counted from now.')
 export const ExtendLeaseRequestSchema = z
-  .strictObject({ receipts, leaseMs: Lease.describe('New lease duration in milliseconds, counted from now.') })
+  .strictObject({
+    receipts,
+    leaseMs: NewLease.optional().describe(`${NewLease.description} Defaults to the current duration of each lease.`),
+  })
   .openapi('QueueExtend')
 
 const recordLocations = z
   .array(z.strictObject({ partition: PartitionNumberSchema, offset: Offset.describe('Offset of the record.') }))
-  .min(1)
   .max(limits.QUEUE_RECORDS_MAX)
 
 export const DiscardRequestSchema = z
@@ -148,7 +151,7 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
     }),
     ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAckRequestSchema.shape }),
     nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNackRequestSchema.shape }),
-    extend: z.strictObject({ op: z.literal('extend'), ...settling, ...ExtendLeaseRequestSchema.shape }),
+    extend: z.strictObject({ op: z.literal('extend'), ...settling, receipts, leaseMs: NewLease }),
   }
 }
 
@@ -269,8 +272,8 @@ export const QueueReceiveResponseSchema = z
       .literal(true)
       .optional()
       .describe(
-        'Present if the record is delivered on its own because its previous receiver neither acknowledged nor ' +
-          'rejected it. The record may have crashed that receiver, so do not process other records at the same time.',
+        'Present if the record is delivered on its own because it may have crashed its previous receivers. Do ' +
+          'not process other records at the same time. If you release the record, it is delivered on its own again.',
       ),
     full: z
       .array(PartitionNumberSchema)

@@ -109,7 +109,7 @@ const CALLS = {
         ack: {},
         release: {},
         nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString) },
-        extend: { leaseMs: isCount },
+        extend: { leaseMs: nullable(isCount) },
       }),
     }),
   },

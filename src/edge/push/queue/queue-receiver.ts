@@ -2,9 +2,9 @@
 // Settling a record, or the expiry of its lease, frees capacity for another.
 //
 // On unsubscribe, unacknowledged records are released and the delivery does not count as an attempt. If the connection
-// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered. Such
-// a record is redelivered only to a receiver that has no other record, and that receiver gets no other until it settles
-// it.
+// is lost, it counts as a failed attempt, so that a record that crashes its receivers is eventually dead-lettered. If
+// the queue isolates such a record, it goes only to a receiver that has no other record, and that receiver gets no other
+// until it settles it.
 
 import { limits } from '../../../core/base/index.ts'
 import type { Broker } from '../../../core/broker/index.ts'
@@ -78,6 +78,8 @@ export class PushQueueReceiver implements ActiveSubscription {
    * that its receiver is processing.
    */
   #isDraining = false
+  /** True if the receiver drains because it had to return an isolated record, which another receiver may have taken. */
+  #hasDeclined = false
   #isRunning = false
   #isClosed = false
   #endWait = (): void => {}
@@ -118,10 +120,11 @@ export class PushQueueReceiver implements ActiveSubscription {
     return true
   }
 
-  /** Sends an empty delivery as a heartbeat, and frees the credit of expired leases. */
+  /** Sends an empty delivery as a heartbeat, frees the credit of expired leases and checks whether to keep draining. */
   beat(): void {
     this.#outlet.sendDelivery(this, '[]', this.#fullPartitions)
     this.#dropExpiredLeases()
+    if (this.#hasDeclined) this.#isDraining = false
     this.resume()
   }
 
@@ -208,7 +211,8 @@ export class PushQueueReceiver implements ActiveSubscription {
     this.#fullPartitions = full
     this.#isDraining = isAlone
     if (isAlone) this.#dropExpiredLeases()
-    if (isAlone && this.#unacknowledged.size > 0) {
+    this.#hasDeclined = isAlone && this.#unacknowledged.size > 0
+    if (this.#hasDeclined) {
       const receipts = parts.flatMap(({ partition, lease, attempts }) => {
         return Array.from(attempts.keys(), (offset) => ({ partition, offset, lease }))
       })

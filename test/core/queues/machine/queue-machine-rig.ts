@@ -32,6 +32,7 @@ export class QueueMachineRig {
   readonly removed = new Set<number>()
   machine = this.#create()
   nowMs = 0
+  supportsFailureDetails = true
   readonly #timers = new Map<string, PendingTimer>()
   #order = 0
   #leases = 0
@@ -156,8 +157,7 @@ export class QueueMachineRig {
   }
 
   /**
-   * Simulates a coordinator failover. Rebuilds the state machine from the log and restarts all timers with their full
-   * duration.
+   * Simulates a coordinator failover. Rebuilds the state machine from the log and restarts all timers.
    */
   reload(): void {
     this.#timers.clear()
@@ -173,6 +173,7 @@ export class QueueMachineRig {
       },
       queueCount: () => machine.count,
       supportsControls: () => true,
+      supportsFailureDetails: () => this.supportsFailureDetails,
     })
     return machine
   }
@@ -181,7 +182,11 @@ export class QueueMachineRig {
     for (const change of changes) {
       this.#timers.delete(change.timer)
       if (change.afterMs === null) continue
-      this.#timers.set(change.timer, { at: this.nowMs + change.afterMs, order: this.#order++, command: change.command })
+      this.#timers.set(change.timer, {
+        at: Math.min(this.nowMs + change.afterMs, change.dueAt ?? Infinity),
+        order: this.#order++,
+        command: change.command,
+      })
     }
   }
 }

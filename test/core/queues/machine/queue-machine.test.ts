@@ -171,8 +171,9 @@ describe('dead and unacknowledged queue records', () => {
   })
 })
 
-test('preserves the queue state after a failover and restarts lease and backoff timers', () => {
+test('below feature level 7, a failover preserves the queue state and restarts lease and backoff timers', () => {
   const rig = new QueueMachineRig().put({ backoffMs: [0, 1_000], attemptsMax: 3 })
+  rig.supportsFailureDetails = false
   const [a, b, c, d] = rig.take(200, { leaseMs: 20_000 })
   rig.ack([a])
   rig.nack([b, c])
@@ -229,4 +230,37 @@ test('discards the queue state of removed partitions and deleted topics', () => 
   rig.deleted.add(TEST_TOPIC_ID)
   rig.get({ kind: 'refresh' }, 'refreshed')
   expect([rig.machine.count, rig.timerCount]).toEqual([0, 0])
+})
+
+test.each([true, false])('stores the details of a failure only if the feature level allows it: %p', (isAllowed) => {
+  const rig = new QueueMachineRig().put()
+  rig.supportsFailureDetails = isAllowed
+  rig.take(1)
+  rig.pass(30_000)
+  const stored = rig.log.map(({ value }) => Buffer.from(value ?? []).toString()).join()
+  expect([stored.includes('dueAt'), stored.includes('unexplainedCount')]).toEqual([isAllowed, isAllowed])
+})
+
+test('an extension without a duration restarts each lease with its own duration', () => {
+  const rig = new QueueMachineRig().put({ backoffMs: [0] })
+  const receipts = [...rig.take(1, { leaseMs: 5_000 }), ...rig.take(1, { leaseMs: 60_000 })]
+  rig.pass(4_000)
+  expect(rig.settle(receipts, { kind: 'extend', leaseMs: null })).toEqual([])
+  rig.pass(4_999)
+  expect(rig.state()).toContain('leased 2')
+  rig.pass(1)
+  expect(rig.state()).toContain('leased 1')
+  rig.pass(54_999)
+  expect(rig.state()).toContain('leased 1')
+  rig.pass(1)
+  expect(rig.state()).toContain('leased 0')
+})
+
+test('without keepDead, a queue removes a dead record once it is copied, and keeps it if the copy is rejected', () => {
+  const rig = new QueueMachineRig().put({ keepDead: false, deadLetter: 'dead' })
+  rig.nack(rig.take(3), { isDead: true })
+  const [{ partition, lease }] = rig.machine.queue(TEST_QUEUE_NAME)!.deaths(1)
+  for (const [offset, wereCopied] of [true, false].entries())
+    rig.ask({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts: [{ partition, offset, lease }], wereCopied })
+  expect(rig.machine.queue(TEST_QUEUE_NAME)!.partitions.get(0)!.offsetsIn('dead', 9)).toEqual([1, 2])
 })
