@@ -41,7 +41,11 @@ const LOOPBACK = new NetworkSet(LOOPBACK_NETWORKS)
  * Link-local networks, plus the addresses of cloud metadata services that are not link-local. Metadata services expose
  * the credentials of the host.
  */
-const LINK_LOCAL = new NetworkSet(['169.254.0.0/16', 'fe80::/10', 'fd00:ec2::254', 'fd20:ce::254', '100.100.100.200'])
+const LINK_LOCAL = new NetworkSet([
+  ...['169.254.0.0/16', 'fe80::/10'],
+  // AWS, Google Cloud, Alibaba Cloud, and the host address of Azure, which lies in a public range.
+  ...['fd00:ec2::254', 'fd20:ce::254', '100.100.100.200', '168.63.129.16'],
+])
 
 /** Unspecified, multicast and reserved addresses. A connection to an unspecified address reaches the local host. */
 const NOT_UNICAST = new NetworkSet(['0.0.0.0/8', '224.0.0.0/3', '::', 'ff00::/8'])

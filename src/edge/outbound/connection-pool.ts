@@ -6,7 +6,8 @@
 import type { Buffer } from 'node:buffer'
 import { connect as connectTcp, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { type HttpResponseHead, HttpResponseParser } from './response-parser.ts'
+import { limits } from '../../core/base/index.ts'
+import { type HttpResponseHead, HttpResponseParser, type HttpResponseParseStatus } from './response-parser.ts'
 
 export interface HttpDestination {
   /** The IP address to connect to. */
@@ -41,6 +42,13 @@ const IDLE_TIMEOUT_MS = 4_000
 const IDLE_CONNECTIONS_MAX = 1_024
 /** After the response head, the body must end within this time. Otherwise the connection is closed. */
 const BODY_TIMEOUT_MS = 250
+/**
+ * A request above this size may still be in the kernel's send buffer when its response arrives. Its connection is
+ * therefore closed gracefully, because a reset would discard the rest of the request.
+ */
+const SMALL_REQUEST_BYTES_MAX = 8 << 10
+/** How long a gracefully closed connection waits for the server to close its side. */
+const LINGER_MS = 5_000
 const CLOSED_WHILE_IDLE = 'closed-while-idle'
 
 export class HttpConnectionPool implements HttpTransport {
@@ -140,7 +148,11 @@ interface PendingExchange {
   readonly parser: HttpResponseParser
   readonly resolve: (result: HttpExchangeResult | typeof CLOSED_WHILE_IDLE) => void
   readonly deadlineMs: number
+  readonly requestBytes: number
   timer: ReturnType<typeof setTimeout>
+  /** Whether the whole request has been passed to the kernel. */
+  isSent: boolean
+  progress: HttpResponseParseStatus
 }
 
 class HttpConnection {
@@ -149,20 +161,35 @@ class HttpConnection {
   idleSinceMs = 0
   readonly #socket: Socket
   #pending: PendingExchange | null = null
+  /** The number of further bytes to ignore while the connection closes gracefully. */
+  #ignoredBytesLeft = 0
 
   constructor(socket: Socket) {
     this.#socket = socket
     socket.setNoDelay(true).unref()
     socket.on('data', (bytes: Buffer) => this.#receive(bytes))
-    socket.on('end', () => this.#handleClose())
+    socket.on('end', () => this.#handleEnd())
     socket.on('close', () => this.#handleClose())
   }
 
   exchange(request: Uint8Array, timeoutMs: number): Promise<HttpExchangeResult | typeof CLOSED_WHILE_IDLE> {
     return new Promise((resolve) => {
       const deadlineMs = performance.now() + timeoutMs
-      this.#pending = { parser: new HttpResponseParser(), resolve, deadlineMs, timer: this.#startTimer(timeoutMs) }
-      this.#socket.write(request)
+      const pending: PendingExchange = {
+        parser: new HttpResponseParser(),
+        resolve,
+        deadlineMs,
+        requestBytes: request.length,
+        timer: this.#startTimer(timeoutMs),
+        isSent: false,
+        progress: 'incomplete',
+      }
+      this.#pending = pending
+      this.#socket.write(request, (error) => {
+        if (error || this.#pending !== pending || this.#socket.destroyed) return
+        pending.isSent = true
+        if (pending.parser.head !== null) this.#advance(pending, true)
+      })
     })
   }
 
@@ -177,19 +204,35 @@ class HttpConnection {
 
   #receive(bytes: Buffer): void {
     const pending = this.#pending
-    if (pending === null) return this.close()
+    if (pending === null) {
+      this.#ignoredBytesLeft -= bytes.length
+      if (this.#ignoredBytesLeft < 0) this.close()
+      return
+    }
     const { parser } = pending
     const hadHead = parser.head !== null
-    const progress = parser.push(bytes)
-    if (progress === 'unusable') return this.#abort('the response is not valid HTTP/1.1, or its headers are too large')
-    if (progress === 'reusable') {
-      // A server can respond before it has read the entire request.
-      if (this.#socket.writableLength > 0) this.close()
-      this.#finish({ kind: 'response', ...parser.head! })
-    } else if (!hadHead && parser.head !== null) {
+    pending.progress = pending.progress === 'incomplete' ? parser.push(bytes) : 'unusable'
+    this.#advance(pending, !hadHead && parser.head !== null)
+  }
+
+  /** Ends the exchange if the response has ended. `startsBodyTimeout` is true the first time that only the body is due. */
+  #advance(pending: PendingExchange, startsBodyTimeout: boolean): void {
+    if (isAcceptedEarly(pending)) return
+    if (pending.progress === 'unusable')
+      return this.#abort('the response is not valid HTTP/1.1, or its headers are too large')
+    if (pending.progress === 'reusable') {
+      if (!pending.isSent) this.close()
+      this.#finish({ kind: 'response', ...pending.parser.head! })
+    } else if (startsBodyTimeout) {
       clearTimeout(pending.timer)
       pending.timer = this.#startTimer(Math.min(BODY_TIMEOUT_MS, pending.deadlineMs - performance.now()))
     }
+  }
+
+  /** A server that has closed its sending side may still be reading the request. */
+  #handleEnd(): void {
+    if (this.#pending !== null && isAcceptedEarly(this.#pending)) this.#pending.progress = 'unusable'
+    else this.#handleClose()
   }
 
   #handleClose(): void {
@@ -199,12 +242,23 @@ class HttpConnection {
 
   /**
    * Closes the connection. If the status line and headers have already arrived, the request completes with that status,
-   * and `reason` is ignored.
+   * and `reason` is ignored. A 2xx status counts only if the whole request was sent.
    */
   #abort(reason: string): void {
-    this.close()
-    const head = this.#pending?.parser.head ?? null
-    this.#finish(head === null ? { kind: 'no-response', reason } : { kind: 'response', ...head })
+    const pending = this.#pending
+    const head = pending?.parser.head ?? null
+    if (head !== null && pending!.isSent && pending!.requestBytes > SMALL_REQUEST_BYTES_MAX) this.#closeGracefully()
+    else this.close()
+    if (head === null) this.#finish({ kind: 'no-response', reason })
+    else if (!isAcceptedEarly(pending!)) this.#finish({ kind: 'response', ...head })
+    else this.#finish({ kind: 'no-response', reason: `the endpoint sent HTTP ${head.status} but did not read the body` })
+  }
+
+  #closeGracefully(): void {
+    this.isOpen = false
+    this.#ignoredBytesLeft = limits.QUEUE_PUSH_RESPONSE_BYTES_MAX
+    const timer = setTimeout(() => this.close(), LINGER_MS).unref()
+    this.#socket.once('close', () => clearTimeout(timer)).end()
   }
 
   #finish(result: HttpExchangeResult | typeof CLOSED_WHILE_IDLE): void {
@@ -214,4 +268,9 @@ class HttpConnection {
     clearTimeout(pending.timer)
     pending.resolve(result)
   }
+}
+
+/** Whether the server has responded with 2xx while a part of the request is still unsent. */
+function isAcceptedEarly({ isSent, parser: { head } }: PendingExchange): boolean {
+  return !isSent && head !== null && head.status >= 200 && head.status < 300
 }

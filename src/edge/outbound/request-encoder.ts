@@ -22,6 +22,9 @@ const COPIED_VALUE = /^[\x20-\x7e]{1,512}$/
 /** Longer keys are omitted from the headers, because many servers reject large headers. */
 const KEY_HEADER_BYTES_MAX = 1_024
 const USER_AGENT = 'Naru'
+const JSON_MEDIA_TYPE = /^[^;]*[/+]json\s*(?:;|$)/i
+const QUOTE = 0x22
+const decoder = new TextDecoder()
 
 /** Whether a header name cannot be used in `push.headers`. */
 export function isReservedPushHeader(name: string): boolean {
@@ -43,7 +46,10 @@ export class PushRequestEncoder {
   encode(request: PushRequest, url: URL, nowMs: number): Uint8Array {
     const { messageId, topic, queue, partition, offset, attempt } = request
     const record = this.#read(request)
-    const { body, contentType } = this.#encodeBody(request, record)
+    const { body: stored, contentType } = this.#encodeBody(request, record)
+    const headers = collectReplaceableHeaders(request, record, contentType)
+    const isJsonValue = request.format === 'value' && (record.attributes & RecordAttribute.json) !== 0
+    const body = headers !== null && isJsonValue ? convertJsonValue(stored, headers.get('content-type')!) : stored
     const timestampS = Math.floor(nowMs / 1_000)
     let head =
       `POST ${url.pathname}${url.search} HTTP/1.1\r\nhost: ${url.host}\r\ncontent-length: ${body.length}\r\n` +
@@ -54,7 +60,8 @@ export class PushRequestEncoder {
     if (record.keyStart >= 0 && record.keyEnd - record.keyStart <= KEY_HEADER_BYTES_MAX)
       head += `naru-key: ${encodeKeyHeader(record)}\r\n`
     if ((record.attributes & RecordAttribute.tombstone) !== 0) head += 'naru-tombstone: true\r\n'
-    head += formatReplaceableHeaders(request, record, contentType)
+    if (headers === null) head += `user-agent: ${USER_AGENT}\r\ncontent-type: ${contentType}\r\n`
+    else for (const [name, value] of headers) head += `${name}: ${value}\r\n`
     const bytes = Buffer.allocUnsafe(head.length + 2 + body.length)
     bytes.set(body, bytes.write(`${head}\r\n`, 'latin1'))
     return bytes
@@ -94,13 +101,18 @@ export class PushRequestEncoder {
   }
 }
 
+/** Returns the text of a JSON string if it is sent as a media type other than JSON. Other values are unchanged. */
+function convertJsonValue(value: Uint8Array, contentType: string): Uint8Array {
+  const isString = value.find((byte) => byte > 0x20) === QUOTE
+  return isString && !JSON_MEDIA_TYPE.test(contentType) ? Buffer.from(JSON.parse(decoder.decode(value)) as string) : value
+}
+
 /**
- * Formats the headers that can come from several sources. The queue's headers override the record's headers, and both
- * override the defaults.
+ * Returns the headers that can come from several sources. The queue's headers override the record's headers, and both
+ * override the defaults. Returns null if only the defaults apply.
  */
-function formatReplaceableHeaders(request: PushRequest, record: RecordFieldSpans, contentType: string): string {
-  if (record.headerCount === 0 && request.headers.length === 0)
-    return `user-agent: ${USER_AGENT}\r\ncontent-type: ${contentType}\r\n`
+function collectReplaceableHeaders(request: PushRequest, record: RecordFieldSpans, contentType: string): Map<string, string> | null {
+  if (record.headerCount === 0 && request.headers.length === 0) return null
   const headers = new Map([
     ['user-agent', USER_AGENT],
     ['content-type', contentType],
@@ -111,5 +123,5 @@ function formatReplaceableHeaders(request: PushRequest, record: RecordFieldSpans
     if (isCopied && COPIED_VALUE.test(value)) headers.set(name, value)
   }
   for (const { name, value } of request.headers) headers.set(name.toLowerCase(), value)
-  return Array.from(headers, ([name, value]) => `${name}: ${value}\r\n`).join('')
+  return headers
 }

@@ -6,6 +6,7 @@ import type { PushResult } from '../../../src/core/ports/index.ts'
 import { systemClock, bunCodec } from '../../../src/edge/host/index.ts'
 import { loadPushAllowlist } from '../../../src/edge/node/push-allowlist.ts'
 import type { HttpDestination } from '../../../src/edge/outbound/connection-pool.ts'
+import { normalizeAddress } from '../../../src/edge/outbound/allowlist.ts'
 import { PushAllowlist } from '../../../src/edge/outbound/index.ts'
 import { HttpPushSender } from '../../../src/edge/outbound/sender.ts'
 import { buildPushRequest } from './push-request.ts'
@@ -156,4 +157,15 @@ test.each([
 test.each(['https://a.example', 'a.example:443', '10.0.0.0/33', '10.0.0', '*', 'none,public'])(
   '--push-allow %s is rejected at startup',
   (text) => expect(() => loadPushAllowlist({ pushAllow: text.split(','), host: '' })).toThrow('--push-allow: '),
+)
+
+test.each(['168.63.129.16', '::ffff:168.63.129.16', '64:ff9b::168.63.129.16', '100.100.100.200', 'fd00:ec2::254'])(
+  'no allowlist allows the cloud metadata address %s',
+  (given) => {
+    const address = normalizeAddress(given)
+    for (const entries of [['public'], [address], EVERYTHING.split(',')]) {
+      const allowlist = PushAllowlist.parse(entries) as PushAllowlist
+      expect(allowlist.checkAddress('public.example', address)).toContain('always denied')
+    }
+  },
 )

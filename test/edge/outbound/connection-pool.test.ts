@@ -1,6 +1,6 @@
 // Tests the HTTP client of push requests against scripted loopback servers.
 
-import { afterEach, expect, test } from 'bun:test'
+import { afterEach, describe, expect, test } from 'bun:test'
 import { Buffer } from 'node:buffer'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { HttpConnectionPool, type HttpExchangeResult } from '../../../src/edge/outbound/connection-pool.ts'
@@ -14,7 +14,7 @@ afterEach(() => cleanups.splice(0).forEach((cleanUp) => cleanUp()))
 
 interface ScriptedServer {
   readonly sockets: Socket[]
-  exchange(timeoutMs?: number): Promise<HttpExchangeResult>
+  exchange(timeoutMs?: number, request?: Uint8Array): Promise<HttpExchangeResult>
 }
 
 /** Starts a server that calls `onRequest` for each request, with the number of that request on its connection. */
@@ -32,7 +32,7 @@ async function startServer(onRequest: (socket: Socket, count: number) => void): 
   })
   const pool = new HttpConnectionPool()
   const destination = { address: '127.0.0.1', port: (server.address() as AddressInfo).port, tlsHost: null }
-  return { sockets, exchange: (timeoutMs = 30_000) => pool.exchange(destination, REQUEST, timeoutMs, 30_000) }
+  return { sockets, exchange: (timeoutMs = 30_000, request = REQUEST) => pool.exchange(destination, request, timeoutMs, 30_000) }
 }
 
 test.each([
@@ -114,4 +114,37 @@ test.each([
   expect<string>((await server.exchange(600_000)).kind).toBe(kind)
   // The bound allows for the socket buffers of the kernel.
   expect(await closed).toBeLessThan(16 << 20)
+})
+
+describe('a server that responds before it has read the request', () => {
+  /** Larger than the socket buffers of the kernel. */
+  const LARGE_REQUEST = Buffer.alloc(24 << 20, 'x')
+
+  test.each([
+    ['keeps the connection open', OK],
+    ['announces that it will close the connection', 'HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n'],
+    ['sends a body without a length', 'HTTP/1.0 200 OK\r\n\r\n'],
+    ['does not end its body', CHUNKED],
+  ])('and %s receives the whole request', async (_, response) => {
+    const { promise: received, resolve } = Promise.withResolvers<number>()
+    const server = await startServer((socket, count) => {
+      if (count === 1) socket.on('close', () => resolve(socket.bytesRead)).write(response)
+      if (socket.bytesRead === LARGE_REQUEST.length) resolve(socket.bytesRead)
+    })
+    expect(await server.exchange(60_000, LARGE_REQUEST)).toMatchObject({ status: 200 })
+    expect(await received).toBe(LARGE_REQUEST.length)
+  })
+
+  test.each<[string, (socket: Socket) => void]>([
+    ['stops reading', (socket) => socket.pause().write(OK)],
+    ['closes the connection', (socket) => socket.pause().write(OK, () => socket.destroy())],
+  ])('and %s has not accepted the request', async (_, respond) => {
+    const server = await startServer((socket, count) => count === 1 && respond(socket))
+    expect((await server.exchange(500, LARGE_REQUEST)).kind).toBe('no-response')
+  })
+
+  test('with an error ends the request at once', async () => {
+    const server = await startServer((socket) => socket.pause().write('HTTP/1.1 413 x\r\ncontent-length: 0\r\n\r\n'))
+    expect(await server.exchange(600_000, LARGE_REQUEST)).toMatchObject({ status: 413 })
+  })
 })
