@@ -289,6 +289,10 @@ export const WEBHOOKS_MAX = 10_000
 export const WEBHOOKS_PER_TOPIC_MAX = 100
 /** Maximum number of request headers that an inbound webhook can list in `keepHeaders`. */
 export const WEBHOOK_KEPT_HEADERS_MAX = 16
+/** Largest `ratePerS` of an inbound webhook, in deliveries per second. */
+export const WEBHOOK_RATE_PER_S_MAX = 1_000_000
+/** Maximum number of replaced secrets of one API key, webhook or push queue that are valid at the same time. */
+export const ROTATED_SECRETS_MAX = 16
 
 /** Longest delay of a record. */
 export const SCHEDULE_MS_MAX = 31_536_000_000

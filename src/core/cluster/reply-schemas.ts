@@ -4,7 +4,7 @@
 
 import { type Infer, type InferByKind, limits, schema, type Validator } from '../base/index.ts'
 import { isGrantList, isQuota } from '../access/index.ts'
-import { isAccessMode, isKeyHash, isKeyId, isKeyName, isPrincipal } from './access/access-records.ts'
+import { isAccessMode, isKeyHash, isKeyId, isKeyName, isPrincipal, SECRETS_MAX } from './access/access-records.ts'
 import { isBrokerFeatureLevel, isConfig, isDrains, isNodeId, isText, REPLICAS_MAX } from './command-schemas.ts'
 import type { PartitionImage, TopicImage } from './image.ts'
 import type { InvalidField } from './topic-config-check.ts'
@@ -62,7 +62,10 @@ const isTopic = objectWith({
 const isKey = objectWith({
   id: isKeyId,
   name: isKeyName,
-  secrets: listOf(objectWith({ hash: isKeyHash, until: nullable(isCount), proofKey: optional(isKeyHash) }), 2),
+  secrets: listOf(
+    objectWith({ hash: isKeyHash, until: nullable(isCount), proofKey: optional(isKeyHash) }),
+    SECRETS_MAX,
+  ),
   grants: isGrantList,
   expiresAt: nullable(isCount),
   createdAt: isCount,

@@ -251,7 +251,8 @@ class HttpConnection {
     else this.close()
     if (head === null) this.#finish({ kind: 'no-response', reason })
     else if (!isAcceptedEarly(pending!)) this.#finish({ kind: 'response', ...head })
-    else this.#finish({ kind: 'no-response', reason: `the endpoint sent HTTP ${head.status} but did not read the body` })
+    else
+      this.#finish({ kind: 'no-response', reason: `the endpoint sent HTTP ${head.status} but did not read the body` })
   }
 
   #closeGracefully(): void {

@@ -104,14 +104,20 @@ export class PushRequestEncoder {
 /** Returns the text of a JSON string if it is sent as a media type other than JSON. Other values are unchanged. */
 function convertJsonValue(value: Uint8Array, contentType: string): Uint8Array {
   const isString = value.find((byte) => byte > 0x20) === QUOTE
-  return isString && !JSON_MEDIA_TYPE.test(contentType) ? Buffer.from(JSON.parse(decoder.decode(value)) as string) : value
+  return isString && !JSON_MEDIA_TYPE.test(contentType)
+    ? Buffer.from(JSON.parse(decoder.decode(value)) as string)
+    : value
 }
 
 /**
  * Returns the headers that can come from several sources. The queue's headers override the record's headers, and both
  * override the defaults. Returns null if only the defaults apply.
  */
-function collectReplaceableHeaders(request: PushRequest, record: RecordFieldSpans, contentType: string): Map<string, string> | null {
+function collectReplaceableHeaders(
+  request: PushRequest,
+  record: RecordFieldSpans,
+  contentType: string,
+): Map<string, string> | null {
   if (record.headerCount === 0 && request.headers.length === 0) return null
   const headers = new Map([
     ['user-agent', USER_AGENT],

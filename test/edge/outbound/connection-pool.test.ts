@@ -32,7 +32,10 @@ async function startServer(onRequest: (socket: Socket, count: number) => void): 
   })
   const pool = new HttpConnectionPool()
   const destination = { address: '127.0.0.1', port: (server.address() as AddressInfo).port, tlsHost: null }
-  return { sockets, exchange: (timeoutMs = 30_000, request = REQUEST) => pool.exchange(destination, request, timeoutMs, 30_000) }
+  return {
+    sockets,
+    exchange: (timeoutMs = 30_000, request = REQUEST) => pool.exchange(destination, request, timeoutMs, 30_000),
+  }
 }
 
 test.each([
@@ -122,7 +125,10 @@ describe('a server that responds before it has read the request', () => {
 
   test.each([
     ['keeps the connection open', OK],
-    ['announces that it will close the connection', 'HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n'],
+    [
+      'announces that it will close the connection',
+      'HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n',
+    ],
     ['sends a body without a length', 'HTTP/1.0 200 OK\r\n\r\n'],
     ['does not end its body', CHUNKED],
   ])('and %s receives the whole request', async (_, response) => {

@@ -1,7 +1,7 @@
 // The access control records of the metadata log (feature level 3). Each record replaces the entire state of one API
 // key, or the access mode.
 
-import { type Infer, type InferByKind, schema, type Validator } from '../../base/index.ts'
+import { type Infer, type InferByKind, limits, retainRotatedSecrets, schema, type Validator } from '../../base/index.ts'
 import { isGrantList, isQuota } from '../../access/index.ts'
 
 const { isCount, nonEmptyListOf, nullable, objectWith, oneOf, optional, stringMatching, stringUpTo } = schema
@@ -23,8 +23,8 @@ const PRINCIPAL = /^[A-Za-z0-9._:/@+-]{1,256}$/
 const KEY_ID = /^[a-z0-9]{12}$/
 const HASH = /^[0-9a-f]{64}$/
 const NAME_CHARS_MAX = 256
-/** An API key has at most two secrets: the current one, and the previous one after a rotation. */
-const SECRETS_MAX = 2
+/** The current secret and those that rotations have replaced. Below feature level 7, at most two are stored. */
+export const SECRETS_MAX = 1 + limits.ROTATED_SECRETS_MAX
 
 export const isKeyId = stringMatching(KEY_ID)
 export const isPrincipal = stringMatching(PRINCIPAL)
@@ -49,6 +49,20 @@ const SECRET_SCHEMA = {
  * sufficient.
  */
 export type ApiKeySecret = Infer<typeof SECRET_SCHEMA>
+
+/**
+ * Returns the secrets that stay valid when a rotation replaces the first of `secrets`. Earlier replaced secrets are kept
+ * only if `keepsEarlier` is set, because older brokers cannot read more than two secrets.
+ */
+export function retireSecrets<Secret extends { readonly until: number | null }>(
+  [current, ...earlier]: readonly Secret[],
+  overlapMs: number,
+  now: number,
+  keepsEarlier: boolean,
+): Secret[] {
+  const replaced = overlapMs > 0 ? { ...current, until: now + overlapMs } : null
+  return retainRotatedSecrets(replaced, keepsEarlier ? earlier.filter(({ until }) => until! > now) : [])
+}
 
 export const ACCESS_RECORD_SCHEMAS = {
   'key-put': {
