@@ -9,6 +9,7 @@
 //   … --push                       does the same for a queue that pushes to a URL
 //   … --queues                     does the same for queue receivers and queue limits
 //   … --keys                       does the same for creating and revoking API keys; the four flags can be combined
+//   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
 //
@@ -79,6 +80,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       queueControls: queues,
       push,
       keys,
+      cuts: values.cuts || options.bug === 'keep-cut-off-leader',
     })
   },
   counts: (sum) =>
@@ -101,6 +103,7 @@ const { values } = parseArgs({
     queues: { type: 'boolean', default: false },
     push: { type: 'boolean', default: false },
     keys: { type: 'boolean', default: false },
+    cuts: { type: 'boolean', default: false },
     bug: { type: 'string' },
     search: { type: 'boolean', default: false },
   },

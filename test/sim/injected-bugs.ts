@@ -60,6 +60,7 @@ const SIMULATION_BY_BUG = {
   'allow-without-lease': 'cluster',
   'remove-last-admin': 'cluster',
   'trust-restored-folder': 'cluster',
+  'keep-cut-off-leader': 'cluster',
   'report-unknown-end': 'cluster',
 } as const satisfies Record<InjectedBug, Simulation>
 

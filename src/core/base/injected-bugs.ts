@@ -121,6 +121,8 @@ type BrokerBug =
   | 'remove-last-admin'
   /** A restarted broker leads without comparing logs, although its data folder may have been rolled back. */
   | 'trust-restored-folder'
+  /** No follower takes over a partition whose leader is cut off from its followers. */
+  | 'keep-cut-off-leader'
   /** A new leader reports the end of the log before it knows which records are committed. */
   | 'report-unknown-end'
 

@@ -159,6 +159,11 @@ export class Broker {
     return forEachTimeSliced(this.#parts.clock, items, visit)
   }
 
+  /** Returns how long this broker has been unable to exchange records with another, or 0 if it can. */
+  peerUnreachableMs(nodeId: number): number {
+    return this.#parts.replication.reachability.unreachableMs(nodeId)
+  }
+
   /** Computes the replication status of all local replicas, yielding to the event loop periodically. */
   measureReplication(): Promise<ReplicationStatus> {
     return this.#parts.replication.measure()

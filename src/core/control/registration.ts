@@ -45,7 +45,7 @@ const LEGACY_HEARTBEAT_INTERVAL_MS = 1_000
 const HEARTBEAT_INTERVAL_MS = 500
 /** Maximum time to wait for a heartbeat response before scheduling the next heartbeat. */
 const HEARTBEAT_TIMEOUT_MS = 1_000
-const LEASE_MS = BROKER_SESSION_TIMEOUT_MS - 1_000
+export const LEADER_LEASE_MS = BROKER_SESSION_TIMEOUT_MS - 1_000
 /**
  * The shorter heartbeat interval that applies while the broker is fenced or after a heartbeat has failed. It lets the
  * broker become a leader again sooner.
@@ -119,7 +119,7 @@ export class BrokerRegistration {
     if (this.#isClosed) return
     if (reply?.kind === 'stale-broker') await this.register()
     const isWell = reply?.kind === 'heard' && !reply.isFenced
-    if (isWell) this.#leaseEndMs = sentMs + LEASE_MS
+    if (isWell) this.#leaseEndMs = sentMs + LEADER_LEASE_MS
     void quorum.grow()
     void levels.maybeAutoUpgrade()
     const replicates = metadata.image.featureLevel >= REPLICATION_FEATURE_LEVEL

@@ -51,14 +51,26 @@ export async function collectBrokerFindings(broker: Broker, host: HostMeasuremen
     ...diskFindings(broker),
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
-    // A fenced peer is reported as `broker-down`. This finding covers a broken connection between two live brokers.
-    ...host.peersDown
-      .filter((peer) => broker.image.broker(peer)?.isFenced === false)
-      .map((peer): HealthFinding => {
-        const what = `Broker ${nodeId} cannot reach broker ${peer}`
-        return { code: 'peer-down', subject: { broker: peer }, what, reportAfterMs: PEER_DOWN_MS }
-      }),
+    ...peerFindings(broker, host),
   ]
+}
+
+/** Reports broken connections between two live brokers. A fenced peer is reported as `broker-down`. */
+function peerFindings(broker: Broker, { peersDown }: HostMeasurements): HealthFinding[] {
+  const { nodeId } = broker.identity
+  const findings: HealthFinding[] = []
+  for (const { nodeId: peer } of broker.image.liveBrokers()) {
+    if (peer === nodeId) continue
+    const finding = { code: 'peer-down', subject: { broker: peer } } as const
+    const what = `Broker ${nodeId} cannot reach broker ${peer}`
+    const forMs = broker.peerUnreachableMs(peer)
+    if (peersDown.includes(peer)) findings.push({ ...finding, what, reportAfterMs: PEER_DOWN_MS })
+    else if (forMs >= PEER_DOWN_MS) {
+      const why = 'connections open, but large messages do not arrive'
+      findings.push({ ...finding, what: `${what}: ${why}`, sinceMs: broker.nowMs() - Math.round(forMs) })
+    }
+  }
+  return findings
 }
 
 const REPAIR_ADVICE =

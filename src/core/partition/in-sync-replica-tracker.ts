@@ -261,12 +261,14 @@ export class InSyncReplicaTracker {
    * Returns the ISR change to propose now, or null if there is none. It removes lagging followers. It adds followers
    * that have all committed records and have reached the first offset of this leader's epoch. Only one proposal is in
    * flight at a time. `mayJoin` returns whether the controller would accept a broker with the given broker epoch.
+   * `mustLeave` returns whether a member is to be removed regardless of its lag.
    */
   propose(
     log: { readonly endOffset: number; readonly highWatermark: number },
     { lagMsMax, lagMessagesMax }: ReplicaLagLimits,
     nowMs: number,
     mayJoin: (nodeId: number, brokerEpoch: number) => boolean,
+    mustLeave: (nodeId: number) => boolean = () => false,
   ): IsrChangeProposal | null {
     if (this.#proposed !== null) {
       if (!this.#mustRepeat) return null
@@ -287,6 +289,7 @@ export class InSyncReplicaTracker {
           follower.divergentEpoch !== undefined || syncedEnd >= Math.max(log.highWatermark, this.#epochStart)
         return hasAll && mayJoin(nodeId, follower.brokerEpoch)
       }
+      if (mustLeave(nodeId)) return false
       const isFar = lagMessagesMax < 0 || log.endOffset - syncedEnd > lagMessagesMax
       return nowMs - follower.caughtUpMs <= lagMsMax || !isFar
     })

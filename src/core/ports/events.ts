@@ -372,6 +372,11 @@ export const LOG_EVENT_CATALOGUE = {
       'this broker lead with the records that it has.',
     'topic partition from waitsFor',
   ),
+  'leader-unreachable': warn(
+    'This broker took over a partition, because it cannot exchange records with the previous leader and can with ' +
+      'enough other replicas. No acknowledged record is lost. Check the network to the previous leader.',
+    'topic partition leader',
+  ),
   'leader-lacks-records': warn(
     'After this broker crashed or was restored from a backup, it was elected leader of a partition and found that a ' +
       'follower has a longer log. Leadership moves to that follower so that no records are lost.',

@@ -26,6 +26,7 @@ export const PEER_MESSAGE_SUBJECTS = [
   'request',
   'repair',
   'subscriber',
+  'probe',
 ] as const
 export type PeerMessageSubject = (typeof PEER_MESSAGE_SUBJECTS)[number]
 

@@ -93,6 +93,10 @@ export class ReplicaFetcher {
     return this.#followed.size === 0
   }
 
+  get partitions(): Iterable<LocalPartition> {
+    return this.#followed
+  }
+
   /** Starts replicating the partition in its current leader epoch. */
   follow(localPartition: LocalPartition): void {
     this.#followed.add(localPartition)

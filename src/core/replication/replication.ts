@@ -2,8 +2,8 @@
 // per leader. As a leader, it has one `FollowerFetchSession` per follower and proposes ISR changes to the controller.
 
 import { forEachTimeSliced } from '../base/index.ts'
-import type { ClusterImage } from '../cluster/index.ts'
-import type { ClusterMember } from '../control/index.ts'
+import { type ClusterImage, V0_3_FEATURE_LEVEL } from '../cluster/index.ts'
+import { type ClusterMember, LEADER_LEASE_MS } from '../control/index.ts'
 import { PeriodicTask, type Timers } from '../timers/index.ts'
 import type { IsrChangeProposal, IsrProposalOutcome } from '../partition/index.ts'
 import {
@@ -20,6 +20,8 @@ import type { LocalPartition, ReplicationListener } from '../replicas/index.ts'
 import { CatchUpThrottle } from './catch-up-throttle.ts'
 import { decodeReplicaMessage, encodeReplicaMessage, STREAMING_REPLICATION_FEATURE_LEVEL } from './fetch-codec.ts'
 import { FollowerFetchSession, type FollowerFetchSessionContext } from './follower-fetch-session.ts'
+import { LeadershipClaims } from './leadership-claims.ts'
+import { PeerReachability } from './peer-reachability.ts'
 import { ReplicaFetcher, type ReplicaFetcherContext } from './replica-fetcher.ts'
 import { type LogComparisonResult, compareLogs } from './log-comparison.ts'
 import { measureReplicationLag, type ReplicationStatus } from './replication-status.ts'
@@ -59,9 +61,18 @@ const COMPARISON_CHECKS_MAX = 10
  * election takes much less time. Requests that are waiting for a commit then fail with an unknown outcome.
  */
 const LEASE_LOSS_TIMEOUT_MS = 10_000
+/**
+ * How long after a change of leader the previous leader may still serve reads, if it has not learned of the change. The
+ * margin allows for clocks that run at different speeds.
+ */
+const PREVIOUS_LEASE_MS = LEADER_LEASE_MS + 100
 
 export class ReplicationManager implements ReplicationListener, PeerListener {
+  readonly reachability: PeerReachability
   readonly #context: ReplicationContext
+  readonly #claims: LeadershipClaims
+  /** The current leader epoch of each replicated partition, and the time at which this broker learned of it. */
+  readonly #epochs = new WeakMap<LocalPartition, { readonly leaderEpoch: number; readonly sinceMs: number }>()
   readonly #links = new Map<number, ReplicaFetcher>()
   readonly #feeds = new Map<number, FollowerFetchSession>()
   readonly #up = new Set<number>()
@@ -79,6 +90,9 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     this.#context = context
     this.#hadLeaseMs = context.clock.monotonic()
     const { nodeId, peers, timers, clock, random } = context
+    const mayProbe = (): boolean => context.image().featureLevel >= V0_3_FEATURE_LEVEL
+    this.reachability = new PeerReachability({ peers, clock, mayProbe })
+    this.#claims = new LeadershipClaims(context, this.reachability)
     this.#isrChecks = new PeriodicTask(timers, ISR_CHECK_INTERVAL_MS, () => this.#check())
     this.#shared = {
       timers,
@@ -97,6 +111,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
   }
 
   start(): void {
+    this.#context.peers.listen('probe', this.reachability)
     this.#context.peers.listen('replication', this)
     this.#isrChecks.start()
   }
@@ -126,6 +141,17 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     for (const [nodeId, link] of this.#links) if (nodeId !== leader) link.unfollow(localPartition)
     for (const feed of this.#feeds.values()) feed.wake(localPartition)
     if (leader !== null) this.#linkTo(leader).follow(localPartition)
+    this.#claims.onRoleChanged(localPartition)
+    const { leaderEpoch } = live
+    const isReplicated = leader !== null || this.#followed.has(localPartition)
+    if (isReplicated && this.#epochs.get(localPartition)?.leaderEpoch !== leaderEpoch)
+      this.#epochs.set(localPartition, { leaderEpoch, sinceMs: this.#context.clock.monotonic() })
+  }
+
+  /** Returns how long this broker has known the partition's current leader epoch. */
+  #epochMs(localPartition: LocalPartition): number {
+    const nowMs = this.#context.clock.monotonic()
+    return nowMs - (this.#epochs.get(localPartition)?.sinceMs ?? nowMs)
   }
 
   onAppended(localPartition: LocalPartition): void {
@@ -215,6 +241,23 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       this.#propose(localPartition)
       if (isAbandoned) localPartition.live.abortWaiters()
     })
+    if (!this.#isClosed) await this.#checkLeaders()
+  }
+
+  /** Probes the other brokers if necessary, and claims the partitions of leaders that are cut off. */
+  async #checkLeaders(): Promise<void> {
+    const { nodeId, clock } = this.#context
+    const others = Array.from(this.#context.image().liveBrokers(), (broker) => broker.nodeId).filter(
+      (other) => other !== nodeId,
+    )
+    this.reachability.check(others)
+    for (const other of others) {
+      const link = this.#links.get(other)
+      if (link === undefined || !this.reachability.isCutOff(other)) continue
+      await forEachTimeSliced(clock, link.partitions, (localPartition) => {
+        if (!this.#isClosed) this.#claims.consider(localPartition, this.#epochMs(localPartition))
+      })
+    }
   }
 
   /**
@@ -266,13 +309,20 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     if (comparison?.kind === 'lead') this.#context.onLogConfirmed(localPartition)
     const successor = comparison?.kind === 'hand-over' ? comparison.nodeId : null
     const image = this.#context.image()
+    // A previous leader that has not heard of this one must not miss a commit while its lease lasts. It may be any live
+    // replica in the ISR or ELR that has not fetched yet.
+    const isNew = this.#epochMs(localPartition) < PREVIOUS_LEASE_MS && image.featureLevel >= V0_3_FEATURE_LEVEL
+    const mayStillLead = (nodeId: number): boolean =>
+      isNew && image.broker(nodeId)?.isFenced === false && inSync.brokerEpochOf(nodeId) === null
+    if (localPartition.image?.elr.some(mayStillLead) === true) return
+    const mustLeave = (nodeId: number): boolean => this.reachability.isCutOff(nodeId) && !mayStillLead(nodeId)
     // Progress that a follower reported before a restart may not match its current log.
     const mayJoin = (nodeId: number, brokerEpoch: number): boolean => {
       const broker = image.broker(nodeId)
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
-      return isSame && (successor === null || nodeId === successor)
+      return isSame && !this.reachability.isCutOff(nodeId) && (successor === null || nodeId === successor)
     }
-    const proposal = inSync.propose(live, localPartition.lagBounds, this.#context.clock.monotonic(), mayJoin)
+    const proposal = inSync.propose(live, localPartition.lagBounds, this.#context.clock.monotonic(), mayJoin, mustLeave)
     if (proposal !== null) void this.#submit(localPartition, proposal)
   }
 

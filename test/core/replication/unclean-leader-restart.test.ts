@@ -75,7 +75,7 @@ function createUncleanLeader(wasTruncatedByRecovery = false): {
         return Promise.resolve({ kind: 'done' })
       },
     } as unknown as ReplicationContext['forwarding'],
-    image: () => ({ broker: () => other }) as unknown as ClusterImage,
+    image: () => ({ broker: () => other, liveBrokers: () => [] }) as unknown as ClusterImage,
     localPartitions: () => [held],
     localPartition: () => held,
     commits: bench.commits,

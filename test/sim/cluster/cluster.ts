@@ -11,6 +11,7 @@ import { SimRandom } from '../random.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
+import { LastingCutScenario } from './lasting-cuts.ts'
 import { SimPeerNetwork } from './links.ts'
 import { createGroupClients } from './group-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
@@ -94,6 +95,7 @@ export class ClusterSimulation {
   #nemesis: ClusterNemesis | null = null
   /** True once fault injection has ended. */
   isCalm = false
+  #calmAtMs = 0
   #working = 0
   #failure: string | null = null
 
@@ -189,11 +191,15 @@ export class ClusterSimulation {
     this.form()
     for (const client of this.#clients) void this.#work(client)
     if (this.#keys !== null) void this.#showKeys(this.#keys)
+    const lastingCut = this.#options.cuts === true ? new LastingCutScenario(this) : null
+    lastingCut?.run()
     this.#nemesis = new ClusterNemesis(this)
     this.pass(this.swarm.troubleMs)
     this.say('all faults healed')
     this.isCalm = true
+    this.#calmAtMs = this.world.now
     this.#nemesis.heal()
+    lastingCut?.heal()
     const rest = new ConvergenceChecker(this)
     do {
       this.until(
@@ -231,7 +237,7 @@ export class ClusterSimulation {
     const schedules = this.#schedules
     if (schedules === null) return false
     if (!this.brokers.some(({ life }) => this.finish(schedules.areDueSoon(life!.broker!)))) return false
-    if (this.world.now > this.swarm.troubleMs + FORMATION_TIMEOUT_MS + CONVERGENCE_TIMEOUT_MS)
+    if (this.world.now > this.#calmAtMs + FORMATION_TIMEOUT_MS + CONVERGENCE_TIMEOUT_MS)
       throw new ClusterInvariantError('S2: scheduled records that are due were not delivered')
     this.pass(1_000)
     return true
@@ -241,7 +247,7 @@ export class ClusterSimulation {
   #isPushing(): boolean {
     const push = this.#push
     if (push === null || !this.brokers.some(({ life }) => this.finish(push.hasPending(life!.broker!)))) return false
-    if (this.world.now > this.swarm.troubleMs + FORMATION_TIMEOUT_MS + 2 * CONVERGENCE_TIMEOUT_MS)
+    if (this.world.now > this.#calmAtMs + FORMATION_TIMEOUT_MS + 2 * CONVERGENCE_TIMEOUT_MS)
       throw new ClusterInvariantError('W1: the queue did not finish pushing after the endpoint had recovered')
     this.pass(1_000)
     return true

@@ -2,6 +2,8 @@
 // in-flight messages are lost. Messages are buffered while a link is partitioned in one or both directions, and a
 // connection that stays silent for too long is closed.
 //
+// A link that drops large packets stalls a channel at its first large message, as TCP does, but accepts new connections.
+//
 // A process that exits resets its connections. If its host fails too, peers see only silence, and new connections are
 // not refused.
 
@@ -42,6 +44,8 @@ interface Message {
 /** The idle timeout and the probe timeout match those in `edge/peer`. */
 const IDLE_TIMEOUT_MS = 8_000
 const PROBE_TIMEOUT_MS = 500
+/** Size of the largest message that fits in one packet. */
+const PACKET_BYTES_MAX = 1_400
 
 /** One end of a connection. */
 class ConnectionEndpoint {
@@ -49,6 +53,8 @@ class ConnectionEndpoint {
   /** Arrival time of the last message on each channel, which keeps delivery in order. */
   readonly lastAt = { control: 0, bulk: 0 }
   readonly held: { lane: PeerChannelName; message: Message }[] = []
+  /** The channels that are stuck behind a dropped large packet. */
+  readonly stalled = new Set<PeerChannelName>()
   readonly process: NetworkedProcess
   other!: ConnectionEndpoint
 
@@ -70,6 +76,8 @@ export class SimPeerNetwork {
   readonly #ends = new Map<NetworkedProcess, Map<number, ConnectionEndpoint>>()
   /** Number of active partitions of each link, keyed by `from to`. */
   readonly #cuts = new Map<string, number>()
+  /** The links that drop large packets, keyed by `from to`. */
+  readonly #narrow = new Set<string>()
 
   constructor(world: SimWorld, random: SimRandom, times: LinkLatencies) {
     this.#world = world
@@ -129,10 +137,26 @@ export class SimPeerNetwork {
     for (const { lane, message } of end?.held.splice(0) ?? []) this.#carry(end!, lane, message)
   }
 
+  /** Drops the large packets that `from` sends to `to`, until `passLargePackets` is called. */
+  dropLargePackets(from: number, to: number): void {
+    this.#narrow.add(`${from} ${to}`)
+  }
+
+  /** Ends all `dropLargePackets` faults. A stalled channel recovers when its connection times out. */
+  passLargePackets(): void {
+    this.#narrow.clear()
+  }
+
   send(from: NetworkedProcess, to: number, lane: PeerChannelName, message: Message): boolean {
     const end = this.#ends.get(from)?.get(to)
     if (end === undefined || !end.isUp) return false
-    if (this.isCut(from.peer.nodeId, to)) end.held.push({ lane, message })
+    if (end.stalled.has(lane)) return true
+    if (message.bytes.length > PACKET_BYTES_MAX && this.#narrow.has(`${from.peer.nodeId} ${to}`)) {
+      end.stalled.add(lane)
+      this.#world.after(IDLE_TIMEOUT_MS, () => {
+        if (end.isUp) this.#breakBoth(end)
+      })
+    } else if (this.isCut(from.peer.nodeId, to)) end.held.push({ lane, message })
     else this.#carry(end, lane, message)
     return true
   }
@@ -163,7 +187,9 @@ export class SimPeerNetwork {
 
   #carry(end: ConnectionEndpoint, lane: PeerChannelName, { subject, bytes }: Message): void {
     const arriving = this.flips > 0 && subject === 'replication' ? this.#flipped(bytes) : bytes
-    const at = Math.max(this.#world.now + this.#delay(), end.lastAt[lane])
+    // Probes draw no random delay, so that their number does not change the rest of a seed's history.
+    const delayMs = subject === 'probe' ? this.times.delayMsMin : this.#delay()
+    const at = Math.max(this.#world.now + delayMs, end.lastAt[lane])
     end.lastAt[lane] = at
     const { other } = end
     this.#world.after(at - this.#world.now, () => {

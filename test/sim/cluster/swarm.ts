@@ -68,11 +68,13 @@ export interface RequiredWorkloads {
   readonly queueControls?: boolean
   readonly push?: boolean
   readonly keys?: boolean
+  /** Whether a lasting network cut precedes the other faults. It needs at least three brokers. */
+  readonly cuts?: boolean
 }
 
 export function generateClusterSwarmConfig(seed: number, needs: RequiredWorkloads = {}): ClusterSwarmConfig {
   const random = new SimRandom(seed, 'swarm')
-  const brokers = random.pick([2, 3, 3, 3, 4])
+  const brokers = random.pick(needs.cuts === true ? [3, 3, 4, 4, 5] : [2, 3, 3, 3, 4])
   // With `flush: os`, records are acknowledged before they are synced, so only one host at a time may lose power.
   const isLazy = random.chance(0.15)
   const isJournaled = random.chance(0.6)

@@ -146,6 +146,19 @@ export function transferLeadershipFrom(
   return { ...partition, leader: next, leaderEpoch: election.epoch, partitionEpoch: election.epoch }
 }
 
+/**
+ * Makes a member of the ELR the leader although the ISR is not empty. An ELR exists only while the ISR is below its
+ * minimum, so the current leader cannot commit. The members of the old ISR move to the ELR. Requires feature level 7,
+ * from which a new leader waits for the lease of its predecessor to expire.
+ */
+export function transferLeadershipToElr(
+  partition: PartitionImage,
+  nodeId: number,
+  election: ElectionContext,
+): PartitionImage {
+  return { ...withIsr(partition, [nodeId], election), leader: nodeId, leaderEpoch: election.epoch }
+}
+
 /** Clears the ELR if the ISR meets `minInSync`, because the high watermark can then advance without the ELR members. */
 export function clearElrIfMinIsrMet(partition: PartitionImage, minInSync: number): PartitionImage {
   if (partition.elr.length === 0 || partition.isr.length < minInSync) return partition
