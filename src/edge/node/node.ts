@@ -69,6 +69,7 @@ import {
 } from './credential-reload.ts'
 import { StartupError, wrapStartupErrors, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
 import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
+import { notifyServiceManager } from './service-manager.ts'
 import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
 import { parseTopicDefaults } from './topic-defaults.ts'
@@ -82,6 +83,8 @@ const SOCKET_IDLE_TIMEOUT_S = 60
  * again.
  */
 const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
+/** The errors of `listen` while the host does not have the address yet, or cannot resolve its name yet. */
+const NETWORK_NOT_UP_CODES: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAGAIN', 'ENOTFOUND'])
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
 
 /**
@@ -114,6 +117,8 @@ export async function serve(config: Config): Promise<void> {
   // Make all new files accessible only to their owner. This includes the files that SQLite creates for the data
   // directory lock.
   process.umask(0o077)
+  // Handle SIGHUP before reading the files that it reloads, so that no change to them is missed.
+  const reloads = new CredentialReloadScheduler()
   const adminKey = loadAdminKey(config)
   const tokens = loadTokenVerifier(config, events)
   const audit = openAuditLog(config, systemClock, metrics)
@@ -150,7 +155,6 @@ export async function serve(config: Config): Promise<void> {
     lock.release()
     process.exit(0)
   })
-  const reloads = new CredentialReloadScheduler()
   events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config) })
   const restrictPartitionFiles = restrictFolderPermissions(config.data, ({ tightened, refused }) => {
     if (tightened > 0) events.info('data-folder-tightened', { tightened })
@@ -167,6 +171,8 @@ export async function serve(config: Config): Promise<void> {
   let startBlocker: string | null = null
   const server = openListener(config, sockets, connections, certificates, () => startBlocker)
   connections.start(server.port)
+  // Do not wait for readiness, which in a cluster depends on brokers that may be started after this one.
+  notifyServiceManager()
   if (certificates !== null) reloads.add(createCertificateReloader(certificates, server, events))
   let broker: Broker | null = null
   const hooks: ClusterConnectionHooks = {
@@ -348,10 +354,8 @@ function openListener(
     })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new StartupError(
-      `cannot listen on ${config.host}:${config.port}: ${why}`,
-      NON_RETRYABLE_STARTUP_ERROR_OPTIONS,
-    )
+    const mayPass = error instanceof Error && 'code' in error && NETWORK_NOT_UP_CODES.has(error.code)
+    throw new StartupError(`cannot listen on ${config.host}:${config.port}: ${why}`, { mayPass })
   }
 }
 

@@ -1,5 +1,5 @@
 // Tests the usual mistakes of a service or container setup. Each must end the broker with one line that names the cause,
-// and with exit code 78, after which systemd does not restart it.
+// and with exit code 78, after which systemd does not restart it, unless the cause can pass.
 
 import { $ } from 'bun'
 import { afterEach, beforeEach, expect, test } from 'bun:test'
@@ -89,4 +89,10 @@ test.each(['--cluster-secret-file', '--admin-key-file'])('a missing %s is report
   const lines = await readFailure([binaryPath()], flag, missing)
   expect(lines).toEqual([expect.stringContaining(`naru: ${flag}: `)])
   expect(lines[0]).toContain(missing)
+})
+
+test('a listen address that the host does not have yet gives exit code 1, so that the start is retried', async () => {
+  const command = $`${binaryPath()} serve --data ${data} --port 0 --host 192.0.2.1 --access open`
+  const { exitCode, stderr } = await command.nothrow().quiet()
+  expect([exitCode, stderr.toString()]).toEqual([1, expect.stringContaining('cannot listen on 192.0.2.1')])
 })
