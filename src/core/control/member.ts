@@ -20,7 +20,7 @@ import { CommandForwarder } from './command-forwarder.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import { BrokerRegistration } from './registration.ts'
 import type { Timers } from '../timers/index.ts'
-import { VoterManager } from './voters.ts'
+import { FAULT_TOLERANT_VOTERS_MIN, VoterManager } from './voters.ts'
 
 export interface BrokerClusterOptions {
   peers: PeerNetwork
@@ -33,6 +33,8 @@ export interface BrokerClusterOptions {
   rack: string | null
   /** The host's boot id. Absent or null if the host does not provide one. */
   bootId?: string | null
+  /** If the data folder was empty at this start, the number of brokers that responded at the seed addresses. */
+  brokersMet?: number
 }
 
 export interface ClusterMemberDeps {
@@ -109,6 +111,15 @@ export class ClusterMember {
 
   get voters(): readonly number[] {
     return this.#quorum.voters
+  }
+
+  /**
+   * Whether this broker is new, was started together with enough brokers for a fault-tolerant quorum, and has not seen
+   * that quorum yet. Until then, the loss of the first voter would stop the cluster for good.
+   */
+  get isAwaitingVoters(): boolean {
+    const brokersMet = this.#deps.cluster?.brokersMet ?? 0
+    return brokersMet >= FAULT_TOLERANT_VOTERS_MIN && !this.#quorum.hasBeenFaultTolerant()
   }
 
   /**

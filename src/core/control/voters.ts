@@ -11,12 +11,15 @@ import { nextVoterChange, targetVoterCount, type VoterChange } from './voter-pla
 
 /** Maximum time to wait for a voter change to commit. It takes one round trip unless a required voter is down. */
 const COMMIT_TIMEOUT_MS = 5_000
+/** The smallest quorum that survives the loss of a voter. */
+export const FAULT_TOLERANT_VOTERS_MIN = 3
 
 export class VoterManager {
   readonly #metadata: MetadataService
   readonly #timers: Timers
   readonly #events: EventLogger
   #isGrowing = false
+  #hasBeenFaultTolerant = false
   /**
    * Maps each broker that an operator removed from the voters to its broker epoch at the time of removal. The
    * controller does not add such a broker back automatically until the broker restarts.
@@ -36,6 +39,11 @@ export class VoterManager {
 
   get voters(): readonly number[] {
     return (this.#metadata.quorum.raft?.voters ?? []).map(nodeIdOf)
+  }
+
+  /** Whether the quorum has had enough voters to survive the loss of one, at this or an earlier call. */
+  hasBeenFaultTolerant(): boolean {
+    return (this.#hasBeenFaultTolerant ||= this.voters.length >= FAULT_TOLERANT_VOTERS_MIN)
   }
 
   /** Executes an operator's command. */
@@ -82,6 +90,8 @@ export class VoterManager {
    * controller.
    */
   async grow(): Promise<void> {
+    // Record the fact even if nobody asks for it before the quorum shrinks again.
+    this.hasBeenFaultTolerant()
     if (this.#isGrowing) return
     this.#isGrowing = true
     try {

@@ -103,7 +103,7 @@ export async function connectToCluster(
   const self = { clusterId: null, nodeId: nodeId ?? 1, directoryId: null, address, processId }
   const revealsSeeds = config.adminKeyFile === ''
   const search = { world, self, seeds, mayForm: config.join.length === 0, revealsSeeds, book, events, hooks }
-  const formation = isEmpty ? await searchCluster(search) : null
+  const { formation = null, brokersMet = 0 } = isEmpty ? await searchCluster(search) : {}
   const origin = formation?.kind === 'join' ? { clusterId: formation.clusterId } : { isFounder: isEmpty }
   const folder = await DataFolder.open(dependencies, { ...origin, ...expected }, foreignFiles)
   const { identity } = folder
@@ -133,7 +133,7 @@ export async function connectToCluster(
   hooks.acceptPeers(transport)
   const rack = config.rack === '' ? null : config.rack
   return {
-    cluster: { peers: transport, joins, address, rack, bootId: readBootId() },
+    cluster: { peers: transport, joins, address, rack, bootId: readBootId(), brokersMet },
     transport,
     marks: new ForwardingSigner(() => secrets.current),
     requests: new ForwardedRequestChannel(transport),
@@ -185,7 +185,7 @@ interface ClusterSearchOptions {
  * an authenticated broker rejects this broker. A broker is authenticated if it has proved that it has the cluster
  * secret.
  */
-async function searchCluster(search: ClusterSearchOptions): Promise<ClusterFormationDecision> {
+async function searchCluster(search: ClusterSearchOptions): Promise<{ formation: ClusterFormationDecision; brokersMet: number }> {
   const { world, self, seeds, mayForm, book, events, hooks } = search
   const seedsDigest = createHash('sha256')
     .update(JSON.stringify([mayForm, seeds.toSorted()]))
@@ -209,12 +209,14 @@ async function searchCluster(search: ClusterSearchOptions): Promise<ClusterForma
     if (isFirstTime(`${address} ${why}`)) events.warn('join-waiting', { seed: new URL(address).host, why })
   }
   const peersOfCluster = new Map<string, readonly { nodeId: number; address: string }[]>()
+  const processAt = new Map<string, string>()
   const probe = async (address: string): Promise<SeedBrokerProbeResult> => {
     const result = await exchangePeerIdentities(world, self, address)
     if (result.kind === 'met') {
       setBlocker(address, null)
       const { peer, peers } = result
       const { clusterId, processId = address } = peer
+      processAt.set(address, processId)
       if (clusterId === null) return { kind: 'empty', processId, hasSameSeeds: peer.seedsDigest === seedsDigest }
       peersOfCluster.set(clusterId, [...peers, peer])
       return { kind: 'member', clusterId }
@@ -240,7 +242,7 @@ async function searchCluster(search: ClusterSearchOptions): Promise<ClusterForma
     const formation = await discoverOrFormCluster({ clock, processId, seeds, mayForm, probe, callers, onBlocked })
     const peers = formation.kind === 'join' ? (peersOfCluster.get(formation.clusterId) ?? []) : []
     for (const { nodeId, address } of peers) if (nodeId !== self.nodeId) book.put(nodeId, address)
-    return formation
+    return { formation, brokersMet: new Set(processAt.values()).size }
   } finally {
     listener.close()
     hooks.setStartBlocker(null)

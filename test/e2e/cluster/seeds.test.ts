@@ -73,8 +73,12 @@ test('brokers with the same --seeds wait for a missing seed, form one cluster an
   const urls = ports.map((port) => `http://127.0.0.1:${port}`)
   await waitUntilBlocked(urls[0], `waiting for its seeds (127.0.0.1:${ports[2]}). Start the seeds`)
   const brokers = [one, two, spawn(3)]
+  const votersWhenReady = urls.map(async (url) => {
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(`${url}/readyz`)).ok, 20)
+    return ((await (await fetch(`${url}/v1/cluster`)).json()) as ClusterView).voters.length
+  })
+  expect(await Promise.all(votersWhenReady)).toEqual([3, 3, 3])
   await Promise.all(brokers.map((broker) => broker.ready()))
-  await waitForThreeVoters(two)
   const { clusterId } = await clusterOf(two)
   for (const broker of brokers) expect((await clusterOf(broker)).clusterId).toBe(clusterId)
   expect(brokers.map(({ output }) => output.includes('cluster-formed'))).toEqual([true, false, false])
