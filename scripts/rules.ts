@@ -51,6 +51,7 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   },
   'voter-count-mismatch': { for: '5m', expr: 'naru_raft_voters != naru_raft_voters_target' },
   'rack-loss-stops-writes': { for: '15m', expr: 'naru_rack_loss_risks > 0' },
+  'host-loss-stops-writes': { for: '15m', expr: 'naru_host_loss_risks > 0' },
   'peer-down': { for: '5m', expr: 'naru_peer_up == 0' },
   'mixed-versions': {
     for: '2h',

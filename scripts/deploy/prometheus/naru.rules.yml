@@ -81,8 +81,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The failure of a single rack would stop writes, because that rack hosts too many of the metadata quorum's voters or too many replicas of a partition. The cluster works normally while the rack is up."
-          action: 'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, move one replica of each listed partition to another rack with `naru cluster reassign TOPIC PARTITION BROKERS`. `naru cluster status` shows the rack of each broker. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          action: 'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up. `naru cluster status` shows the rack of each broker.'
           runbook: /docs/runbooks/rack-loss-stops-writes
+      - alert: NaruHostLossStopsWrites
+        expr: 'naru_host_loss_risks > 0'
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The failure of a single host would stop writes, because its brokers hold too many of the metadata quorum's voters or too many replicas of a partition. Brokers that advertise the same host name or IP address count as one host."
+          action: 'If the cluster has only two hosts, add a broker on a third. The controller then spreads the voters over the hosts. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up.'
+          runbook: /docs/runbooks/host-loss-stops-writes
       - alert: NaruPeerDown
         expr: 'naru_peer_up == 0'
         for: 5m

@@ -102,9 +102,20 @@ export const HEALTH_FINDING_CATALOGUE = {
       "quorum's voters or too many replicas of a partition. The cluster works normally while the rack is up.",
     doNext:
       'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over ' +
-      'the racks. If the finding names a topic, move one replica of each listed partition to another rack with ' +
-      '`naru cluster reassign TOPIC PARTITION BROKERS`. `naru cluster status` shows the rack of each broker.',
+      'the racks. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up. ' +
+      '`naru cluster status` shows the rack of each broker.',
     prevent: 'Use at least three racks, and start the brokers of all racks before you create topics.',
+  },
+  'host-loss-stops-writes': {
+    severity: 'warning',
+    means:
+      "The failure of a single host would stop writes, because its brokers hold too many of the metadata quorum's " +
+      'voters or too many replicas of a partition. Brokers that advertise the same host name or IP address count ' +
+      'as one host.',
+    doNext:
+      'If the cluster has only two hosts, add a broker on a third. The controller then spreads the voters over ' +
+      'the hosts. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up.',
+    prevent: 'Use at least three hosts, and start the brokers of all hosts before you create topics.',
   },
   'peer-down': {
     severity: 'warning',

@@ -52,9 +52,9 @@ export class HealthMonitor {
     return this.#hot.findings.length
   }
 
-  /** The number of `rack-loss-stops-writes` findings in the last evaluation. */
-  get rackLossRisks(): number {
-    return this.#cluster?.findings.filter(({ code }) => code === 'rack-loss-stops-writes').length ?? 0
+  /** The number of cluster-wide findings with this code in the last evaluation. */
+  countClusterFindings(code: HealthFinding['code']): number {
+    return this.#cluster?.findings.filter((finding) => finding.code === code).length ?? 0
   }
 
   /** Refreshes group lag, which is measured only on demand. Call it before `evaluate` when serving a request. */

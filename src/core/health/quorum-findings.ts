@@ -1,10 +1,23 @@
 // Health findings for poor placement of voters and replicas. They are reported if the cluster tolerates fewer failures
-// than it could with the same brokers and racks.
+// than it could with the same brokers, racks and hosts.
 
-import { type ClusterImage, minInSyncReplicas } from '../cluster/index.ts'
-import { rackWithMajority, targetVoterCount } from '../control/index.ts'
+import { type BrokerLocation, type ClusterImage, hostOfBroker, minInSyncReplicas } from '../cluster/index.ts'
+import { targetVoterCount } from '../control/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, FINDINGS_PER_CODE_MAX } from './finding.ts'
+
+interface FailureDomain {
+  readonly kind: 'rack' | 'host'
+  readonly of: (broker: BrokerLocation) => string | null
+  /** The domain is reported only if it has at least this many voters. */
+  readonly votersMin: number
+}
+
+/** Racks come first, because a host is reported only if no rack is. The only voter of a small cluster needs some host. */
+const FAILURE_DOMAINS: readonly FailureDomain[] = [
+  { kind: 'rack', of: ({ rack }) => rack, votersMin: 1 },
+  { kind: 'host', of: hostOfBroker, votersMin: 2 },
+]
 
 export async function collectQuorumFindings(
   broker: Pick<Broker, 'inSlices'>,
@@ -19,45 +32,64 @@ export async function collectQuorumFindings(
     const what = `The metadata quorum has ${count}, but a cluster of ${brokers.length} brokers should have ${target}`
     findings.push({ code: 'voter-count-mismatch', subject: {}, what })
   }
-  // Skip the rack checks if all brokers are in one rack, because no placement could survive the loss of that rack.
-  if (new Set(brokers.map(({ rack }) => rack)).size < 2) return findings
   const voters = brokers.filter(({ nodeId }) => voterIds.includes(nodeId))
-  const rack = rackWithMajority(voters)
-  if (rack !== null) {
-    const count = voters.filter((voter) => voter.rack === rack).length
-    const what = `Losing rack ${rack} would stop all writes, because it has ${count} of ${voters.length} voters`
-    findings.push({ code: 'rack-loss-stops-writes', subject: {}, what })
+  const domains = FAILURE_DOMAINS.filter(
+    // If all brokers share a rack or a host, no placement could survive its loss.
+    ({ of }) => new Set(brokers.map(of)).size > 1,
+  )
+  const voterRisk = domains.map((domain) => voterFinding(domain, voters)).find((finding) => finding !== null)
+  if (voterRisk !== undefined) findings.push(voterRisk)
+  return [...findings, ...(await replicaFindings(broker, image, domains))]
+}
+
+function voterFinding({ kind, of, votersMin }: FailureDomain, voters: readonly BrokerLocation[]): HealthFinding | null {
+  for (const [name, { length }] of Map.groupBy(voters, of)) {
+    if (name === null || length < votersMin || voters.length - length > voters.length / 2) continue
+    const what = `Losing ${kind} ${name} would stop all writes, because it has ${length} of ${voters.length} voters`
+    return { code: `${kind}-loss-stops-writes`, subject: {}, what }
   }
-  return [...findings, ...(await replicaRackFindings(broker, image))]
+  return null
 }
 
 /**
- * Reports partitions that would fall below their minimum ISR size if one rack were lost. A rack is considered only if
- * it holds several replicas of the partition, so a low replication factor alone is not reported.
+ * Reports partitions that would fall below their minimum ISR size if one rack or host were lost. It is considered only
+ * if it holds several replicas of the partition, so a low replication factor alone is not reported.
  */
-async function replicaRackFindings(broker: Pick<Broker, 'inSlices'>, image: ClusterImage): Promise<HealthFinding[]> {
+async function replicaFindings(
+  broker: Pick<Broker, 'inSlices'>,
+  image: ClusterImage,
+  domains: readonly FailureDomain[],
+): Promise<HealthFinding[]> {
   const findings: HealthFinding[] = []
-  await broker.inSlices(image.topics(), (topic) => {
-    if (findings.length === FINDINGS_PER_CODE_MAX) return
-    const partitionsByRack = new Map<string, number[]>()
-    for (const partition of topic.partitions) {
-      const racks = partition.replicas
-        .filter((nodeId) => !partition.adding.includes(nodeId))
-        .map((nodeId) => image.broker(nodeId)?.rack ?? null)
-      for (const rack of new Set(racks)) {
-        const elsewhere = racks.filter((other) => other !== rack).length
-        if (rack === null || racks.length - elsewhere < 2 || elsewhere >= minInSyncReplicas(topic, partition)) continue
-        partitionsByRack.getOrInsertComputed(rack, () => []).push(partition.partition)
+  const reportedTopics = new Set<string>()
+  for (const { kind, of } of domains) {
+    const domainOf = new Map([...image.brokers()].map((one) => [one.nodeId, of(one)]))
+    const countMax = findings.length + FINDINGS_PER_CODE_MAX
+    await broker.inSlices(image.topics(), (topic) => {
+      if (findings.length === countMax || reportedTopics.has(topic.name)) return
+      const critical = new Set<string>()
+      const partitions: number[] = []
+      for (const partition of topic.partitions) {
+        const names = partition.replicas
+          .filter((nodeId) => !partition.adding.includes(nodeId))
+          .map((nodeId) => domainOf.get(nodeId) ?? null)
+        for (const name of new Set(names)) {
+          const elsewhere = names.filter((other) => other !== name).length
+          if (name === null || names.length - elsewhere < 2 || elsewhere >= minInSyncReplicas(topic, partition))
+            continue
+          critical.add(name)
+          if (partitions.at(-1) !== partition.partition) partitions.push(partition.partition)
+        }
       }
-    }
-    if (partitionsByRack.size === 0) return
-    const racks = [...partitionsByRack.keys()].sort().join(' or ')
-    const partitions = [...new Set([...partitionsByRack.values()].flat())].sort((a, b) => a - b)
-    findings.push({
-      code: 'rack-loss-stops-writes',
-      subject: { topic: topic.name, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
-      what: `Losing rack ${racks} would stop writes with acks=all to ${formatPartitionList(partitions)} of topic ${topic.name}`,
+      if (partitions.length === 0) return
+      reportedTopics.add(topic.name)
+      const names = [...critical].sort().join(' or ')
+      findings.push({
+        code: `${kind}-loss-stops-writes`,
+        subject: { topic: topic.name, partitions: partitions.slice(0, FINDING_PARTITIONS_MAX) },
+        what: `Losing ${kind} ${names} would stop writes with acks=all to ${formatPartitionList(partitions)} of topic ${topic.name}`,
+      })
     })
-  })
+  }
   return findings
 }

@@ -331,6 +331,10 @@ export const METRIC_CATALOGUE = {
     'Number of rack placement warnings from the health check. Each warning means that the failure of one ' +
       'rack would stop writes. Updated every 10 s.',
   ),
+  naru_host_loss_risks: gauge(
+    'Number of host placement warnings from the health check. Each warning means that the failure of one ' +
+      'host would stop writes. Updated every 10 s.',
+  ),
   naru_raft_term: gauge('Current Raft term of the metadata quorum.'),
   naru_raft_commit_index: gauge('Highest committed index of the metadata log.'),
   naru_peer_up: gauge(

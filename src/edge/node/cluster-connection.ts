@@ -185,7 +185,9 @@ interface ClusterSearchOptions {
  * an authenticated broker rejects this broker. A broker is authenticated if it has proved that it has the cluster
  * secret.
  */
-async function searchCluster(search: ClusterSearchOptions): Promise<{ formation: ClusterFormationDecision; brokersMet: number }> {
+async function searchCluster(
+  search: ClusterSearchOptions,
+): Promise<{ formation: ClusterFormationDecision; brokersMet: number }> {
   const { world, self, seeds, mayForm, book, events, hooks } = search
   const seedsDigest = createHash('sha256')
     .update(JSON.stringify([mayForm, seeds.toSorted()]))

@@ -29,7 +29,8 @@ export function startMonitoring(
   const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats))
   metrics.gauge('naru_partitions_hot', () => health.hotPartitions)
   metrics.gauge('naru_raft_voters_target', () => targetVoterCount([...broker.image.brokers()]))
-  metrics.gauge('naru_rack_loss_risks', () => health.rackLossRisks)
+  metrics.gauge('naru_rack_loss_risks', () => health.countClusterFindings('rack-loss-stops-writes'))
+  metrics.gauge('naru_host_loss_risks', () => health.countClusterFindings('host-loss-stops-writes'))
   metrics.gauge('naru_webhooks_rejecting', () => health.webhooks.rejectingCount)
   const deliveries = new Map(
     WEBHOOK_OUTCOMES.map((outcome) => [outcome, metrics.counter('naru_webhook_deliveries_total', { outcome })]),

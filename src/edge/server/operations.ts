@@ -99,7 +99,8 @@ async function getReadiness(
     return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
   if (broker.member.controller === null) return problemResponse(refusalToProblem({ kind: 'no-controller' }))
   if (broker.member.isAwaitingVoters) {
-    const detail = 'The cluster is forming and has fewer than three voters. Start all brokers that are listed in --seeds.'
+    const detail =
+      'The cluster is forming and has fewer than three voters. Start all brokers that are listed in --seeds.'
     return problemResponse(new Problem('loading', detail))
   }
   const blocker = query.inSync ? await broker.checkInitialSync() : null

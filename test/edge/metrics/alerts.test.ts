@@ -46,6 +46,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     at: '15m',
   },
   'rack-loss-stops-writes': singleSeriesScenario('naru_rack_loss_risks{instance="a"}', '1x60', '30m'),
+  'host-loss-stops-writes': singleSeriesScenario('naru_host_loss_risks{instance="a"}', '1x60', '30m'),
   'peer-down': singleSeriesScenario('naru_peer_up{instance="a", peer="2"}', '0x60'),
   'mixed-versions': {
     series: {
