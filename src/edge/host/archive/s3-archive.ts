@@ -3,6 +3,8 @@
 //
 // Bun's S3 client is not used, because it adds the session token in the environment to credentials from any source.
 
+import { createHash } from 'node:crypto'
+import { setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
 import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/ports/index.ts'
 import { classifyTlsError } from '../tls-errors.ts'
@@ -17,9 +19,11 @@ const LIST_PAGE_SIZE = 1_000
  */
 const EMPTY_PAGES_MAX = 10_000
 const MESSAGE_CHARS_MAX = 300
+/** Number of bytes that are hashed before the event loop gets a turn. */
+const DIGEST_SLICE_BYTES = 1024 * 1024
 
 export interface S3Settings {
-  /** The archive URL: `s3://bucket` or `s3://bucket/prefix`. */
+  /** The archive URL: `s3://bucket` or `s3://bucket/prefix`. The prefix is literal text, without percent-encoding. */
   readonly archive: string
   /** The endpoint URL. If empty, it comes from the environment, or else is the AWS endpoint of the region. */
   readonly archiveEndpoint: string
@@ -44,8 +48,8 @@ const ListingSchema = z.object({
 })
 
 /**
- * An error code with one of these prefixes means that the storage rejected the request. All other errors are treated as
- * transient.
+ * An error code with one of these prefixes means that the storage rejected the request. So does status 400, unless
+ * the code is one of `TRANSIENT_BAD_REQUEST_CODE`. All other errors are treated as transient.
  */
 const REJECTION_CODE_PREFIXES = [
   'AccessDenied',
@@ -65,6 +69,8 @@ const REJECTION_CODE_PREFIXES = [
   'TokenRefresh',
   'InvalidObjectState',
 ]
+/** The errors with status 400 that a slow connection, damage in transit or throttling causes. */
+const TRANSIENT_BAD_REQUEST_CODE = /^(?:RequestTimeout|IncompleteBody|BadDigest|SlowDown)|Throttl/
 
 export class S3Archive implements ArchiveStorage {
   readonly address: string
@@ -78,8 +84,7 @@ export class S3Archive implements ArchiveStorage {
   #session: Bun.FetchSession | null = null
 
   constructor(settings: S3Settings, environment: AwsEnvironment = process.env) {
-    const { hostname: bucket, pathname } = new URL(settings.archive)
-    const path = pathname.replace(/^\/+|\/+$/g, '')
+    const { bucket, path } = parseS3Location(settings.archive)
     const firstSet = (names: readonly string[]): string | undefined =>
       names.map((name) => environment[name]).find(Boolean)
     const region = settings.archiveRegion || (firstSet(REGION_VARIABLES) ?? 'us-east-1')
@@ -97,7 +102,8 @@ export class S3Archive implements ArchiveStorage {
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    const headers = { 'content-type': 'application/octet-stream' }
+    // A bucket with Object Lock rejects uploads that have no digest.
+    const headers = { 'content-type': 'application/octet-stream', 'content-md5': await md5Base64(bytes) }
     await this.#request('PUT', this.#objectPath(name), headers, bytes)
   }
 
@@ -181,6 +187,7 @@ export class S3Archive implements ArchiveStorage {
       const failure = archiveError(
         code || (response.status === 403 ? 'Forbidden' : `status ${response.status}`),
         message,
+        response.status,
       )
       if (failure.code === 'refused') this.#credentials.invalidate()
       throw failure
@@ -202,11 +209,27 @@ export class S3Archive implements ArchiveStorage {
  * Builds an error from the code and message of an S3 error response. The rest of the response is omitted, because it
  * can contain secrets.
  */
-function archiveError(code: string, detail: string): ArchiveError {
+function archiveError(code: string, detail: string, status = 0): ArchiveError {
   const message = `${code}: ${detail}`.slice(0, MESSAGE_CHARS_MAX)
   if (code === 'NoSuchKey') return new ArchiveError('not-found', message)
-  return new ArchiveError(
-    REJECTION_CODE_PREFIXES.some((begin) => code.startsWith(begin)) ? 'refused' : 'unavailable',
-    message,
-  )
+  const isRejected =
+    REJECTION_CODE_PREFIXES.some((begin) => code.startsWith(begin)) ||
+    (status === 400 && !TRANSIENT_BAD_REQUEST_CODE.test(code))
+  return new ArchiveError(isRejected ? 'refused' : 'unavailable', message)
+}
+
+/** Splits `s3://bucket/prefix`. The segments `.` and `..` are resolved, because an HTTP request cannot contain them. */
+function parseS3Location(location: string): { bucket: string; path: string } {
+  const [authority, ...segments] = location.slice('s3://'.length).split('/')
+  const { hostname, pathname } = new URL(`s3://${authority}/${segments.map(encodeURIComponent).join('/')}`)
+  return { bucket: hostname, path: decodeURIComponent(pathname).replace(/^\/+|\/+$/g, '') }
+}
+
+async function md5Base64(bytes: Uint8Array): Promise<string> {
+  const hash = createHash('md5')
+  for (let at = 0; at < bytes.length; at += DIGEST_SLICE_BYTES) {
+    if (at > 0) await setImmediate()
+    hash.update(bytes.subarray(at, at + DIGEST_SLICE_BYTES))
+  }
+  return hash.digest('base64')
 }
