@@ -1,6 +1,6 @@
 // Runs deterministic simulations. The same seed always produces the same history, byte for byte. `--world` selects the
 // system: `raft` (the default) for Raft alone, `quorum` for the brokers' metadata quorum, `cluster` for complete
-// brokers, or `group` for consumer groups.
+// brokers, `backup` for such clusters with backups and restores, or `group` for consumer groups.
 //
 //   scripts/sim --seed 17          prints the trace of one seed, then its result
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
@@ -18,6 +18,7 @@
 
 import { parseArgs } from 'node:util'
 import { DiskError } from '../src/core/ports/index.ts'
+import { type BackupSimResult, runBackupSim } from '../test/sim/cluster/backup/run.ts'
 import * as cluster from '../test/sim/cluster/cluster.ts'
 import * as group from '../test/sim/group/run.ts'
 import { type BugDetectedBy, bugsDetectedBy } from '../test/sim/injected-bugs.ts'
@@ -86,6 +87,15 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
   counts: (sum) =>
     `events ${sum((it) => it.events)}  elections ${sum((it) => it.elections)}  ` +
     `records sent ${sum((it) => it.records)}, acknowledged ${sum((it) => it.acknowledged)}`,
+}
+
+const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
+  bugs: bugsDetectedBy('backup'),
+  run: (seed, options) => {
+    const { transactions, schedules, queues, push, keys } = values
+    return runBackupSim(seed, { ...options, transactions, schedules, queues, push, keys })
+  },
+  counts: (sum) => `backups ${sum((it) => it.backups)}  restores ${sum((it) => it.restores)}`,
 }
 
 function exitWithUsageError(why: string): never {
@@ -205,15 +215,16 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|group] --seed N | --seeds A..B [--transactions] [--bug NAME | --search]',
+      'usage: scripts/sim [--world raft|quorum|cluster|backup|group] --seed N | --seeds A..B [--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
   return values.search ? searchForInjectedBugs(world, from, to) : runSeedRange(world, from, to)
 }
 
+if (values.world === 'backup') await runFromArguments(BACKUP)
 if (values.transactions && values.world !== 'cluster') exitWithUsageError('--transactions requires --world cluster')
 if (values.world === 'cluster') await runFromArguments(CLUSTER)
 if (values.world === 'group') await runFromArguments(GROUP)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
-if (values.world !== 'raft') exitWithUsageError('--world must be one of: raft quorum cluster group')
+if (values.world !== 'raft') exitWithUsageError('--world must be one of: raft quorum cluster backup group')
 await runFromArguments(RAFT)

@@ -3,7 +3,7 @@
 
 import { type InjectedBug, injectBug } from '../../src/core/base/index.ts'
 
-type Simulation = 'raft' | 'group' | 'cluster'
+type Simulation = 'raft' | 'group' | 'cluster' | 'backup'
 
 /** The simulation that must detect each bug. */
 const SIMULATION_BY_BUG = {
@@ -20,6 +20,8 @@ const SIMULATION_BY_BUG = {
   'session-reset-by-stale-commit': 'group',
   'offsets-applied-on-abort': 'group',
   'older-position-while-pending': 'group',
+  'trust-compaction-checkpoint': 'backup',
+  'expire-restored-archive': 'backup',
   'count-unsynced': 'cluster',
   'truncate-to-watermark': 'cluster',
   'skip-epoch-check': 'cluster',

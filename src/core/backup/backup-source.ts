@@ -12,6 +12,7 @@ import { producerEpochOf, producerIdOf } from '../record/index.ts'
 import type { Replica, TopicRouter } from '../replicas/index.ts'
 import type { TimerHandle, Timers } from '../timers/index.ts'
 import { toBackupBatches } from './backup-batches.ts'
+import { endOfCompactedBatches } from './compaction-traces.ts'
 import type { BackupCommand, BackupReply, CapturedPartition } from './peer-commands.ts'
 import { type BackupRefusal, backupConflictRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
 
@@ -46,7 +47,11 @@ export interface BackupReadRequest extends TopicPartitionId {
 }
 
 export type BackupReadResult =
-  | { readonly kind: 'batches'; readonly bytes: Uint8Array }
+  /**
+   * `compactedOffset` is the offset after the last of these batches that compaction may have changed, or 0. The backup
+   * tool uses null for a broker that does not report it.
+   */
+  | { readonly kind: 'batches'; readonly bytes: Uint8Array; readonly compactedOffset: number | null }
   /**
    * The records at the requested offset were deleted after the backup captured the partition's offsets, for example by
    * a trim request.
@@ -154,7 +159,7 @@ export class BackupSource {
         const offsets = { startOffset, stableOffset: Math.max(startOffset, firstOpenOffset), endOffset }
         const bytes = Math.max(0, Math.round(replica.bytesBetween(startOffset, endOffset)))
         const compactedOffset = replica.backupAccess.compactedEnd
-        return { topicId, partition, leaderEpoch, ...offsets, compactedOffset, bytes }
+        return { topicId, partition, leaderEpoch, ...offsets, compactedOffset, archivedOffset: replica.sealedEnd, bytes }
       }),
     )
     const error = results.find((result) => typeof result === 'string')
@@ -176,7 +181,7 @@ export class BackupSource {
     const { replica, openTransactions } = captured
     const to = Math.min(request.to, captured.endOffset)
     let bytes: Uint8Array = new Uint8Array(0)
-    if (from >= to) return { kind: 'batches', bytes }
+    if (from >= to) return { kind: 'batches', bytes, compactedOffset: 0 }
     if (!isProbe) {
       captured.requiredOffset = from
       this.#protect(replica)
@@ -188,11 +193,12 @@ export class BackupSource {
       bytes = toBackupBatches(batches, from, to, isUncommitted, this.#context.codec)
     }
     const result = await replica.readBorrowed(from, isProbe ? 1 : READ_BYTES, convert, true)
+    const compactedOffset = await endOfCompactedBatches(replica, bytes, from)
     // If the lease expired during the read, compaction may have removed records.
     if (!this.#backups.has(backup)) return backupConflictRefusal('cut-expired', "the backup's lease has expired")
     switch (result.kind) {
       case 'lent':
-        return { kind: 'batches', bytes }
+        return { kind: 'batches', bytes, compactedOffset }
       case 'below-start':
         return { kind: 'deleted', startOffset: result.startOffset }
       case 'damaged':

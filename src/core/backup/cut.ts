@@ -5,7 +5,7 @@ import { type Infer, limits, schema } from '../base/index.ts'
 import { GROUPS_TOPIC, isStoredTopicConfig, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { TopicConfigPatch } from '../cluster/index.ts'
 
-const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdField, listOf, objectWith } = schema
+const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdField, listOf, objectWith, optional } = schema
 
 /**
  * The internal topics that a backup contains. `__transactions` is not needed, because a backup has no undecided
@@ -25,6 +25,8 @@ export const PARTITION_BACKUP_RANGE_SCHEMA = {
   endOffset: isCount,
   /** Compaction has processed the records below this offset. */
   compactedOffset: isCount,
+  /** The offset after the last archived record, or 0. Brokers of version 0.2.0 omit and ignore this field. */
+  archivedOffset: optional(isCount),
   /** Estimated size of the offset range. */
   bytes: isCount,
 }

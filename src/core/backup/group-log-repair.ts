@@ -1,7 +1,8 @@
 // Computes the records that a restore appends to a partition of `__groups`, after the records from the backup:
 //
 // - A pending offset is removed, because its transaction was not committed at the cut.
-// - A committed offset beyond the end of its partition is lowered to that end.
+// - A committed offset beyond the end of its partition is lowered to that end. It keeps its leader epoch, so that a
+//   group still detects a truncation that happened before the backup.
 // - The offset retention of an empty group starts again, so that the offsets in an old backup do not expire at once.
 
 import type { TopicId } from '../base/index.ts'
@@ -75,7 +76,7 @@ export class GroupLogRepair {
         return { kind: 'pending-removed', group: record.group, topicId: record.topicId, partition: record.partition }
       case 'offset': {
         const endOffset = this.#endOffsetOf(record.topicId, record.partition)
-        return record.nextOffset > endOffset ? { ...record, nextOffset: endOffset, leaderEpoch: null } : null
+        return record.nextOffset > endOffset ? { ...record, nextOffset: endOffset } : null
       }
       case 'group':
         return record.emptySince === null ? null : { ...record, emptySince: this.#clock.now() }

@@ -1,11 +1,12 @@
+export type { BackupReadRequest, BackupReadResult } from './backup-source.ts'
 export { BackupService } from './backups.ts'
-export {
-  type ClusterBackupPoint,
-  type PartitionBackupRange,
-  TOPIC_DEFINITION_SCHEMA,
-  type TopicDefinition,
-} from './cut.ts'
-export { GroupLogRepair } from './group-log-repair.ts'
+export type { ClusterBackupPoint } from './cut.ts'
 export { BACKUP_PROTOCOL } from './peer-commands.ts'
 export type { BackupRefusal } from './refusal.ts'
-export type { RestoredTopic } from './restore-target.ts'
+export type { RestoreAppendRequest } from './restore-target.ts'
+export { BackupRun } from './tool/backup-run.ts'
+export { type BackupCluster, BackupError, type BackupFiles, type BackupToolContext, type TransferObserver } from './tool/context.ts'
+export { BACKUP_MANIFEST_FILE_NAME } from './tool/manifest.ts'
+export { RestoreRun } from './tool/restore-run.ts'
+export type { BackupSummary } from './tool/summary.ts'
+export { damagedBackupError, openBackup, verifyBackup } from './tool/verify.ts'

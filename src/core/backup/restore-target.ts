@@ -254,7 +254,7 @@ function notEmpty(topic: string): BackupRefusal {
 }
 
 /** Returns the larger of two retention limits. A limit of -1 means unlimited. */
-function longerRetention(a: number, b: number): number {
+export function longerRetention(a: number, b: number): number {
   return a < 0 || b < 0 ? -1 : Math.max(a, b)
 }
 

@@ -79,6 +79,10 @@ type BrokerBug =
   | 'ignore-lease'
   /** A coordinator serves requests although another broker leads its partition. */
   | 'answer-after-lead'
+  /** An incremental backup detects compaction only by the checkpoint of the current leader. */
+  | 'trust-compaction-checkpoint'
+  /** A restore applies local retention to the archived records of a topic that no longer archives. */
+  | 'expire-restored-archive'
   /** A queue delivers a record that is already leased. */
   | 'lease-twice'
   /** A paused queue delivers records. */

@@ -45,11 +45,7 @@ export abstract class ReadablePartition {
   archivedEnd = 0
   /** On a leader, returns whether the archive can serve records that the log no longer contains. */
   hasOlderArchived: () => boolean = () => false
-  /**
-   * The lowest offset that a running backup still has to copy, or infinity if there is none. While it is finite, the
-   * log is not compacted and retention stops at this offset.
-   */
-  backupOffset = Number.POSITIVE_INFINITY
+  #backupOffset = Number.POSITIVE_INFINITY
   /** Called by the log when a read detects corruption. */
   readonly onDamaged: () => void
 
@@ -108,6 +104,20 @@ export abstract class ReadablePartition {
   /** Whether the batch at `at` belongs to a transaction that has been aborted. */
   isAborted(bytes: Uint8Array, at: number): boolean {
     return this.keeper.transactions.isAborted(bytes, at)
+  }
+
+  /**
+   * The lowest offset that a running backup still has to copy, or infinity if there is none. While it is finite, the
+   * log is not compacted and retention stops at this offset.
+   */
+  get backupOffset(): number {
+    return this.#backupOffset
+  }
+
+  set backupOffset(offset: number) {
+    this.#backupOffset = offset
+    // A running compaction could remove a tombstone after the backup has copied the record that it deletes.
+    if (offset !== Number.POSITIVE_INFINITY) this.log.compactor.interrupt()
   }
 
   /** Compaction has processed the records below this offset. 0 if the log has never been compacted. */

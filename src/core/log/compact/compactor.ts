@@ -156,6 +156,11 @@ export class Compactor implements CompactionTarget {
     this.#notBeforeMs = this.#context.clock.monotonic() + this.#backoff.nextDelayMs()
   }
 
+  /** Stops the running compaction, if any, at its next step. */
+  interrupt(): void {
+    this.#running?.compaction.stop()
+  }
+
   /** Prevents further compactions and resolves when the running one has stopped. */
   async stop(): Promise<void> {
     this.#isStopped = true

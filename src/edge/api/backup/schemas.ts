@@ -25,6 +25,7 @@ const PartitionCutSchema = z.object({
     ),
   endOffset: z.int().describe('Offset after the last record that the backup includes.'),
   compactedOffset: z.int().describe('Compaction has processed the records below this offset.'),
+  archivedOffset: z.int().optional().describe('Offset after the last archived record, or 0 if there is none.'),
   bytes: z.int().describe('Estimated size of the records, in bytes.'),
 })
 

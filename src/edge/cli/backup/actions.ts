@@ -1,12 +1,30 @@
 // Runs the `naru backup` commands and prints their results.
 
-import { ApiClient, type ApiClientOptions } from '../api-client.ts'
-import { formatBytes, formatRecordCount, print, printJson } from '../output.ts'
-import { BackupRun } from './backup-run.ts'
-import { RestoreRun } from './restore.ts'
+import {
+  BackupError,
+  BackupRun,
+  type BackupSummary,
+  type BackupToolContext,
+  damagedBackupError,
+  openBackup,
+  RestoreRun,
+  verifyBackup,
+} from '../../../core/backup/index.ts'
+import { bunCodec, cryptoRandom, systemClock } from '../../host/index.ts'
+import type { ApiClientOptions } from '../api-client.ts'
+import {
+  appendOutcomeToError,
+  CommandError,
+  EXIT_CODES,
+  formatBytes,
+  formatRecordCount,
+  print,
+  printJson,
+  warn,
+} from '../output.ts'
+import { HttpBackupCluster } from './http-cluster.ts'
 import { BackupStorage, type StorageOptions } from './storage.ts'
-import { type BackupSummary, DEFAULT_TIMEOUT_MS, summarizeBackup } from './transfer.ts'
-import { damagedBackupError, findDamagedFiles, openBackup } from './verify.ts'
+import { TransferProgress } from './transfer-progress.ts'
 
 export interface BackupOptions extends StorageOptions, ApiClientOptions {
   readonly keepExpired?: boolean
@@ -14,36 +32,56 @@ export interface BackupOptions extends StorageOptions, ApiClientOptions {
   readonly quiet?: boolean
 }
 
-export async function create(location: string, options: BackupOptions): Promise<void> {
-  const storage = new BackupStorage(location, options)
-  const run = new BackupRun(new ApiClient({ timeout: DEFAULT_TIMEOUT_MS, ...options }), storage)
-  const summary = summarizeBackup(await run.run())
-  const { copiedBytes } = run
-  await report(
-    options,
-    { ...summary, copiedBytes },
-    `Backed up ${describe(summary)}. Copied ${formatBytes(copiedBytes)}.`,
-  )
+export function create(location: string, options: BackupOptions): Promise<void> {
+  return withBackup(BackupStorage.open(location, options, true), async (context) => {
+    const summary = await new BackupRun(context, new HttpBackupCluster(options)).run()
+    await report(options, summary, `Backed up ${describe(summary)}. Copied ${formatBytes(summary.copiedBytes)}.`)
+  })
 }
 
-export async function verify(location: string, options: BackupOptions): Promise<void> {
-  const storage = new BackupStorage(location, options)
-  const manifest = await openBackup(storage)
-  const damaged = await findDamagedFiles(storage, manifest)
-  const summary = summarizeBackup(manifest)
-  if (damaged.length === 0 || options.json === true) {
-    await report(options, { ...summary, damaged }, `Verified ${describe(summary)} as of ${summary.createdAt}.`)
-  }
-  if (damaged.length > 0) throw damagedBackupError(storage, damaged)
+export function verify(location: string, options: BackupOptions): Promise<void> {
+  return withBackup(BackupStorage.open(location, options, false), async (context) => {
+    const summary = await verifyBackup(context, await openBackup(context))
+    const { damaged } = summary
+    if (damaged.length === 0 || options.json === true) {
+      await report(options, summary, `Verified ${describe(summary)} as of ${summary.createdAt}.`)
+    }
+    if (damaged.length > 0) throw damagedBackupError(context.files, damaged)
+  })
 }
 
-export async function restore(location: string, options: BackupOptions): Promise<void> {
-  const storage = new BackupStorage(location, options)
-  const api = new ApiClient({ timeout: DEFAULT_TIMEOUT_MS, ...options })
-  const manifest = await openBackup(storage)
-  await new RestoreRun(api, storage, manifest, options.keepExpired === true).run()
-  const summary = summarizeBackup(manifest)
-  await report(options, summary, `Restored ${describe(summary)} as of ${summary.createdAt}.`)
+export function restore(location: string, options: BackupOptions): Promise<void> {
+  return withBackup(BackupStorage.open(location, options, false), async (context) => {
+    const cluster = new HttpBackupCluster(options)
+    const run = new RestoreRun(context, cluster, await openBackup(context), options.keepExpired === true)
+    await run.prepare()
+    const summary = await run.restore().catch((error: unknown) => {
+      const outcome = 'the restore is incomplete; run the same command again to continue it'
+      throw appendOutcomeToError(toCommandError(error), outcome)
+    })
+    const { createdAt, expiredRecords } = summary
+    const expired = expiredRecords === 0 ? '' : ` Not counted: ${formatRecordCount(expiredRecords)} that expired.`
+    await report(options, summary, `Restored ${describe(summary)} as of ${createdAt}.${expired}`)
+  })
+}
+
+async function withBackup(
+  opening: Promise<BackupStorage>,
+  run: (context: BackupToolContext) => Promise<void>,
+): Promise<void> {
+  await run({
+    files: await opening,
+    clock: systemClock,
+    codec: bunCodec,
+    random: cryptoRandom,
+    warn,
+    startTransfer: (label, totalBytes) => new TransferProgress(label, totalBytes),
+  }).catch((error: unknown) => Promise.reject(toCommandError(error)))
+}
+
+function toCommandError(error: unknown): unknown {
+  if (!(error instanceof BackupError)) return error
+  return new CommandError(error.message, error.code === 'damaged' ? EXIT_CODES.unhealthy : EXIT_CODES.failed)
 }
 
 function describe({ topics, records, bytes }: BackupSummary): string {

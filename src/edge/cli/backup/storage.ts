@@ -3,15 +3,17 @@
 
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles } from '../../../core/backup/index.ts'
 import { concatBytes } from '../../../core/base/index.ts'
 import { ArchiveError, type ArchiveStorage } from '../../../core/ports/index.ts'
 import { openArchive } from '../../host/index.ts'
-import { CommandError, EXIT_CODES, UsageError } from '../output.ts'
+import { CommandError, EXIT_CODES, UsageError, warn } from '../output.ts'
 
 export interface StorageOptions {
   readonly s3Endpoint?: string
   readonly s3Region?: string
   readonly s3KeyFile?: string
+  readonly s3VirtualHost?: boolean
 }
 
 /** Transient S3 errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
@@ -31,13 +33,38 @@ const FILE_ERROR_TEXTS: Readonly<Record<string, string>> = {
   EEXIST: 'the path is not a folder',
 }
 
-export class BackupStorage {
-  /** The location as the user entered it. */
+export class BackupStorage implements BackupFiles {
   readonly location: string
   readonly #storage: ArchiveStorage
   readonly #isS3: boolean
 
-  constructor(location: string, { s3Endpoint = '', s3Region = '', s3KeyFile = '' }: StorageOptions) {
+  /**
+   * Opens a location. Version 0.2.0 read an S3 location as a URL, which percent-encodes some characters of the prefix
+   * and ends it at `?` or `#`. If only that prefix has a backup, it is used instead. A prefix that was cut short is never
+   * written to, because it may hold the backup of another location.
+   */
+  static async open(location: string, options: StorageOptions, isWriting: boolean): Promise<BackupStorage> {
+    const storage = new BackupStorage(location, options)
+    if (!storage.#isS3 || (isWriting && /[?#]/.test(location))) return storage
+    const { hostname, pathname } = new URL(location)
+    const former = new BackupStorage(`s3://${hostname}${pathname}`, options)
+    if (former.location === location || (await storage.#hasManifest())) return storage
+    const hasFormer = await former.#hasManifest().catch((error: unknown) => {
+      // The credentials may be limited to the literal prefix.
+      if (error instanceof CommandError && error.exitCode === EXIT_CODES.failed) return false
+      throw error
+    })
+    if (!hasFormer) return storage
+    warn(`using the backup in ${former.location}, where an earlier version of Naru stored backups to ${location}`)
+    return former
+  }
+
+  async #hasManifest(): Promise<boolean> {
+    return (await this.read(BACKUP_MANIFEST_FILE_NAME, 0, 1)) !== null
+  }
+
+  private constructor(location: string, options: StorageOptions) {
+    const { s3Endpoint = '', s3Region = '', s3KeyFile = '', s3VirtualHost = false } = options
     this.location = location
     this.#isS3 = /^s3:\/\/[^/]/.test(location) && URL.canParse(location)
     const isUrl = this.#isS3 || location.startsWith('file:///')
@@ -53,6 +80,7 @@ export class BackupStorage {
       archiveEndpoint: s3Endpoint,
       archiveRegion: s3Region,
       archiveKeyFile: s3KeyFile,
+      archiveVirtualHost: s3VirtualHost,
     })
   }
 
@@ -60,7 +88,6 @@ export class BackupStorage {
     return this.#call('write to', () => this.#storage.put(name, bytes))
   }
 
-  /** Reads the bytes in [start, end), or fewer if the file is shorter. Resolves to null if it does not exist. */
   read(name: string, start: number, end: number): Promise<Uint8Array | null> {
     return this.#call(`read ${name} in`, () =>
       this.#storage.read(name, start, end).catch((error: unknown) => {
@@ -70,7 +97,6 @@ export class BackupStorage {
     )
   }
 
-  /** Reads a file of unknown size. Resolves to null if it does not exist. */
   async readAll(name: string): Promise<Uint8Array | null> {
     const pieces: Uint8Array[] = []
     for (let at = 0; ; at += READ_BYTES) {
@@ -85,7 +111,6 @@ export class BackupStorage {
     return this.#call(`delete ${name} in`, () => this.#storage.remove(name))
   }
 
-  /** Returns the size of each file whose name starts with `prefix`, by name. */
   async list(prefix: string): Promise<Map<string, number>> {
     const sizes = new Map<string, number>()
     for (let after = ''; ;) {

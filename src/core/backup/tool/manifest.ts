@@ -10,14 +10,13 @@
 // The manifest and the progress file consist of the CRC-32 of a JSON document in hexadecimal, a newline and the
 // document. Fields may be added to the documents. A change that older versions cannot ignore needs a new `format`.
 
-import { TOPIC_DEFINITION_SCHEMA } from '../../../core/backup/index.ts'
-import { type Infer, schema, type Validator } from '../../../core/base/index.ts'
-import { isStoredTopicConfig, type TopicPartitionId } from '../../../core/cluster/index.ts'
-import { bunCodec } from '../../host/index.ts'
-import { CommandError } from '../output.ts'
-import type { BackupStorage } from './storage.ts'
+import { type Infer, schema, type Validator } from '../../base/index.ts'
+import { isStoredTopicConfig, type TopicPartitionId } from '../../cluster/index.ts'
+import type { Codec, Random } from '../../ports/index.ts'
+import { TOPIC_DEFINITION_SCHEMA } from '../cut.ts'
+import { BackupError, type BackupToolContext } from './context.ts'
 
-const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField, listOf, nullable, objectWith } = schema
+const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField, listOf, nullable, objectWith, optional } = schema
 
 export const BACKUP_MANIFEST_FILE_NAME = 'naru-backup.manifest'
 export const BACKUP_PROGRESS_FILE_NAME = 'naru-backup.progress'
@@ -48,6 +47,16 @@ const DATA_FILE_SCHEMA = {
   lastEpoch: isCount,
   /** Null if the last batch is empty. */
   lastAppendedAt: nullable(isCount),
+  /**
+   * If the last batch is empty, the end offset and append time of the last batch that has records, if there is one.
+   * Absent in files of version 0.2.0.
+   */
+  lastRecords: optional(objectWith({ endOffset: isCount, appendedAt: isCount })),
+  /**
+   * How far the replica that served the file had been compacted. No record below this offset replaces or deletes a
+   * record in the file. Absent in files of version 0.2.0.
+   */
+  compactedOffset: optional(isCount),
 }
 
 export type DataFile = Infer<typeof DATA_FILE_SCHEMA>
@@ -57,6 +66,8 @@ const PARTITION_COPY_SCHEMA = {
   partition: isPartitionNumber,
   leaderEpoch: isCount,
   compactedOffset: isCount,
+  /** The offset after the last archived record. Absent if a broker of version 0.2.0 led the partition. */
+  archivedOffset: optional(isCount),
   /** The log start offset. The first file can begin below it. */
   startOffset: isCount,
   endOffset: isCount,
@@ -89,8 +100,10 @@ export type Manifest = Infer<typeof MANIFEST_SCHEMA>
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-export function randomId(): string {
-  return crypto.getRandomValues(new Uint8Array(8)).toHex()
+export function randomId(random: Random): string {
+  const bytes = new Uint8Array(8)
+  random.fill(bytes)
+  return bytes.toHex()
 }
 
 export function topicPartitionMapKey({ topicId, partition }: TopicPartitionId): string {
@@ -108,35 +121,35 @@ export function dataFileSizes(partitions: readonly PartitionBackupManifest[]): M
   )
 }
 
-export function writeBackupMetadataFile(storage: BackupStorage, name: string, document: BackupProgress): Promise<void> {
+export function writeBackupMetadataFile({ files, codec }: BackupToolContext, name: string, document: BackupProgress): Promise<void> {
   const json = `${JSON.stringify({ format: FORMAT, ...document })}\n`
-  return storage.put(name, encoder.encode(checksumLine(encoder.encode(json)) + json))
+  return files.put(name, encoder.encode(checksumLine(encoder.encode(json), codec) + json))
 }
 
-export function readManifest(storage: BackupStorage): Promise<Manifest | 'missing' | 'corrupt'> {
-  return readDocument(storage, BACKUP_MANIFEST_FILE_NAME, objectWith(MANIFEST_SCHEMA))
+export function readManifest(context: BackupToolContext): Promise<Manifest | 'missing' | 'corrupt'> {
+  return readDocument(context, BACKUP_MANIFEST_FILE_NAME, objectWith(MANIFEST_SCHEMA))
 }
 
-export function readBackupProgress(storage: BackupStorage): Promise<BackupProgress | 'missing' | 'corrupt'> {
-  return readDocument(storage, BACKUP_PROGRESS_FILE_NAME, objectWith(PROGRESS_SCHEMA))
+export function readBackupProgress(context: BackupToolContext): Promise<BackupProgress | 'missing' | 'corrupt'> {
+  return readDocument(context, BACKUP_PROGRESS_FILE_NAME, objectWith(PROGRESS_SCHEMA))
 }
 
-/** Reads a checksummed document. Throws `CommandError` if it is intact but this version cannot interpret it. */
+/** Reads a checksummed document. Throws `BackupError` if it is intact but this version cannot interpret it. */
 async function readDocument<Document>(
-  storage: BackupStorage,
+  { files, codec }: BackupToolContext,
   name: string,
   isValid: Validator<Document>,
 ): Promise<Document | 'missing' | 'corrupt'> {
-  const bytes = await storage.readAll(name)
+  const bytes = await files.readAll(name)
   if (bytes === null) return 'missing'
   const json = bytes.subarray(CHECKSUM_LINE_BYTES)
-  if (json.length === 0 || decoder.decode(bytes.subarray(0, CHECKSUM_LINE_BYTES)) !== checksumLine(json))
+  if (json.length === 0 || decoder.decode(bytes.subarray(0, CHECKSUM_LINE_BYTES)) !== checksumLine(json, codec))
     return 'corrupt'
   const document = schema.parseJson(json)
   if (schema.isObject(document) && document['format'] === FORMAT && isValid(document)) return document
-  throw new CommandError(`a newer version of Naru wrote the backup in ${storage.location}. Upgrade Naru to use it`)
+  throw new BackupError(`a newer version of Naru wrote the backup in ${files.location}. Upgrade Naru to use it`)
 }
 
-function checksumLine(bytes: Uint8Array): string {
-  return `${bunCodec.crc32(bytes).toString(16).padStart(8, '0')}\n`
+function checksumLine(bytes: Uint8Array, codec: Codec): string {
+  return `${codec.crc32(bytes).toString(16).padStart(8, '0')}\n`
 }

@@ -1,0 +1,26 @@
+// Simulates backups of clusters under faults, and restores them. To run more seeds, use `scripts/sim --world backup
+// --seeds 1..300`.
+
+import { expect, test } from 'bun:test'
+import { runBackupSim } from './run.ts'
+
+const SEED = 1
+const TIMEOUT_MS = 180_000
+
+test(
+  'a restored cluster serves what the source served at the cut',
+  () => expect(runBackupSim(SEED)).toMatchObject({ failure: null, restores: 2 }),
+  TIMEOUT_MS,
+)
+
+test.each([
+  ['trust-compaction-checkpoint', 'B2: backup-compacted/0 differs'],
+  ['expire-restored-archive', 'B2: backup-archived/0 starts'],
+] as const)(
+  'the backup simulation detects the injected bug %s',
+  (bug, violation) => {
+    const seeds = Array.from({ length: 20 }, (_, i) => SEED + i)
+    expect(seeds.some((seed) => runBackupSim(seed, { bug }).failure?.includes(violation))).toBe(true)
+  },
+  TIMEOUT_MS,
+)

@@ -1,0 +1,133 @@
+// Connects the backup tool to simulated brokers and to files in memory.
+
+import {
+  type BackupCluster,
+  BackupError,
+  type BackupFiles,
+  type BackupRefusal,
+  type BackupToolContext,
+} from '../../../../src/core/backup/index.ts'
+import type { Broker } from '../../../../src/core/broker/index.ts'
+import type { TopicPartitionId } from '../../../../src/core/cluster/index.ts'
+import { bunCodec } from '../../../../src/edge/host/index.ts'
+import type { SimClock } from '../../clock.ts'
+import type { SimRandom } from '../../random.ts'
+import type { ClusterSimulation } from '../cluster.ts'
+import type { SimBroker } from '../sim-broker.ts'
+
+const REQUEST_TIMEOUT_MS = 15_000
+const RETRY_DELAY_MS = 200
+const ATTEMPTS_MAX = 150
+
+export class MemoryBackupFiles implements BackupFiles {
+  readonly location = 'memory'
+  readonly files: Map<string, Uint8Array>
+  /** The number of writes that succeed before the storage fails. */
+  writesLeft = Infinity
+
+  constructor(files: Iterable<[string, Uint8Array]> = []) {
+    this.files = new Map(files)
+  }
+
+  async put(name: string, bytes: Uint8Array) {
+    if (this.writesLeft-- <= 0) throw new BackupError('the storage has failed')
+    this.files.set(name, bytes.slice())
+  }
+
+  async read(name: string, start: number, end: number) {
+    return this.files.get(name)?.slice(start, end) ?? null
+  }
+
+  readAll(name: string) {
+    return this.read(name, 0, Infinity)
+  }
+
+  async remove(name: string) {
+    this.files.delete(name)
+  }
+
+  async list(prefix: string) {
+    return new Map([...this.files].flatMap(([name, { length }]) => (name.startsWith(prefix) ? [[name, length]] : [])))
+  }
+}
+
+export function createToolContext(files: BackupFiles, clock: SimClock, random: SimRandom, warnings: string[] = []) {
+  return {
+    files,
+    clock,
+    random,
+    codec: bunCodec,
+    warn: (message) => void warnings.push(message),
+    startTransfer: () => ({ add() {}, skip() {}, end() {} }),
+  } satisfies BackupToolContext
+}
+
+/** Runs a request on a broker. Resolves to null if the broker is down, ends or does not respond in time. */
+export function requestAt<T>(
+  cluster: ClusterSimulation,
+  at: SimBroker | null | undefined,
+  run: (broker: Broker) => T | Promise<T>,
+): Promise<T | null> {
+  const life = at?.life
+  if (!life?.broker) return Promise.resolve(null)
+  return new Promise<T | null>((resolve, reject) => {
+    const forget = life.onEnd(() => resolve(null))
+    cluster.world.after(REQUEST_TIMEOUT_MS, () => resolve(null))
+    life.clock.turn(() => {
+      Promise.try(() => run(life.broker!))
+        .then(resolve, (error) => (life.hasEnded ? resolve(null) : reject(error)))
+        .finally(forget)
+    })
+  })
+}
+
+/** Runs a request on a random broker. */
+export function requestAtAny<T>(cluster: ClusterSimulation, random: SimRandom, run: (broker: Broker) => T | Promise<T>) {
+  return requestAt(cluster, random.pick(cluster.brokers), run)
+}
+
+export function leaderOf({ image, brokers }: ClusterSimulation, { topicId, partition }: TopicPartitionId) {
+  const leader = image?.topicById(topicId)?.partitions.find((one) => one.partition === partition)?.leader
+  return brokers.find(({ nodeId }) => nodeId === leader)
+}
+
+/** Sends one request to the leader of a partition, or to any broker. Resolves to null if there is no response. */
+export type BrokerRequester = <T>(to: TopicPartitionId | null, run: (broker: Broker) => Promise<T>) => Promise<T | null>
+
+export function requesterFor(cluster: ClusterSimulation, random: SimRandom): BrokerRequester {
+  return (to, run) => requestAt(cluster, (to && leaderOf(cluster, to)) ?? random.pick(cluster.brokers), run)
+}
+
+/** Calls the backup service of brokers directly, and retries the errors that the CLI retries. */
+export function connectTool(request: BrokerRequester, clock: SimClock): BackupCluster {
+  async function retry<T extends object>(to: TopicPartitionId | null, run: (broker: Broker) => Promise<T | BackupRefusal>) {
+    let reply: T | BackupRefusal | null = null
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      reply = await request(to, run)
+      const refusal = reply as BackupRefusal | null
+      if (refusal?.kind === 'backup-conflict')
+        throw new BackupError(refusal.detail, refusal.why === 'cut-expired' ? 'cut-expired' : 'failed')
+      if (refusal !== null && refusal.kind !== 'backup-unavailable' && refusal.kind !== 'no-space') return reply as T
+      await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve))
+    }
+    throw new BackupError(`the cluster is unavailable: ${JSON.stringify(reply)}`)
+  }
+  return {
+    address: 'simulated',
+    takeCut: (backup) => retry(null, ({ backups }) => backups.takeCut(backup)),
+    updateLease: async (backup, isReleased) => void (await request(null, ({ backups }) => backups.updateLease(backup, isReleased))),
+    read: (read) => retry(read, ({ backups }) => backups.read(read)),
+    async restore(step) {
+      const whole = { topics: [], metadata: [], finish: [], ...step }
+      return (await retry<{ warnings: readonly string[] }>(null, ({ backups }) => backups.restore(whole))).warnings
+    },
+    async append(append) {
+      const reply = await retry<{ endOffset: number | null }>(append, async ({ backups }) => {
+        // Like the HTTP layer, wait for the metadata of a new topic, and let only the leader append.
+        if ((await backups.remoteLeaderAddress(append)) !== null) return { kind: 'backup-unavailable', detail: 'no leader' }
+        return backups.append({ ...append, bytes: append.bytes.slice() })
+      })
+      return reply.endOffset
+    },
+  }
+}
