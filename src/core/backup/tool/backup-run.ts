@@ -68,7 +68,7 @@ export class BackupRun {
       await this.#updateLease(true)
     }
     await this.#commit(manifest)
-    return { ...summarizeBackup(manifest, await this.#countRecords(manifest)), copiedBytes: this.#copiedBytes }
+    return { ...summarizeBackup(this.#context, manifest, await this.#countRecords(manifest)), copiedBytes: this.#copiedBytes }
   }
 
   /** Renews the lease periodically. Returns a function that stops the renewals. */

@@ -61,6 +61,7 @@ export interface BackupToolContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly random: Random
+  readonly formatTime: (unixMs: number) => string
   readonly warn: (message: string) => void
   readonly startTransfer: (label: string, totalBytes: number) => TransferObserver
 }

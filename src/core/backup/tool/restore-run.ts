@@ -125,7 +125,7 @@ export class RestoreRun {
       for (const page of paginate(list, ITEMS_PER_STEP)) await this.#step({ finish: page.map(({ id }) => id) })
     }
     const { all, live } = this.#records
-    return { ...summarizeBackup(this.#manifest, live), expiredRecords: all - live }
+    return { ...summarizeBackup(this.#context, this.#manifest, live), expiredRecords: all - live }
   }
 
   #define(topic: TopicDefinition): RestoredTopic {

@@ -3,6 +3,7 @@
 import { isInternalName, type TopicId } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { baseOffsetOf, batchBytesOf, lastOffsetOf, recordCountOf, RecordReader } from '../../record/index.ts'
+import type { BackupToolContext } from './context.ts'
 import type { Manifest } from './manifest.ts'
 
 export interface BackupSummary {
@@ -17,20 +18,16 @@ export interface BackupSummary {
   readonly bytes: number
 }
 
-export function summarizeBackup(manifest: Manifest, records: number): BackupSummary {
+export function summarizeBackup({ formatTime }: BackupToolContext, manifest: Manifest, records: number): BackupSummary {
   return {
     id: manifest.id,
     clusterId: manifest.clusterId,
-    createdAt: formatCreationTime(manifest),
+    createdAt: formatTime(manifest.createdAt),
     topics: userTopicIds(manifest).size,
     records,
     files: manifest.partitions.reduce((sum, { files }) => sum + files.length, 0),
     bytes: totalFileBytes(manifest),
   }
-}
-
-export function formatCreationTime({ createdAt }: Manifest): string {
-  return new Date(createdAt).toISOString()
 }
 
 export function userTopicIds({ topics }: Manifest): Set<TopicId> {

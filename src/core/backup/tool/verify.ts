@@ -11,7 +11,7 @@ import {
   readManifest,
   readBackupProgress,
 } from './manifest.ts'
-import { type BackupSummary, countRecords, formatCreationTime, summarizeBackup, totalFileBytes, userTopicIds } from './summary.ts'
+import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes, userTopicIds } from './summary.ts'
 
 /** Reads the manifest. Throws `BackupError` if the location has no complete backup. */
 export async function openBackup(context: BackupToolContext): Promise<Manifest> {
@@ -30,7 +30,7 @@ export async function openBackup(context: BackupToolContext): Promise<Manifest> 
   }
   if (hasUnfinishedRun) {
     context.warn(
-      `a later backup to ${location} has not finished. Using the last complete backup, created at ${formatCreationTime(manifest)}`,
+      `a later backup to ${location} has not finished. Using the last complete backup, created at ${context.formatTime(manifest.createdAt)}`,
     )
   }
   return manifest
@@ -73,7 +73,7 @@ export async function verifyBackup(
     const offsets = `offsets ${file.offset} to ${file.endOffset - 1}`
     damaged.push(`${result} (topic "${names.get(copy.topicId)}", partition ${copy.partition}, ${offsets})`)
   }).finally(() => progress.end())
-  return { ...summarizeBackup(manifest, records), damaged: damaged.sort() }
+  return { ...summarizeBackup(context, manifest, records), damaged: damaged.sort() }
 }
 
 export function damagedBackupError({ location }: BackupFiles, damaged: readonly string[]): BackupError {

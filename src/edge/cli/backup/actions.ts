@@ -74,6 +74,7 @@ async function withBackup(
     clock: systemClock,
     codec: bunCodec,
     random: cryptoRandom,
+    formatTime: (unixMs) => new Date(unixMs).toISOString(),
     warn,
     startTransfer: (label, totalBytes) => new TransferProgress(label, totalBytes),
   }).catch((error: unknown) => Promise.reject(toCommandError(error)))

@@ -57,6 +57,7 @@ export function createToolContext(files: BackupFiles, clock: SimClock, random: S
     clock,
     random,
     codec: bunCodec,
+    formatTime: String,
     warn: (message) => void warnings.push(message),
     startTransfer: () => ({ add() {}, skip() {}, end() {} }),
   } satisfies BackupToolContext
