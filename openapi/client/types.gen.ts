@@ -3346,6 +3346,10 @@ export type BackupCut = {
              */
             compactedOffset: number;
             /**
+             * Offset after the last archived record, or 0 if there is none.
+             */
+            archivedOffset?: number;
+            /**
              * Estimated size of the records, in bytes.
              */
             bytes: number;
@@ -10999,7 +11003,7 @@ export type ReadBackupBatchesError = ReadBackupBatchesErrors[keyof ReadBackupBat
 
 export type ReadBackupBatchesResponses = {
     /**
-     * About 1 MiB of batches.
+     * About 1 MiB of batches. The header `Naru-Compacted-Offset` has the offset after the last of them that compaction may have changed, or 0.
      */
     200: Blob | File;
 };

@@ -159,7 +159,15 @@ export class BackupSource {
         const offsets = { startOffset, stableOffset: Math.max(startOffset, firstOpenOffset), endOffset }
         const bytes = Math.max(0, Math.round(replica.bytesBetween(startOffset, endOffset)))
         const compactedOffset = replica.backupAccess.compactedEnd
-        return { topicId, partition, leaderEpoch, ...offsets, compactedOffset, archivedOffset: replica.sealedEnd, bytes }
+        return {
+          topicId,
+          partition,
+          leaderEpoch,
+          ...offsets,
+          compactedOffset,
+          archivedOffset: replica.sealedEnd,
+          bytes,
+        }
       }),
     )
     const error = results.find((result) => typeof result === 'string')

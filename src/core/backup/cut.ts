@@ -5,7 +5,8 @@ import { type Infer, limits, schema } from '../base/index.ts'
 import { GROUPS_TOPIC, isStoredTopicConfig, QUEUES_TOPIC, SCHEDULES_TOPIC } from '../cluster/index.ts'
 import type { TopicConfigPatch } from '../cluster/index.ts'
 
-const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdField, listOf, objectWith, optional } = schema
+const { integerBetween, isCount, isPartitionNumber, isResourceName, isTopicIdField, listOf, objectWith, optional } =
+  schema
 
 /**
  * The internal topics that a backup contains. `__transactions` is not needed, because a backup has no undecided

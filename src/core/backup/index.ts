@@ -5,7 +5,13 @@ export { BACKUP_PROTOCOL } from './peer-commands.ts'
 export type { BackupRefusal } from './refusal.ts'
 export type { RestoreAppendRequest } from './restore-target.ts'
 export { BackupRun } from './tool/backup-run.ts'
-export { type BackupCluster, BackupError, type BackupFiles, type BackupToolContext, type TransferObserver } from './tool/context.ts'
+export {
+  type BackupCluster,
+  BackupError,
+  type BackupFiles,
+  type BackupToolContext,
+  type TransferObserver,
+} from './tool/context.ts'
 export { BACKUP_MANIFEST_FILE_NAME } from './tool/manifest.ts'
 export { RestoreRun } from './tool/restore-run.ts'
 export type { BackupSummary } from './tool/summary.ts'

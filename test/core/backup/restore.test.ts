@@ -3,7 +3,11 @@
 import { expect, test } from 'bun:test'
 import { BackupRun, openBackup, RestoreRun, verifyBackup } from '../../../src/core/backup/index.ts'
 import { GroupLogRepair } from '../../../src/core/backup/group-log-repair.ts'
-import { BACKUP_MANIFEST_FILE_NAME, dataFileName, writeBackupMetadataFile } from '../../../src/core/backup/tool/manifest.ts'
+import {
+  BACKUP_MANIFEST_FILE_NAME,
+  dataFileName,
+  writeBackupMetadataFile,
+} from '../../../src/core/backup/tool/manifest.ts'
 import { groupRecordCodec } from '../../../src/core/groups/index.ts'
 import type { Partition } from '../../../src/core/partition/index.ts'
 import { ProduceSession } from '../../../src/core/produce/index.ts'
@@ -55,9 +59,13 @@ function connect(rig: BrokerRig) {
 
 function produceInTransaction(rig: BrokerRig, value: string): void {
   const { transactions } = rig.broker
-  const begun = rig.run(transactions.begin({ name: null, timeoutMs: 60_000, waitMs: 5_000, partitions: [], request: null }))
+  const begun = rig.run(
+    transactions.begin({ name: null, timeoutMs: 60_000, waitMs: 5_000, partitions: [], request: null }),
+  )
   if (begun.kind !== 'begun') throw new Error(begun.kind)
-  const session = rig.run(Promise.resolve(rig.broker.openProduce(buildProduceRequest('t', { transaction: begun.handle }))))
+  const session = rig.run(
+    Promise.resolve(rig.broker.openProduce(buildProduceRequest('t', { transaction: begun.handle }))),
+  )
   if (!(session instanceof ProduceSession)) throw new Error(session.kind)
   addRecordsToSession(session, [value])
   rig.run(session.finish())

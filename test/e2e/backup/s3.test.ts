@@ -32,12 +32,15 @@ async function run(s3: StrictS3, action: string, prefix: string, flags: string[]
 const prefixesOf = (s3: StrictS3): string[] =>
   [...s3.objects.keys()].filter((key) => key.endsWith(MANIFEST)).map((key) => key.slice(0, -MANIFEST.length - 1))
 
-test.each(['my backups', 'Zürich', 'naru#1', ' a?b=c&d/100%+'])('a backup is stored under the literal prefix "%s"', async (prefix) => {
-  using s3 = new StrictS3()
-  expect(await run(s3, 'create', prefix)).toMatchObject({ code: 0, stderr: '' })
-  expect(prefixesOf(s3)).toEqual([prefix])
-  expect(await run(s3, 'verify', prefix)).toMatchObject({ code: 0, stderr: '' })
-})
+test.each(['my backups', 'Zürich', 'naru#1', ' a?b=c&d/100%+'])(
+  'a backup is stored under the literal prefix "%s"',
+  async (prefix) => {
+    using s3 = new StrictS3()
+    expect(await run(s3, 'create', prefix)).toMatchObject({ code: 0, stderr: '' })
+    expect(prefixesOf(s3)).toEqual([prefix])
+    expect(await run(s3, 'verify', prefix)).toMatchObject({ code: 0, stderr: '' })
+  },
+)
 
 test.each([
   ['Zürich 1', 'Z%C3%BCrich%201', ['Z%C3%BCrich%201']],

@@ -68,7 +68,10 @@ export class BackupRun {
       await this.#updateLease(true)
     }
     await this.#commit(manifest)
-    return { ...summarizeBackup(this.#context, manifest, await this.#countRecords(manifest)), copiedBytes: this.#copiedBytes }
+    return {
+      ...summarizeBackup(this.#context, manifest, await this.#countRecords(manifest)),
+      copiedBytes: this.#copiedBytes,
+    }
   }
 
   /** Renews the lease periodically. Returns a function that stops the renewals. */
@@ -116,7 +119,9 @@ export class BackupRun {
       )
     }
     if (previous === 'corrupt')
-      this.#context.warn(`${BACKUP_MANIFEST_FILE_NAME} in ${storage.location} is corrupt, so all records are copied again`)
+      this.#context.warn(
+        `${BACKUP_MANIFEST_FILE_NAME} in ${storage.location} is corrupt, so all records are copied again`,
+      )
     this.#clusterId = clusterId
     for (const earlier of [previous, await readBackupProgress(this.#context)]) {
       if (typeof earlier !== 'object' || earlier.clusterId !== clusterId) continue
@@ -131,12 +136,13 @@ export class BackupRun {
       try {
         return await this.#copy(cut)
       } catch (error) {
-        if (!(error instanceof BackupError && error.code === 'cut-expired') || count === CUTS_MAX)
-          throw error
+        if (!(error instanceof BackupError && error.code === 'cut-expired') || count === CUTS_MAX) throw error
       }
       cut = await this.#cluster.takeCut(this.#id)
       if (cut.clusterId !== this.#clusterId)
-        throw new BackupError(`the broker at ${this.#cluster.address} is no longer in the cluster that is being backed up`)
+        throw new BackupError(
+          `the broker at ${this.#cluster.address} is no longer in the cluster that is being backed up`,
+        )
     }
   }
 

@@ -16,7 +16,8 @@ import type { Codec, Random } from '../../ports/index.ts'
 import { TOPIC_DEFINITION_SCHEMA } from '../cut.ts'
 import { BackupError, type BackupToolContext } from './context.ts'
 
-const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField, listOf, nullable, objectWith, optional } = schema
+const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField, listOf, nullable, objectWith, optional } =
+  schema
 
 export const BACKUP_MANIFEST_FILE_NAME = 'naru-backup.manifest'
 export const BACKUP_PROGRESS_FILE_NAME = 'naru-backup.progress'
@@ -121,7 +122,11 @@ export function dataFileSizes(partitions: readonly PartitionBackupManifest[]): M
   )
 }
 
-export function writeBackupMetadataFile({ files, codec }: BackupToolContext, name: string, document: BackupProgress): Promise<void> {
+export function writeBackupMetadataFile(
+  { files, codec }: BackupToolContext,
+  name: string,
+  document: BackupProgress,
+): Promise<void> {
   const json = `${JSON.stringify({ format: FORMAT, ...document })}\n`
   return files.put(name, encoder.encode(checksumLine(encoder.encode(json), codec) + json))
 }

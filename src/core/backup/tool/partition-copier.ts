@@ -148,7 +148,8 @@ export class PartitionCopier {
         nextOffset = lastOffsetOf(batches, at) + 1
         records += recordCountOf(batches, at)
         lastAt = length + at
-        if (recordCountOf(batches, at) > 0) lastRecords = { endOffset: nextOffset, appendedAt: appendedAtOf(batches, at) }
+        if (recordCountOf(batches, at) > 0)
+          lastRecords = { endOffset: nextOffset, appendedAt: appendedAtOf(batches, at) }
       }
       buffer.set(batches, length)
       length += batches.length
@@ -187,7 +188,9 @@ export class PartitionCopier {
   #restartAt(startOffset: number): void {
     this.#discardFiles()
     this.#startOffset = Math.min(startOffset, this.#cut.endOffset)
-    this.#context.warn(`${this.#name}: records with offsets below ${this.#startOffset} were deleted before they could be copied`)
+    this.#context.warn(
+      `${this.#name}: records with offsets below ${this.#startOffset} were deleted before they could be copied`,
+    )
   }
 
   #read(from: number, to: number, isProbe: boolean): Promise<BackupReadResult> {

@@ -71,7 +71,12 @@ export class RestoreRun {
   #retainArchivedRecords(oldest: ReadonlyMap<TopicId, number>): void {
     const copies = Map.groupBy(this.#manifest.partitions, ({ topicId }) => topicId)
     for (const [id, topic] of this.#topics) {
-      const changed = withArchivedRecordsRetained(topic, this.#manifest, copies.get(id) ?? [], oldest.get(id) ?? Infinity)
+      const changed = withArchivedRecordsRetained(
+        topic,
+        this.#manifest,
+        copies.get(id) ?? [],
+        oldest.get(id) ?? Infinity,
+      )
       if (changed === topic) continue
       this.#topics.set(id, changed)
       const { retentionMs, retentionBytes } = changed.config
@@ -97,7 +102,9 @@ export class RestoreRun {
     }
     for (const { name, retiring } of topics) {
       for (const { partition } of retiring.filter(({ removeAt }) => removeAt <= clock.now())) {
-        warn(`${describePartition(name, partition)} is past its removal time, so its records will be deleted. ${remedy}`)
+        warn(
+          `${describePartition(name, partition)} is past its removal time, so its records will be deleted. ${remedy}`,
+        )
       }
     }
   }
@@ -119,7 +126,12 @@ export class RestoreRun {
     const progress = this.#context.startTransfer('Restoring', totalFileBytes(this.#manifest))
     const groupsId = internal.find(({ name }) => name === GROUPS_TOPIC)?.id
     await forEachConcurrently(partitions, (copy, throwIfFailed) =>
-      this.#restorePartition(copy, copy.topicId === groupsId ? this.#createGroupRepair() : null, progress, throwIfFailed),
+      this.#restorePartition(
+        copy,
+        copy.topicId === groupsId ? this.#createGroupRepair() : null,
+        progress,
+        throwIfFailed,
+      ),
     ).finally(() => progress.end())
     for (const list of [others, internal]) {
       for (const page of paginate(list, ITEMS_PER_STEP)) await this.#step({ finish: page.map(({ id }) => id) })

@@ -1,7 +1,13 @@
 // Decides the settings with which a topic is restored, and which of its records have expired since the backup.
 
 import { isBugInjected, isInternalName } from '../../base/index.ts'
-import { isArchived, mayTopicBeArchived, resolveTopicConfig, TOPIC_SETTINGS, type TopicConfig } from '../../cluster/index.ts'
+import {
+  isArchived,
+  mayTopicBeArchived,
+  resolveTopicConfig,
+  TOPIC_SETTINGS,
+  type TopicConfig,
+} from '../../cluster/index.ts'
 import { appendedAtOf, ttlMsOf } from '../../record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { longerRetention } from '../restore-target.ts'

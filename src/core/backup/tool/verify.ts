@@ -17,8 +17,7 @@ import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes, user
 export async function openBackup(context: BackupToolContext): Promise<Manifest> {
   const { location } = context.files
   const manifest = await readManifest(context)
-  if (manifest === 'corrupt')
-    throw new BackupError(`${BACKUP_MANIFEST_FILE_NAME} in ${location} is corrupt`, 'damaged')
+  if (manifest === 'corrupt') throw new BackupError(`${BACKUP_MANIFEST_FILE_NAME} in ${location} is corrupt`, 'damaged')
   const hasUnfinishedRun = (await readBackupProgress(context)) !== 'missing'
   if (manifest === 'missing') {
     if (!hasUnfinishedRun)

@@ -101,7 +101,13 @@ export const backupOperations: readonly ControlOperation[] = [
     path: '/v1/backup/batches',
     summary: 'Fetch the record batches of one partition for a running backup',
     responses: {
-      200: { about: 'About 1 MiB of batches. The header `Naru-Compacted-Offset` has the offset after the last of them that ' + 'compaction may have changed, or 0.', shape: BinaryRecordBatchesSchema, mediaType: BATCHES_MEDIA_TYPE },
+      200: {
+        about:
+          'About 1 MiB of batches. The header `Naru-Compacted-Offset` has the offset after the last of them that ' +
+          'compaction may have changed, or 0.',
+        shape: BinaryRecordBatchesSchema,
+        mediaType: BATCHES_MEDIA_TYPE,
+      },
     },
     problems: ['backup-conflict', 'backup-expired', 'loading', 'no-leader'],
     ...defineQueryParamHandler(READ_PARAMETERS, readBatches),
@@ -156,7 +162,8 @@ async function readBatches(
   if (response !== null) return response
   const { backup, topicId, partition, from, to = Number.MAX_SAFE_INTEGER, probe: isProbe } = call.query
   const result = await path.broker.backups.read({ backup, topicId: topicId as TopicId, partition, from, to, isProbe })
-  if (result.kind === 'batches') return bodyResponse(result.bytes, BATCHES_MEDIA_TYPE, { 'naru-compacted-offset': String(result.compactedOffset) })
+  if (result.kind === 'batches')
+    return bodyResponse(result.bytes, BATCHES_MEDIA_TYPE, { 'naru-compacted-offset': String(result.compactedOffset) })
   if (result.kind !== 'deleted') return refusalResponse('Cannot read the partition for the backup', result)
   return bodyResponse(new Uint8Array(0), BATCHES_MEDIA_TYPE, { 'naru-log-start-offset': String(result.startOffset) })
 }

@@ -9,7 +9,7 @@ const TIMEOUT_MS = 180_000
 
 test(
   'a restored cluster serves what the source served at the cut',
-  () => expect(runBackupSim(SEED)).toMatchObject({ failure: null, restores: 2 }),
+  () => expect(runBackupSim(SEED, { transactions: true, schedules: true }).failure).toBeNull(),
   TIMEOUT_MS,
 )
 

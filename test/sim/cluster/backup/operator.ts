@@ -1,6 +1,11 @@
 // Takes backups of a simulated cluster, always to the same location, and notes what the cluster served at each cut.
 
-import { BackupError, BackupRun, type BackupSummary, type ClusterBackupPoint } from '../../../../src/core/backup/index.ts'
+import {
+  BackupError,
+  BackupRun,
+  type BackupSummary,
+  type ClusterBackupPoint,
+} from '../../../../src/core/backup/index.ts'
 import { isInternalName } from '../../../../src/core/base/index.ts'
 import type { TopicPartitionId } from '../../../../src/core/cluster/index.ts'
 import { FetchSession } from '../../../../src/core/fetch/index.ts'

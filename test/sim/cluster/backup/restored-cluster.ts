@@ -65,7 +65,8 @@ function readDelayedValues(cluster: ClusterSimulation): string[] {
 }
 
 function assertSame(found: readonly string[], expected: readonly string[], what: string): void {
-  const only = (a: readonly string[], b: readonly string[]) => [...new Set(a).difference(new Set(b))].slice(0, 8).join(', ')
+  const only = (a: readonly string[], b: readonly string[]) =>
+    [...new Set(a).difference(new Set(b))].slice(0, 8).join(', ')
   if (found.join() !== expected.join())
     assertGuarantee(false, `${what}. Missing: ${only(expected, found)}. Unexpected: ${only(found, expected)}`)
 }
@@ -90,8 +91,19 @@ export class RestoredCluster {
     this.#random = random
     const shape = { ...source.swarm.shape, seed: random.int(1, 2 ** 30), hasScrub: false }
     this.cluster = new ClusterSimulation(
-      { ...source.swarm, shape, brokers: random.pick([1, 2, 3]), racks: [], hasKeys: false, hasPush: false, faults: new Map() },
-      { archive: random.chance(0.5) ? createSimArchive() : undefined, print: (line) => source.say(`restored: ${line}`) },
+      {
+        ...source.swarm,
+        shape,
+        brokers: random.pick([1, 2, 3]),
+        racks: [],
+        hasKeys: false,
+        hasPush: false,
+        faults: new Map(),
+      },
+      {
+        archive: random.chance(0.5) ? createSimArchive() : undefined,
+        print: (line) => source.say(`restored: ${line}`),
+      },
     )
     this.#clock = new SimClock(this.cluster.world)
     for (const clock of [this.#clock, ...this.cluster.brokers.map(({ disk }) => disk.clock)])
@@ -174,7 +186,11 @@ export class RestoredCluster {
     return count
   }
 
-  #checkPartition({ id: topicId, name, config }: CutTopic, range: CutTopic['partitions'][number], hasCleanupRun: boolean) {
+  #checkPartition(
+    { id: topicId, name, config }: CutTopic,
+    range: CutTopic['partitions'][number],
+    hasCleanupRun: boolean,
+  ) {
     const { partition, startOffset, stableOffset, endOffset } = range
     const restored = readPartitionNow(this.cluster, { topicId, partition })
     const hasSizeLimit = hasCleanupRun && name !== ARCHIVED && (config.retentionBytes ?? -1) >= 0
@@ -187,7 +203,10 @@ export class RestoredCluster {
     if (served !== undefined) {
       const from = Math.max(served.startOffset, restored.startOffset)
       const [found, expected] = [restored, served].map(({ records }) =>
-        formatRecords(records.filter(({ offset }) => offset >= from && offset < stableOffset), config.cleanup === 'compact'),
+        formatRecords(
+          records.filter(({ offset }) => offset >= from && offset < stableOffset),
+          config.cleanup === 'compact',
+        ),
       )
       assertSame(found, expected, `B2: ${name}/${partition} differs from the source`)
     }
@@ -198,7 +217,9 @@ export class RestoredCluster {
     const attemptOf = (value: string) => value.slice(0, value.lastIndexOf('.'))
     const found = readValues(this.cluster, TRANSACTION_TOPICS).sort()
     const attempts = new Set(found.map(attemptOf))
-    const expected = readValues(this.#source, TRANSACTION_TOPICS).filter((value) => isLatest || attempts.has(attemptOf(value)))
+    const expected = readValues(this.#source, TRANSACTION_TOPICS).filter(
+      (value) => isLatest || attempts.has(attemptOf(value)),
+    )
     assertSame(found, expected.sort(), 'B4: a transaction is not restored as it was committed')
     // These workers commit the number of each job in its transaction.
     for (const group of ['w1', 'w2']) {

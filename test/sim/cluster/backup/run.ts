@@ -35,7 +35,11 @@ export function runBackupSim(seed: number, options: ClusterSimOptions = {}): Bac
   } catch (error) {
     simulation.source.fail((error as Error).stack ?? String(error))
   }
-  return { ...simulation.source.outcome(), backups: simulation.operator.completed.length, restores: simulation.restores }
+  return {
+    ...simulation.source.outcome(),
+    backups: simulation.operator.completed.length,
+    restores: simulation.restores,
+  }
 }
 
 class BackupSimulation {
@@ -47,7 +51,10 @@ class BackupSimulation {
   readonly #random: SimRandom
 
   constructor(seed: number, options: ClusterSimOptions) {
-    this.source = new ClusterSimulation(generateClusterSwarmConfig(seed, options), { ...options, archive: createSimArchive() })
+    this.source = new ClusterSimulation(generateClusterSwarmConfig(seed, options), {
+      ...options,
+      archive: createSimArchive(),
+    })
     this.#random = new SimRandom(seed, 'backups')
     this.#workload = new BackupWorkload(this.source, this.#random)
     this.operator = new BackupOperator(this.source, this.#workload, this.#random)

@@ -83,7 +83,11 @@ export function requestAt<T>(
 }
 
 /** Runs a request on a random broker. */
-export function requestAtAny<T>(cluster: ClusterSimulation, random: SimRandom, run: (broker: Broker) => T | Promise<T>) {
+export function requestAtAny<T>(
+  cluster: ClusterSimulation,
+  random: SimRandom,
+  run: (broker: Broker) => T | Promise<T>,
+) {
   return requestAt(cluster, random.pick(cluster.brokers), run)
 }
 
@@ -101,7 +105,10 @@ export function requesterFor(cluster: ClusterSimulation, random: SimRandom): Bro
 
 /** Calls the backup service of brokers directly, and retries the errors that the CLI retries. */
 export function connectTool(request: BrokerRequester, clock: SimClock): BackupCluster {
-  async function retry<T extends object>(to: TopicPartitionId | null, run: (broker: Broker) => Promise<T | BackupRefusal>) {
+  async function retry<T extends object>(
+    to: TopicPartitionId | null,
+    run: (broker: Broker) => Promise<T | BackupRefusal>,
+  ) {
     let reply: T | BackupRefusal | null = null
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       reply = await request(to, run)
@@ -116,7 +123,8 @@ export function connectTool(request: BrokerRequester, clock: SimClock): BackupCl
   return {
     address: 'simulated',
     takeCut: (backup) => retry(null, ({ backups }) => backups.takeCut(backup)),
-    updateLease: async (backup, isReleased) => void (await request(null, ({ backups }) => backups.updateLease(backup, isReleased))),
+    updateLease: async (backup, isReleased) =>
+      void (await request(null, ({ backups }) => backups.updateLease(backup, isReleased))),
     read: (read) => retry(read, ({ backups }) => backups.read(read)),
     async restore(step) {
       const whole = { topics: [], metadata: [], finish: [], ...step }
@@ -125,7 +133,8 @@ export function connectTool(request: BrokerRequester, clock: SimClock): BackupCl
     async append(append) {
       const reply = await retry<{ endOffset: number | null }>(append, async ({ backups }) => {
         // Like the HTTP layer, wait for the metadata of a new topic, and let only the leader append.
-        if ((await backups.remoteLeaderAddress(append)) !== null) return { kind: 'backup-unavailable', detail: 'no leader' }
+        if ((await backups.remoteLeaderAddress(append)) !== null)
+          return { kind: 'backup-unavailable', detail: 'no leader' }
         return backups.append({ ...append, bytes: append.bytes.slice() })
       })
       return reply.endOffset

@@ -45,7 +45,13 @@ export async function produce(broker: Broker, topic: string, records: readonly T
 
 export async function receiveJobs(broker: Broker, recordsMax: number, isDone: boolean) {
   const deadlineMs = broker.monotonicMs() + 200
-  const delivery = await broker.queues.receive(QUEUE, { recordsMax, bytesMax: 1 << 20, isDone, deadlineMs, onPark() {} })
+  const delivery = await broker.queues.receive(QUEUE, {
+    recordsMax,
+    bytesMax: 1 << 20,
+    isDone,
+    deadlineMs,
+    onPark() {},
+  })
   return delivery.kind === 'delivery' ? decodeDelivery(delivery) : []
 }
 
@@ -129,7 +135,9 @@ export class BackupWorkload {
     const receipts = jobs.filter(() => this.#random.chance(0.7))
     if (receipts.length === 0) return
     for (const { value } of receipts) progress.mayBeAcknowledged.add(value)
-    const settled = await this.#request(({ queues }) => queues.settle({ ...QUEUE, receipts, settlement: { kind: 'ack' } }))
+    const settled = await this.#request(({ queues }) =>
+      queues.settle({ ...QUEUE, receipts, settlement: { kind: 'ack' } }),
+    )
     if (settled !== null && 'lost' in settled)
       for (const [i, { value }] of receipts.entries()) if (!settled.lost.includes(i)) progress.acknowledged.add(value)
     const nextOffset = (progress.mayBeCommitted = Math.max(progress.mayBeCommitted, receipts[0].offset + 1))
