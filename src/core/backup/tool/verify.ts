@@ -29,7 +29,8 @@ export async function openBackup(context: BackupToolContext): Promise<Manifest> 
   }
   if (hasUnfinishedRun) {
     context.warn(
-      `a later backup to ${location} has not finished. Using the last complete backup, created at ${context.formatTime(manifest.createdAt)}`,
+      `a later backup to ${location} has not finished. Using the last complete backup, ` +
+        `created at ${context.formatTime(manifest.createdAt)}`,
     )
   }
   return manifest
@@ -49,8 +50,8 @@ export async function readDataFile(
 }
 
 /**
- * Reads all data files, and passes the intact ones to `visit`. The result's `damaged` has one line for each file that is
- * missing or corrupt.
+ * Reads all data files, and passes the intact ones to `visit`. The result's `damaged` has one line for each file that
+ * is missing or corrupt.
  */
 export async function verifyBackup(
   context: BackupToolContext,
