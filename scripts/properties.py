@@ -245,6 +245,7 @@ def after_load_schema(context, schema) -> None:
             name: lambda: {"path_parameters": {**orders, "scheduled": scheduled()}}
             for name in ("getScheduled", "cancelScheduled")
         },
+        "cancelAllScheduled": lambda: {"path_parameters": orders},
         "putSchedule": lambda: {"path_parameters": {"schedule": "hourly"}, "body": HOURLY, **json_type},
         **{
             f"{verb}Schedule": lambda: {"path_parameters": {"schedule": schedule()}}

@@ -1777,6 +1777,10 @@ export type ScheduledList = {
      * Pagination token to pass as `after` for the next page. Null on the last page.
      */
     after: string | null;
+    /**
+     * Number of all delayed records of the topic. Present only with `count=true`.
+     */
+    count?: number;
 };
 
 export type Scheduled = {
@@ -1846,6 +1850,13 @@ export type Scheduled = {
      * Time when the record was scheduled, in Unix milliseconds.
      */
     scheduledAt: number;
+};
+
+export type ScheduledAllCancelled = {
+    /**
+     * Number of records that this request cancelled.
+     */
+    count: number;
 };
 
 export type ScheduledCancelled = {
@@ -7620,6 +7631,68 @@ export type DiscardDeadResponses = {
 
 export type DiscardDeadResponse = DiscardDeadResponses[keyof DiscardDeadResponses];
 
+export type CancelAllScheduledData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/scheduled';
+};
+
+export type CancelAllScheduledErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type CancelAllScheduledError = CancelAllScheduledErrors[keyof CancelAllScheduledErrors];
+
+export type CancelAllScheduledResponses = {
+    /**
+     * The records are cancelled.
+     */
+    200: ScheduledAllCancelled;
+};
+
+export type CancelAllScheduledResponse = CancelAllScheduledResponses[keyof CancelAllScheduledResponses];
+
 export type ListScheduledData = {
     body?: never;
     path: {
@@ -7641,6 +7714,10 @@ export type ListScheduledData = {
          * Maximum number of records to return. A page is also limited to about 1 MiB.
          */
         limit?: number;
+        /**
+         * Also count all delayed records of the topic, regardless of the other parameters.
+         */
+        count?: boolean;
     };
     url: '/v1/topics/{topic}/scheduled';
 };

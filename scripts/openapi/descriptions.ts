@@ -211,6 +211,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     listScheduled:
       'Returns one page of the records that are waiting for delivery to a topic, earliest first. To create a ' +
       'delayed record, produce it with the query parameter `delay` or `at`.',
+    cancelAllScheduled:
+      'Cancels all records that are waiting for delivery to a topic, except the retries of consumer groups. The ' +
+      'request is not atomic, so repeat it if it fails.',
     getScheduled:
       'Returns a record that is waiting for delivery. If it has recently been delivered or cancelled, the request' +
       ' fails with `already-delivered` or `already-cancelled`.',

@@ -150,6 +150,10 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   },
   getScheduled: { parameters: { topic: 'emails', scheduled: 'reminder-17' } },
   cancelScheduled: { parameters: { topic: 'emails', scheduled: 'reminder-17' } },
+  cancelAllScheduled: {
+    before: [['produce', { parameters: { topic: 'emails', delay: '1d' }, body: { value: { to: 'bob@example.com' } } }]],
+    parameters: { topic: 'emails' },
+  },
   putSchedule: {
     parameters: { schedule: 'daily-report' },
     body: {

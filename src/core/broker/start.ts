@@ -411,7 +411,9 @@ export async function startBrokerComponents(options: BrokerOptions): Promise<Bro
   const schedules: ScheduleService = new ScheduleService({
     ...coordinated,
     producePath,
-    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) => schedules.scheduleForwarded(command)),
+    callRemoteCoordinator: commands.register(SCHEDULE_PROTOCOL, (command) =>
+      command.kind === 'keep-scheduled' ? schedules.scheduleForwarded(command) : schedules.scanPendingLocally(command),
+    ),
     pipes: remoteDeps,
     meter: options.meter,
     disk,

@@ -5,6 +5,7 @@
 import { limits, type TopicId } from '../base/index.ts'
 import type { Codec } from '../ports/index.ts'
 import {
+  DELAYED_COPY_ID_PREFIX,
   type ScheduledRecordBuffer,
   ScheduledRecordWriter,
   type ScheduleServiceRefusal,
@@ -92,7 +93,6 @@ export type RecordCopyResult =
 const COPY_TIMEOUT_MS = 15_000
 /** A constant digest, because the key alone identifies a retry and the bodies need no comparison. */
 const DIGEST = '0'
-const COPY_ID_PREFIX = '~copy-'
 const RETRY_LATER = { kind: 'later' } as const
 const encoder = new TextEncoder()
 
@@ -129,7 +129,7 @@ export class RecordCopier {
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
       else if (delayMs > 0)
-        writer.add(session.withWriter(record), `${COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
+        writer.add(session.withWriter(record), `${DELAYED_COPY_ID_PREFIX}${keyHash}`, nowMs + delayMs, delayMs)
       else session.add(record, record.value, record.valueStart, record.valueEnd)
     }
     const gone = request.offsets.length - refused.length - delayed.count - session.recordCount

@@ -20,5 +20,6 @@ export {
   ScheduledRecordWriter,
 } from './machine/scheduled-record.ts'
 export { DelayedProduceSession } from './delayed-produce-session.ts'
+export { DELAYED_COPY_ID_PREFIX } from './pending-records.ts'
 export { ScheduleService } from './schedules.ts'
 export { SCHEDULE_PROTOCOL } from './peer-commands.ts'

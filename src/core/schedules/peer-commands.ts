@@ -1,18 +1,27 @@
-// The command that a broker sends to a remote schedule coordinator.
+// The commands that a broker sends to a remote schedule coordinator.
 
 import { schema } from '../base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
-import type { StoreScheduledRecordsRequest, StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
+import type {
+  PendingRecordsRequest,
+  ScheduledRecordCount,
+  StoreScheduledRecordsRequest,
+  StoreScheduledRecordsResult,
+  ScheduleServiceRefusal,
+} from './requests.ts'
 import { isValidBase64ScheduledRecord } from './machine/records.ts'
 import { SCHEDULE_REPLY_SCHEMAS } from './peer-replies.ts'
 
 const { isCount, isTopicIdField, listOf, nullable, strictObject, stringWhere } = schema
 
-type SchedulePeerCommand = { readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest
+type SchedulePeerCommand = ({ readonly kind: 'keep-scheduled' } & StoreScheduledRecordsRequest) | PendingRecordsRequest
 
 export type ScheduleCommandSender = RemoteCoordinatorCall<
   SchedulePeerCommand,
-  { 'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal }
+  { 'keep-scheduled': StoreScheduledRecordsResult | ScheduleServiceRefusal } & Record<
+    PendingRecordsRequest['kind'],
+    ScheduledRecordCount | ScheduleServiceRefusal
+  >
 >
 
 const isScheduled = stringWhere(isValidBase64ScheduledRecord)
@@ -24,6 +33,9 @@ export const SCHEDULE_PROTOCOL: PeerProtocol<SchedulePeerCommand> = {
       topicId: isTopicIdField,
       records: listOf(strictObject({ record: isScheduled, delayMs: nullable(isCount) })),
     },
+    // Supported from feature level 7.
+    'count-scheduled': { topicId: isTopicIdField },
+    'cancel-all-scheduled': { topicId: isTopicIdField },
   },
   replies: SCHEDULE_REPLY_SCHEMAS,
 }

@@ -3,7 +3,7 @@
 import { limits, schema } from '../base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isBoundedPeerString } from '../remote/index.ts'
-import type { StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
+import type { ScheduledRecordCount, StoreScheduledRecordsResult, ScheduleServiceRefusal } from './requests.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isTimestampMs, isTopicIdField, listOf, nullable, objectWith, oneOf } =
   schema
@@ -19,7 +19,10 @@ const isEnded = objectWith({
   offset: nullable(isCount),
 })
 
-export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<StoreScheduledRecordsResult | ScheduleServiceRefusal> = {
+export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
+  StoreScheduledRecordsResult | ScheduledRecordCount | ScheduleServiceRefusal
+> = {
+  'scheduled-count': { count: isCount },
   'kept-scheduled': { places: listOf(isCount, limits.SCHEDULED_PER_REQUEST_MAX) },
   'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
   'too-many-scheduled': { scheduledMax: isCount },

@@ -39,6 +39,18 @@ export interface StoreScheduledRecordsResult {
   readonly places: readonly number[]
 }
 
+/** A request that counts or cancels all pending records of a topic. */
+export interface PendingRecordsRequest {
+  readonly kind: 'count-scheduled' | 'cancel-all-scheduled'
+  readonly topicId: TopicId
+}
+
+/** The number of records that are pending, or that were cancelled. */
+export interface ScheduledRecordCount {
+  readonly kind: 'scheduled-count'
+  readonly count: number
+}
+
 /** Identifies a scheduled record by its client-assigned id, or by its position if it has no id. */
 export type ScheduledRecordRef = { readonly id: string } | { readonly place: number }
 

@@ -1,7 +1,7 @@
 // Implements `broker.schedules`, the API for delayed records. A topic's records are stored and delivered by the leader
 // of the `__schedules` partition that the topic id hashes to.
 //
-// Any broker accepts new records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
+// Any broker can store, count or cancel all records. Other calls fail with `not-coordinator` if another broker coordinates the topic, and
 // the edge is responsible for forwarding them.
 
 import { isBugInjected, limits, type TopicId, yieldToEventLoop } from '../base/index.ts'
@@ -10,6 +10,7 @@ import {
   SCHEDULES_FEATURE_LEVEL,
   SCHEDULES_TOPIC,
   type TopicImage,
+  V0_3_FEATURE_LEVEL,
 } from '../cluster/index.ts'
 import type { Meter } from '../ports/index.ts'
 import {
@@ -32,7 +33,9 @@ import { type ProduceService, type ProduceRequest, ProduceSession } from '../pro
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type {
   ScheduledRecordListCursor,
+  PendingRecordsRequest,
   PendingScheduledRecord,
+  ScheduledRecordCount,
   StoreScheduledRecordsRequest,
   StoreScheduledRecordsResult,
   ScheduledRecordRef,
@@ -42,6 +45,7 @@ import type {
 import { CronSchedules } from './cron-schedules.ts'
 import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule-coordinator.ts'
 import { DelayedProduceSession } from './delayed-produce-session.ts'
+import { cancelPendingRecords, countPendingRecords } from './pending-records.ts'
 import { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduleCommandSender } from './peer-commands.ts'
 
@@ -266,6 +270,35 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     const named = 'id' in name ? { id: name.id, place: 0 } : { id: null, place: name.place }
     return (await coordinator.submit({ kind: 'cancel', topicId, ...named })) as
       { kind: 'cancelled' } | ScheduleServiceRefusal
+  }
+
+  /** Counts the pending records of a topic. */
+  countPending(topicId: TopicId): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    return this.#scanPending({ kind: 'count-scheduled', topicId })
+  }
+
+  /** Cancels the pending records of a topic, except the retries of consumer groups. Repeat the call after an error. */
+  cancelAll(topicId: TopicId): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    return this.#scanPending({ kind: 'cancel-all-scheduled', topicId })
+  }
+
+  async #scanPending(request: PendingRecordsRequest): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    const { callRemoteCoordinator, routes } = this.#options
+    const remoteCoordinator = this.remoteCoordinator(request.topicId)
+    if (remoteCoordinator === null) return this.scanPendingLocally(request)
+    if (routes.image.featureLevel < V0_3_FEATURE_LEVEL) return remoteCoordinator
+    return callRemoteCoordinator(remoteCoordinator, request)
+  }
+
+  /** Counts or cancels the pending records of a topic that this broker coordinates. */
+  async scanPendingLocally({
+    kind,
+    topicId,
+  }: PendingRecordsRequest): Promise<ScheduledRecordCount | ScheduleServiceRefusal> {
+    const coordinator = await this.#coordinators.of(topicId, false)
+    if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'scheduled-count', count: 0 }
+    const scan = kind === 'count-scheduled' ? countPendingRecords : cancelPendingRecords
+    return scan(coordinator, topicId, () => yieldToEventLoop(this.#options.clock))
   }
 
   /**

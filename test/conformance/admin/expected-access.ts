@@ -112,6 +112,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
 
   'GET /v1/topics/{topic}/search': 'read topic',
   'GET /v1/topics/{topic}/scheduled': 'read topic',
+  'DELETE /v1/topics/{topic}/scheduled': 'alter topic',
   'GET /v1/topics/{topic}/scheduled/{scheduled}': 'read topic',
   'DELETE /v1/topics/{topic}/scheduled/{scheduled}': 'write topic',
 

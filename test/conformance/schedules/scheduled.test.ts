@@ -43,6 +43,19 @@ forEachTarget((target) => {
     return records
   }
 
+  test('counts and cancels all delayed records of a topic, but not if the id of a single record is empty', async () => {
+    const topic = uniqueTopicName()
+    const path = `/v1/topics/${topic}/scheduled`
+    await createTopic(target(), topic, 1)
+    const records = [1, 2, 3].map((value) => ({ value, delayMs: 3_600_000 }))
+    await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { records })
+    expect((await sendRequest(target(), 'DELETE', `${path}/`)).status).toBe(404)
+    expect((await sendGet(target(), `${path}?limit=1&count=true`)).json['count']).toBe(3)
+    expect((await sendRequest(target(), 'DELETE', path)).json).toEqual({ count: 3 })
+    expect((await sendGet(target(), `${path}?count=true`)).json).toEqual({ scheduled: [], after: null, count: 0 })
+    expectProblem(await sendRequest(target(), 'DELETE', `/v1/topics/${topic}-none/scheduled`), 404, 'unknown-topic')
+  })
+
   test('looking up a scheduled record by id returns the right record after many large concurrent produce requests', async () => {
     const topic = uniqueTopicName()
     await createTopic(target(), topic, 1)

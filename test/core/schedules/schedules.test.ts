@@ -308,3 +308,24 @@ test('find, list and cancel see a scheduled record at every point while it is be
   rig.pass(2 * HOUR_MS)
   expect(rig.values('t')).toEqual([])
 })
+
+test('counts and cancels all delayed records of a topic, with or without ids, also after a restart from a snapshot', () => {
+  const rig = new BrokerRig({ scheduleSnapshotBytes: 4_000 }).start().create('t').create('other')
+  const count = (topic: string, kind: 'countPending' | 'cancelAll' = 'countPending'): unknown =>
+    (rig.run(rig.broker.schedules[kind](rig.broker.image.topicNamed(topic)!.id)) as { count?: number }).count
+  expect([count('t'), count('t', 'cancelAll')]).toEqual([0, 0])
+  const records = Array.from({ length: 1_500 }, (_, i) => {
+    return { value: 'cancelled', delayMs: 60_000 + i ** 2 * 100, ...(i % 2 === 0 && { id: `id${i}` }) }
+  })
+  schedule(rig, [...records, { value: 'early', delayMs: 1_000 }])
+  schedule(rig, [records[0], { value: 'retry', delayMs: 60_000, id: '~copy-1' }])
+  rig.pass(2_000)
+  expect([count('t'), count('other'), count('other', 'cancelAll')]).toEqual([1_501, 0, 0])
+  rig.crash()
+  expect([count('t'), count('t', 'cancelAll'), count('t')]).toEqual([1_501, 1_500, 1])
+  rig.crash(loseAllUnsynced)
+  expect(rig.run(openScheduleSession(rig, [records[2]]).finish())).toMatchObject({ ended: { isCancelled: true } })
+  schedule(rig, [{ value: 'later', delayMs: 70_000 }])
+  rig.pass(LONG_INTERVAL_MS)
+  expect([rig.values('t'), rig.broker.schedules.count]).toEqual([['early', 'retry', 'later'], 0])
+})

@@ -66,6 +66,8 @@ const OTHER_COMMANDS = [
   'naru schedule resume report',
   'naru schedule run report',
   'naru schedule delete report',
+  'naru schedule count-waiting orders',
+  'naru schedule cancel-waiting jobs --yes',
   'naru webhook put jobs shop --verify stripe --secret-file lines --tag-pointer /type',
   'naru webhook list jobs',
   'naru webhook rotate jobs shop --overlap 1h',

@@ -30,6 +30,13 @@ export interface CancelScheduledRecordCommand {
   readonly place: number
 }
 
+/** Cancels those of the given records that are pending and not assigned to a target partition. */
+export interface CancelScheduledRecordsCommand {
+  readonly kind: 'cancel-many'
+  readonly topicId: TopicId
+  readonly records: readonly { readonly place: number; readonly id: string | null }[]
+}
+
 /**
  * Assigns scheduled records to a target partition for delivery. After this they can no longer be cancelled or replaced.
  */
@@ -97,6 +104,7 @@ export type CronReply =
 export type ScheduleCommand =
   | ScheduleRecordsCommand
   | CancelScheduledRecordCommand
+  | CancelScheduledRecordsCommand
   | AssignDeliveryPartitionCommand
   | ConfirmDeliveryCommand
   /**
@@ -132,6 +140,7 @@ export type ScheduleReply =
    */
   | { readonly kind: 'scheduled'; readonly firstPlace: number; readonly hasReplaced: boolean }
   | { readonly kind: 'cancelled' }
+  | { readonly kind: 'cancelled-many'; readonly count: number }
   | { readonly kind: 'handing-over'; readonly target: DeliveryPartitionRecord }
   /** None of the affected records is pending any more. */
   | { readonly kind: 'nothing' }

@@ -127,6 +127,25 @@ export class DueTimeWheel {
     }
   }
 
+  /**
+   * Visits every pending position once, including those that were taken, and may also visit stale ones. Each step takes
+   * about a millisecond.
+   */
+  *scanAll(visit: (position: number) => void): Iterable<void> {
+    // A taken record may have been returned to the wheel.
+    const taken = new Set<number>()
+    for (let i = 1; i < this.#taken.count; i += 2) taken.add(this.#taken.at(i))
+    yield* this.scanRange(-Infinity, Infinity, Infinity, (_, position) => {
+      if (!taken.has(position)) visit(position)
+      return true
+    })
+    let count = 0
+    for (const position of taken) {
+      visit(position)
+      if (++count % ENTRIES_PER_STEP === 0) yield
+    }
+  }
+
   /** Removes entries that are no longer pending, in steps of about a millisecond. */
   *sweep(): Iterable<void> {
     for (const slots of this.#levels) {

@@ -12,6 +12,7 @@ import { assert, isBugInjected, limits, type TopicId, unreachable } from '../../
 import { type StateMachineDecision, type StateMachine, NO_TIMERS, type TimerChange } from '../../machine/index.ts'
 import type {
   CancelScheduledRecordCommand,
+  CancelScheduledRecordsCommand,
   FireCronCommand,
   ConfirmDeliveryCommand,
   AssignDeliveryPartitionCommand,
@@ -114,6 +115,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
         return this.#decideSchedule(command, nextOffset)
       case 'cancel':
         return this.#decideCancel(command, now)
+      case 'cancel-many':
+        return this.#decideCancelMany(command, now)
       case 'hand-over':
         return this.#decideBind(command)
       case 'handed-over':
@@ -282,17 +285,16 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (ended?.isCancelled === true) return replyOnly({ kind: 'cancelled' })
     const isBoundToo = NARU_INJECT_BUGS && isBugInjected('cancel-bound') && this.#waiting.has(position)
     if (!this.isWaiting(position) && !isBoundToo) return replyOnly({ kind: 'scheduled-ended', id, ended })
-    const cancelled: ScheduledOutcomeRecord = {
-      kind: 'ended',
-      place: position,
-      topicId,
-      id,
-      endedAt,
-      isCancelled: true,
-      partition: null,
-      offset: null,
-    }
+    const cancelled = cancelledOutcome({ place: position, topicId, id, endedAt })
     return { records: [cancelled, ...this.#evictOldestOutcomes(1)], reply: { kind: 'cancelled' } }
+  }
+
+  #decideCancelMany({ topicId, records }: CancelScheduledRecordsCommand, endedAt: number): ScheduleDecision {
+    const cancelled = records
+      .filter(({ place }) => this.isWaiting(place))
+      .map(({ place, id }) => cancelledOutcome({ place, topicId, id, endedAt }))
+    const count = cancelled.length
+    return { records: [...cancelled, ...this.#evictOldestOutcomes(count)], reply: { kind: 'cancelled-many', count } }
   }
 
   // --- bound records -------------------------------------------------------------------------------------------------
@@ -438,6 +440,12 @@ function* snapshotRecords(
     yield* targets
   }
   yield* others
+}
+
+function cancelledOutcome(
+  fields: Pick<ScheduledOutcomeRecord, 'place' | 'topicId' | 'id' | 'endedAt'>,
+): ScheduledOutcomeRecord {
+  return { kind: 'ended', ...fields, isCancelled: true, partition: null, offset: null }
 }
 
 function forgetAfter(afterMs: number): TimerChange<ScheduleCommand> {

@@ -29,6 +29,11 @@ export class ScheduledIdIndex {
     this.#positions.delete(id)
   }
 
+  /** Iterates over the live entries. Entries that are added in the meantime are included. */
+  entries(): Iterable<ScheduledIdEntry> {
+    return this.#positions
+  }
+
   /** Starts a snapshot of the current entries. It must be fully iterated before the next snapshot starts. */
   capture(): Iterable<ScheduledIdEntry> {
     this.#before = new Map()

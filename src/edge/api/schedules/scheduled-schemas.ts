@@ -27,6 +27,11 @@ export const ScheduledRecordListSchema = z
       .string()
       .nullable()
       .describe('Pagination token to pass as `after` for the next page. Null on the last page.'),
+    count: z
+      .int()
+      .min(0)
+      .optional()
+      .describe('Number of all delayed records of the topic. Present only with `count=true`.'),
   })
   .openapi('ScheduledList')
 
@@ -35,3 +40,7 @@ export type ScheduledRecordListView = z.infer<typeof ScheduledRecordListSchema>
 export const CancelScheduledRecordResponseSchema = DelayedRecordSchema.pick({ id: true, topic: true }).openapi(
   'ScheduledCancelled',
 )
+
+export const CancelAllScheduledResponseSchema = z
+  .object({ count: z.int().min(0).describe('Number of records that this request cancelled.') })
+  .openapi('ScheduledAllCancelled')

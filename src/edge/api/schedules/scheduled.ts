@@ -1,4 +1,4 @@
-// Operations that list, get and cancel the delayed records of a topic.
+// Operations that list, count, get and cancel the delayed records of a topic.
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
@@ -12,6 +12,7 @@ import {
 import { Problem, type ProblemCode, RecordsJsonWriter } from '../../wire/index.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 import {
+  CancelAllScheduledResponseSchema,
   CancelScheduledRecordResponseSchema,
   ScheduledRecordListSchema,
   ScheduledRecordSchema,
@@ -23,6 +24,7 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  flagParameter,
   integerParameter,
   textParameter,
   timeParameter,
@@ -56,6 +58,7 @@ const LIST_SCHEDULED_QUERY = {
     z.int().min(1).max(limits.FETCH_RECORDS_DEFAULT),
     LIMIT_DEFAULT,
   ),
+  count: flagParameter('Also count all delayed records of the topic, regardless of the other parameters.'),
 }
 
 export const scheduledRecordOperations: readonly ControlOperation[] = [
@@ -70,6 +73,18 @@ export const scheduledRecordOperations: readonly ControlOperation[] = [
     responses: { 200: { about: 'One page of delayed records, earliest first.', shape: ScheduledRecordListSchema } },
     problems: ['malformed', ...COMMON_PROBLEMS],
     ...defineQueryParamHandler(LIST_SCHEDULED_QUERY, listScheduled),
+  },
+  {
+    id: 'cancelAllScheduled',
+    method: 'DELETE',
+    path: '/v1/topics/{topic}/scheduled',
+    leader: 'scheduled',
+    needs: [['alter', 'topic']],
+    tag: 'schedules',
+    summary: 'Cancel all delayed records of a topic',
+    responses: { 200: { about: 'The records are cancelled.', shape: CancelAllScheduledResponseSchema } },
+    problems: COMMON_PROBLEMS,
+    run: cancelAllScheduled,
   },
   {
     id: 'getScheduled',
@@ -117,7 +132,22 @@ async function listScheduled(
   const records = new RecordsJsonWriter(broker.codec)
   const scheduled = page.scheduled.map((one) => formatScheduledRecordJson(one, topic, records)).join(',')
   const next = page.after === null ? null : formatScheduledPageToken(page.after)
-  return jsonTextResponse(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}}`)
+  const counted = query.count ? await broker.schedules.countPending(image.id) : null
+  if (counted !== null && counted.kind !== 'scheduled-count')
+    return problemResponse(scheduleRefusalToProblem(counted, topic))
+  const count = counted === null ? '' : `,"count":${counted.count}`
+  return jsonTextResponse(`{"scheduled":[${scheduled}],"after":${JSON.stringify(next)}${count}}`)
+}
+
+async function cancelAllScheduled(
+  { broker }: ControlPathDeps,
+  { address: { topic } }: ControlRequestContext,
+): Promise<Response> {
+  const image = broker.image.topicNamed(topic)
+  const done = image === null ? unknownTopicRefusal(topic) : await broker.schedules.cancelAll(image.id)
+  return done.kind === 'scheduled-count'
+    ? jsonResponse({ count: done.count })
+    : problemResponse(scheduleRefusalToProblem(done, topic))
 }
 
 async function getScheduled({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {

@@ -1,11 +1,12 @@
-// `naru schedule`: manages recurring schedules and lists delayed records.
+// `naru schedule`: manages recurring schedules and lists, counts and cancels delayed records.
 
 import type { Command } from 'commander'
-import type { ScheduleList } from '../../../../openapi/client/types.gen.ts'
+import type { ScheduledAllCancelled, ScheduleList } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/base/index.ts'
 import type { CronScheduleResponse, ScheduledRecordListView } from '../../api/schedules/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
-import { print, printJson, printTable, UsageError, warn } from '../output.ts'
+import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
+import { formatRecordCount, print, printJson, printTable, UsageError, warn } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
@@ -26,6 +27,7 @@ interface PutOptions extends ScheduleOptions {
 }
 
 const schedulePath = (name: string): string => `/v1/schedules/${encodeURIComponent(name)}`
+const delayedPath = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}/scheduled`
 
 export function addScheduleCommand(program: Command): void {
   const group = program.command('schedule').description('manage recurring schedules and list delayed records')
@@ -66,6 +68,22 @@ export function addScheduleCommand(program: Command): void {
       )
     })
 
+  sub('count-waiting <topic>', 'count the delayed records that are waiting for delivery to a topic').action(
+    async (topic: string, options: ScheduleOptions) => {
+      const path = `${delayedPath(topic)}?limit=1&count=true`
+      const { count } = await new ApiClient(options).call<ScheduledRecordListView>('GET', path)
+      return options.json === true ? printJson({ count }) : print(`${count}\n`)
+    },
+  )
+
+  sub('cancel-waiting <topic>', 'cancel all delayed records that are waiting for delivery to a topic')
+    .option(...SKIP_CONFIRMATION_OPTION)
+    .action(async (topic: string, options: ScheduleOptions & { yes?: boolean }) => {
+      await confirmByTypingName(options, topic, () => `Cancel all delayed records of topic ${topic}?`)
+      const done = await new ApiClient(options).call<ScheduledAllCancelled>('DELETE', delayedPath(topic))
+      return options.json === true ? printJson(done) : print(`cancelled ${formatRecordCount(done.count)}\n`)
+    })
+
   for (const [verb, description] of [
     ['pause', 'pause a schedule; runs are skipped until it is resumed'],
     ['resume', 'resume a paused schedule at its next run time'],
@@ -102,11 +120,7 @@ async function listDelayedRecords(
   for (let after = ''; ;) {
     const left = Math.min(limit - waiting.length, limits.FETCH_RECORDS_DEFAULT)
     const query = new URLSearchParams({ limit: String(left), after })
-    const page = await callBroker<ScheduledRecordListView>(
-      options,
-      'GET',
-      `/v1/topics/${encodeURIComponent(topic)}/scheduled?${query}`,
-    )
+    const page = await callBroker<ScheduledRecordListView>(options, 'GET', `${delayedPath(topic)}?${query}`)
     waiting.push(...page.scheduled)
     if (page.after === null || waiting.length >= limit) return { waiting, isMore: page.after !== null }
     after = page.after

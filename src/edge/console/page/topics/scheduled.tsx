@@ -1,6 +1,7 @@
 // Lists the delayed records of a topic, which can be cancelled until they are delivered.
 
-import type { Scheduled as ScheduledRecord } from '../../../../../openapi/client/types.gen.ts'
+import { useState } from 'preact/hooks'
+import type { Scheduled as ScheduledRecord, ScheduledList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
@@ -9,7 +10,8 @@ import { buildCurlCommand } from '../api/curl.ts'
 import { recordKeyText, parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
-import { formatDateTime, formatDuration, timeZoneLabel } from '../parts/format.ts'
+import { ConfirmDialog } from '../parts/confirm.tsx'
+import { formatCountWithNoun, formatDateTime, formatDuration, timeZoneLabel } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { ValuePreview } from '../records/record-table.tsx'
@@ -17,6 +19,8 @@ import { ValuePreview } from '../records/record-table.tsx'
 type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt'>
 
 const ROWS_MAX = 500
+/** The count is polled rarely, because the broker scans all delayed records of the topic for it. */
+const COUNT_POLL_INTERVAL_MS = 30_000
 const parseScheduled = (text: string): { scheduled: DelayedRecord[]; after: string | null } =>
   parseRecordsResponse(text) as unknown as { scheduled: DelayedRecord[]; after: string | null }
 
@@ -50,8 +54,53 @@ export function ScheduledRecordsTab({ topic }: { topic: string }) {
       rows={answer.scheduled}
       keyOf={({ id }) => id}
       fills
-      foot={answer.after !== null && <p class="foot">Showing the first {answer.scheduled.length} records.</p>}
+      foot={
+        <div class="foot">
+          {answer.after !== null && <TruncationNote at={at} shownCount={answer.scheduled.length} />}{' '}
+          {isAllowedOnTopic('alter', topic) && <CancelAllButton topic={topic} at={at} onDone={reload} />}
+        </div>
+      }
     />
+  )
+}
+
+function TruncationNote({ at, shownCount }: { at: string; shownCount: number }) {
+  const path = withQueryParams(at, { limit: 1, count: 'true' })
+  const count = usePolledResource<ScheduledList>(path, COUNT_POLL_INTERVAL_MS).answer?.count
+  return (
+    <span>
+      Showing the first {shownCount} {count === undefined ? 'records' : `of ${formatCountWithNoun(count, 'record')}`}.
+    </span>
+  )
+}
+
+function CancelAllButton({ topic, at, onDone }: { topic: string; at: string; onDone: () => void }) {
+  const [isOpen, setOpen] = useState(false)
+  return (
+    <>
+      <button type="button" class="link" onClick={() => setOpen(true)}>
+        Discard all
+      </button>
+      {isOpen && (
+        <ConfirmDialog
+          title={`Discard the scheduled records of ${topic}`}
+          name={topic}
+          button="Discard records"
+          curl={buildCurlCommand(at, { method: 'DELETE' })}
+          act={async () => {
+            await sendJson('DELETE', at)
+            setOpen(false)
+            onDone()
+          }}
+          onClose={() => setOpen(false)}
+        >
+          <p>
+            The records are cancelled and never delivered. Recurring schedules and the retries of consumer groups are
+            not affected.
+          </p>
+        </ConfirmDialog>
+      )}
+    </>
   )
 }
 
