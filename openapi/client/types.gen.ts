@@ -2012,7 +2012,7 @@ export type SchedulePut = {
 };
 
 /**
- * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.
+ * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`. Other fields that are null count as absent.
  */
 export type RecordNow = {
     /**
@@ -2022,29 +2022,29 @@ export type RecordNow = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
 } | {
     /**
      * Binary value of the record in base64. Use it instead of `value`.
@@ -2053,29 +2053,29 @@ export type RecordNow = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
 } | {
     /**
      * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
@@ -2084,29 +2084,29 @@ export type RecordNow = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
 };
 
 export type ScheduleDeleted = {
@@ -3759,6 +3759,40 @@ export type Produced = {
      */
     created?: true;
     /**
+     * How the broker read a CSV body.
+     */
+    csv?: {
+        /**
+         * The field delimiter.
+         */
+        delimiter: 'comma' | 'semicolon' | 'tab' | 'pipe';
+        /**
+         * Line number of the header row.
+         */
+        headerLine: number;
+        /**
+         * Numbers of the lines before the header row that contain text.
+         */
+        skippedLines: Array<number>;
+    };
+    /**
+     * Present if the records were stored, but possibly not as intended.
+     */
+    warnings?: Array<{
+        /**
+         * `keyPointer` or `tagPointer` selected no value in some records.
+         */
+        code: 'key-missing' | 'tag-missing';
+        /**
+         * Number of affected records.
+         */
+        count: number;
+        /**
+         * Explanation for people.
+         */
+        detail: string;
+    }>;
+    /**
      * Offsets assigned in each partition. Omitted with `acks=0`.
      */
     partitions?: Array<PartitionResult>;
@@ -3838,6 +3872,40 @@ export type ProducedLine = (PartitionResult & {
      */
     created?: true;
     /**
+     * How the broker read a CSV body.
+     */
+    csv?: {
+        /**
+         * The field delimiter.
+         */
+        delimiter: 'comma' | 'semicolon' | 'tab' | 'pipe';
+        /**
+         * Line number of the header row.
+         */
+        headerLine: number;
+        /**
+         * Numbers of the lines before the header row that contain text.
+         */
+        skippedLines: Array<number>;
+    };
+    /**
+     * Present if the records were stored, but possibly not as intended.
+     */
+    warnings?: Array<{
+        /**
+         * `keyPointer` or `tagPointer` selected no value in some records.
+         */
+        code: 'key-missing' | 'tag-missing';
+        /**
+         * Number of affected records.
+         */
+        count: number;
+        /**
+         * Explanation for people.
+         */
+        detail: string;
+    }>;
+    /**
      * Offsets assigned in each partition. Omitted with `acks=0`.
      */
     partitions?: Array<PartitionResult>;
@@ -3879,37 +3947,37 @@ export type ProduceBody = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
     /**
      * Deliver the record to the topic after this many milliseconds.
      */
-    delayMs?: number;
+    delayMs?: number | null;
     /**
      * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
-    deliverAt?: number;
+    deliverAt?: number | null;
     /**
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
@@ -3922,37 +3990,37 @@ export type ProduceBody = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
     /**
      * Deliver the record to the topic after this many milliseconds.
      */
-    delayMs?: number;
+    delayMs?: number | null;
     /**
      * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
-    deliverAt?: number;
+    deliverAt?: number | null;
     /**
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
@@ -3965,37 +4033,37 @@ export type ProduceBody = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
     /**
      * Deliver the record to the topic after this many milliseconds.
      */
-    delayMs?: number;
+    delayMs?: number | null;
     /**
      * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
-    deliverAt?: number;
+    deliverAt?: number | null;
     /**
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
@@ -4003,7 +4071,7 @@ export type ProduceBody = {
 };
 
 /**
- * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.
+ * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`. Other fields that are null count as absent.
  */
 export type RecordIn = {
     /**
@@ -4013,37 +4081,37 @@ export type RecordIn = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
     /**
      * Deliver the record to the topic after this many milliseconds.
      */
-    delayMs?: number;
+    delayMs?: number | null;
     /**
      * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
-    deliverAt?: number;
+    deliverAt?: number | null;
     /**
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
@@ -4056,37 +4124,37 @@ export type RecordIn = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
     /**
      * Deliver the record to the topic after this many milliseconds.
      */
-    delayMs?: number;
+    delayMs?: number | null;
     /**
      * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
-    deliverAt?: number;
+    deliverAt?: number | null;
     /**
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
@@ -4099,37 +4167,37 @@ export type RecordIn = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
     /**
      * Deliver the record to the topic after this many milliseconds.
      */
-    delayMs?: number;
+    delayMs?: number | null;
     /**
      * Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.
      */
-    deliverAt?: number;
+    deliverAt?: number | null;
     /**
      * Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.
      */
@@ -4173,6 +4241,40 @@ export type ProducedTopics = {
          */
         created?: true;
         /**
+         * How the broker read a CSV body.
+         */
+        csv?: {
+            /**
+             * The field delimiter.
+             */
+            delimiter: 'comma' | 'semicolon' | 'tab' | 'pipe';
+            /**
+             * Line number of the header row.
+             */
+            headerLine: number;
+            /**
+             * Numbers of the lines before the header row that contain text.
+             */
+            skippedLines: Array<number>;
+        };
+        /**
+         * Present if the records were stored, but possibly not as intended.
+         */
+        warnings?: Array<{
+            /**
+             * `keyPointer` or `tagPointer` selected no value in some records.
+             */
+            code: 'key-missing' | 'tag-missing';
+            /**
+             * Number of affected records.
+             */
+            count: number;
+            /**
+             * Explanation for people.
+             */
+            detail: string;
+        }>;
+        /**
          * Offsets assigned in each partition. Omitted with `acks=0`.
          */
         partitions?: Array<PartitionResult>;
@@ -4209,7 +4311,7 @@ export type TopicsBody = {
 };
 
 /**
- * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.
+ * A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`. Other fields that are null count as absent.
  */
 export type TopicRecord = {
     /**
@@ -4227,29 +4329,29 @@ export type TopicRecord = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
 } | {
     /**
      * Binary value of the record in base64. Use it instead of `value`.
@@ -4266,29 +4368,29 @@ export type TopicRecord = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
 } | {
     /**
      * Marks the record as a tombstone, which deletes its key from a compacted topic. A tombstone has no value.
@@ -4305,29 +4407,29 @@ export type TopicRecord = {
     /**
      * Key of the record. Records with the same key go to the same partition.
      */
-    key?: string;
+    key?: string | null;
     /**
      * Binary key of the record in base64. Use it instead of `key`.
      */
-    keyBase64?: string;
+    keyBase64?: string | null;
     /**
      * Headers of the record, as string names and values.
      */
     headers?: {
         [key: string]: string;
-    };
+    } | null;
     /**
      * Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.
      */
-    tags?: Array<string>;
+    tags?: Array<string> | null;
     /**
      * Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.
      */
-    timestamp?: number | number;
+    timestamp?: number | number | null;
     /**
      * Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to consumers.
      */
-    ttlMs?: number;
+    ttlMs?: number | null;
 };
 
 export type Fetched = {
@@ -12263,7 +12365,11 @@ export type ProduceData = {
          */
         delimiter?: 'comma' | 'semicolon' | 'tab' | 'pipe';
         /**
-         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and single-field title lines.
+         * Quoting for `format=csv`. With `none`, a double quote is ordinary text. By default, fields may be in double quotes, and a tab-separated row is rejected if it can be read both ways.
+         */
+        quote?: 'double' | 'none';
+        /**
+         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and title lines, and rejects the body if a line could be either a title or data.
          */
         headerLine?: number;
     };
@@ -12595,7 +12701,11 @@ export type ProduceToPartitionData = {
          */
         delimiter?: 'comma' | 'semicolon' | 'tab' | 'pipe';
         /**
-         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and single-field title lines.
+         * Quoting for `format=csv`. With `none`, a double quote is ordinary text. By default, fields may be in double quotes, and a tab-separated row is rejected if it can be read both ways.
+         */
+        quote?: 'double' | 'none';
+        /**
+         * Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips blank lines and title lines, and rejects the body if a line could be either a title or data.
          */
         headerLine?: number;
     };

@@ -2,6 +2,7 @@
 
 import { join } from 'node:path'
 import { CAN_SET_CLOCK } from './fake-time.ts'
+import { MemoryCgroup } from './memory-cgroup.ts'
 import { RELEASES } from './releases.ts'
 import { SmallVolume } from './small-volume.ts'
 
@@ -20,6 +21,7 @@ const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
   faketime: () => CAN_SET_CLOCK,
   'git history': () =>
     RELEASES.every(({ commit }) => succeeds('git', '-C', REPOSITORY, 'cat-file', '-e', `${commit}^{tree}`)),
+  'memory cgroup': () => MemoryCgroup.isAvailable(),
   mount: () => {
     const volume = new SmallVolume(1 << 20)
     volume.end()

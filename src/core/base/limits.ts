@@ -70,9 +70,24 @@ export const LINE_BYTES_MAX = 2 * MIB
  * has grown beyond `--request-bytes-max`.
  */
 export const BODY_EXPANSION_RATIO_MAX = 250
+/**
+ * Maximum size of the records of one request that is not split into lines or array elements. A body above 16 MiB may
+ * become four times its size.
+ */
+export const BUFFERED_RECORDS_BYTES_MAX = 64 * MIB
+/**
+ * Maximum factor by which the records of a request may exceed the body that was sent. It applies after the records have
+ * grown beyond `BUFFERED_RECORDS_BYTES_MAX`.
+ */
+export const STORED_EXPANSION_RATIO_MAX = 1_000
+/** Maximum number of columns in a CSV body. */
+export const CSV_COLUMNS_MAX = 32_768
 /** Longest `timeout` of a produce request. */
 export const PRODUCE_TIMEOUT_MS_MAX = 600_000
-/** Maximum memory for produce request bodies on one broker. Further requests wait, and fail if they wait too long. */
+/**
+ * Maximum memory for produce requests and their records on one broker. Further requests wait, and fail if they wait too
+ * long.
+ */
 export const PRODUCE_BYTES_MAX = 64 * MIB
 /** Length of an `Idempotency-Key`. */
 export const IDEMPOTENCY_KEY_CHARS_MAX = 255

@@ -29,6 +29,10 @@ export class WeightedSemaphore {
     return this.#used >= this.limit
   }
 
+  get hasWaiters(): boolean {
+    return this.#growing !== null || this.#waiting.count > 0
+  }
+
   /**
    * Acquires `amount` without waiting. Returns false if it does not fit or other callers are waiting. An amount above
    * the limit is admitted if the budget is otherwise unused.

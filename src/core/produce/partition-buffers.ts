@@ -87,6 +87,7 @@ export class PartitionBuffers {
    */
   rotateSticky(full: PartitionBuffer, record: RecordFieldSpans): boolean {
     if (this.#sticky !== full || !this.#request.streaming || record.keyStart >= 0) return false
+    if (this.#request.keepsPartition === true) return false
     this.#sticky = null
     return true
   }
@@ -94,6 +95,7 @@ export class PartitionBuffers {
   /** Refreshes the routing table of a streaming request, because partitions may have been added or may be retiring. */
   refreshRoute(): void {
     if (!this.#request.streaming || this.#request.partition !== null || this.#previousAttempt !== null) return
+    if (this.#request.keepsPartition === true) return
     const route = this.#host.route(this.#route.topic.id)
     if (route === null || route === this.#route || route.active.length === 0) return
     this.#route = route

@@ -1,7 +1,7 @@
 // Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
 import { TTL_FEATURE_LEVEL } from '../cluster/index.ts'
-import type { RecordFieldSpans } from '../record/index.ts'
+import { exceedsRecordSize, type RecordFieldSpans } from '../record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 
@@ -18,8 +18,8 @@ export function validateRecordForTopic(
   featureLevel: number,
   isCopy = false,
 ): RecordRefusal | null {
-  const bytes = record.payloadBytes
-  if (bytes > bytesMax && !isCopy) return { kind: 'record-too-large', bytes, bytesMax, record: index }
+  if (exceedsRecordSize(record, bytesMax) && !isCopy)
+    return { kind: 'record-too-large', bytes: record.payloadBytes, bytesMax, record: index }
   if (record.keyStart < 0 && cleanup !== 'delete') return { kind: 'key-required', topic, record: index }
   return record.ttlMs === 0 ? null : validateTtlSupport(topic, cleanup, index, featureLevel)
 }

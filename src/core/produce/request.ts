@@ -23,6 +23,8 @@ export interface ProduceRequest {
   timeoutMs: number | null
   /** If true, each batch is appended as soon as it is full, instead of at the end of the request. */
   streaming: boolean
+  /** If true, a streaming request sends all records without a key to one partition, as a buffered request does. */
+  keepsPartition?: boolean
   /** The offset that the first record must receive, for a conditional append. Requires `partition`. */
   expectOffset: number | null
   /** The id, epoch and sequence number of an idempotent producer. Requires `partition`. */

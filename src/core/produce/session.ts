@@ -8,7 +8,12 @@
 
 import { assert } from '../base/index.ts'
 import type { TopicImage } from '../cluster/index.ts'
-import type { BatchCompression, BatchHeaderOptions, RecordFieldSpans } from '../record/index.ts'
+import {
+  type BatchCompression,
+  type BatchHeaderOptions,
+  estimateEncodedRecordBytes,
+  type RecordFieldSpans,
+} from '../record/index.ts'
 import { mergePartitionProduceResults, type PartitionProduceResult, type ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
 import { AppendQueue } from './append-queue.ts'
@@ -18,10 +23,15 @@ import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 import { WriterHeaderPolicy } from './writer-policy.ts'
 
+/** The approximate memory of the objects that track one batch until it is committed. */
+const BATCH_TRACKING_BYTES = 512
+
 export class ProduceSession {
   readonly topic: TopicImage
   readonly created: boolean
   recordCount = 0
+  /** The approximate size of the request's records and finished batch headers, before compression. */
+  storedBytes = 0
   /** Called once when the request finishes or is abandoned. */
   onEnd: (() => void) | null = null
   readonly #host: ProduceSessionDependencies
@@ -33,6 +43,7 @@ export class ProduceSession {
   readonly #queue: AppendQueue
   readonly #policy: WriterHeaderPolicy | null
   #freshCount = 0
+  #batchCount = 0
   /** The running digest, including the record that is being added. Used only with an Idempotency-Key. */
   #pendingDigest = 0n
   #hasEnded = false
@@ -79,6 +90,18 @@ export class ProduceSession {
    */
   get backlogBytes(): number {
     return this.#queue.backlogBytes
+  }
+
+  /** The approximate memory that the records of a buffered request use. */
+  get heldBytes(): number {
+    return this.storedBytes + this.#batchCount * BATCH_TRACKING_BYTES
+  }
+
+  /** The memory of the buffers in which batches are built. */
+  get builderBytes(): number {
+    let bytes = 0
+    for (const { builder } of this.#buffers.list) bytes += builder.capacityBytes
+    return bytes
   }
 
   drained(): Promise<void> {
@@ -129,12 +152,29 @@ export class ProduceSession {
     }
     if (this.#previousAttempt !== null) buffer.digest = this.#pendingDigest
     this.#freshCount++
+    this.storedBytes += estimateEncodedRecordBytes(stored)
+  }
+
+  /** Validates and counts a record without keeping it. Unless a record is rejected, the session must be abandoned. */
+  measure(record: RecordFieldSpans): void {
+    if (this.#queue.refusal !== null) return
+    if (record.ttlMs === 0) record.ttlMs = this.#request.ttlMs ?? 0
+    const refusal = this.refusalOf(record)
+    this.recordCount++
+    if (refusal !== null) return this.#refuseRecord(refusal)
+    this.storedBytes += estimateEncodedRecordBytes(this.withWriter(record))
   }
 
   /** Finishes all open batches, even if they are not full. A streaming request appends them immediately. */
   flush(): void {
     for (const buffer of this.#buffers.list) if (buffer.builder.recordCount > 0) this.#finishBatch(buffer)
     this.#buffers.refreshRoute()
+  }
+
+  /** Finishes all open batches and frees the buffers in which they were built. */
+  shrink(): void {
+    this.flush()
+    for (const { builder } of this.#buffers.list) builder.shrink()
   }
 
   /** Completes the request and returns its outcome. Call it once. The session cannot be used afterwards. */
@@ -234,6 +274,8 @@ export class ProduceSession {
       const { keyHash } = idempotency
       fields.idempotency = { keyHash, firstOrdinal: buffer.batchOrdinal, partitionCount, digest: buffer.digest }
     }
+    this.storedBytes += buffer.builder.overheadBytes
+    this.#batchCount++
     const batch = buffer.builder.finish(fields)
     if (producer !== null) producer.sequence = (producer.sequence + count) % 0x1_0000_0000
     buffer.batches ??= []

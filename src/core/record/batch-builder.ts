@@ -35,6 +35,7 @@ export interface BatchHeaderOptions {
  */
 export type BatchWriterCodec = Pick<Codec, 'copy' | 'crc32'> & Partial<Pick<Codec, 'compress'>>
 
+const INITIAL_CAPACITY_BYTES = 4096
 const ALL_ONES = 0xffff_ffff
 /**
  * A CRC seed that cancels out the leader's header fields, which are all zero when the body checksum is computed. With
@@ -51,7 +52,7 @@ export class BatchBuilder {
   recordCount = 0
   /** Encoded headers shared by all records of the batches built from now on. See meta/shared-headers.ts. */
   headers: Uint8Array | null = null
-  #records = new Uint8Array(4096)
+  #records = new Uint8Array(INITIAL_CAPACITY_BYTES)
   #recordsBytes = 0
   #firstTimestamp = 0
   #maxTimestamp = 0
@@ -70,7 +71,12 @@ export class BatchBuilder {
     return BATCH_HEADER_BYTES + this.#metaBytes(undefined) + this.#recordsBytes
   }
 
-  /** The size of the internal buffer, which never shrinks. */
+  /** The current size of the batch's header and metadata. */
+  get overheadBytes(): number {
+    return BATCH_HEADER_BYTES + this.#metaBytes(undefined)
+  }
+
+  /** The size of the internal buffer, which grows until `shrink` is called. */
   get capacityBytes(): number {
     return this.#records.length
   }
@@ -168,6 +174,12 @@ export class BatchBuilder {
     this.recordCount = 0
     this.#recordsBytes = 0
     this.#tags.clear()
+  }
+
+  /** Frees the memory of an empty builder. */
+  shrink(): void {
+    assert(this.recordCount === 0, 'only an empty builder shrinks')
+    if (this.#records.length > INITIAL_CAPACITY_BYTES) this.#records = new Uint8Array(INITIAL_CAPACITY_BYTES)
   }
 
   #metaBytes(idempotency: IdempotencyEntry | undefined): number {

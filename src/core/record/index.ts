@@ -1,3 +1,4 @@
+export { exceedsRecordSize } from './record/record-size.ts'
 export { validateClientBatch, validateClientBatchAsync, type TransactionIdentity } from './batch-admission.ts'
 export { BatchBuilder, type BatchCompression, type BatchHeaderOptions, type BatchWriterCodec } from './batch-builder.ts'
 export { validateBatchFrame, validateStoredBatch } from './batch-check.ts'
@@ -86,6 +87,7 @@ export {
   NO_TIMESTAMP,
   readRecord,
   RecordAttribute,
+  estimateEncodedRecordBytes,
   maxEncodedRecordBytes,
   RecordFieldSpans,
   writeRecord,

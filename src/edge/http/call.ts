@@ -43,6 +43,8 @@ export interface PushUpgradeHandler {
   ): Problem | null
   /** Opens an event stream. `onEnd` is called once, when the stream ends or the request is rejected. */
   stream(request: EventStreamRequest, caller: AuthenticatedCaller, onEnd: () => void): Promise<Response | Problem>
+  /** Makes WebSocket produce operations use the memory budget of request bodies. */
+  useBodyMemory(memory: BodyMemoryBudget): void
   /** The number of open event streams. */
   readonly streamCount: number
 }

@@ -15,6 +15,7 @@ export { RequestBodyReader, parseContentLength, type UploadLimits } from './body
 export { parseContentEncoding } from './body/content-encoding.ts'
 export type { RequestBodyStream } from './body/decompressed-request-body.ts'
 export { Deadline, DeadlineList } from './body/deadlines.ts'
+export { Intake, type IntakeResult } from './body/intake.ts'
 export { RecordLineNumberMap } from './body/line-numbers.ts'
 export {
   type ProduceBodyKind,

@@ -2,6 +2,7 @@
 
 import type { Broker } from '../../core/broker/index.ts'
 import type { AuditLog, RequestAuthenticator } from '../auth/index.ts'
+import type { BodyMemoryBudget } from '../http/index.ts'
 import type { CoordinatorRouter } from './coordinator/coordinator-router.ts'
 import type { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 import type { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
@@ -20,6 +21,8 @@ export interface PushContext {
   readonly gate: RequestAuthenticator
   readonly audit: AuditLog | null
   readonly nodeId: number
+  /** The memory budget for produce operations, which they share with HTTP request bodies. */
+  bodyMemory: BodyMemoryBudget
   readonly drafts: SharedChunkEncodingResources
   readonly feeds: SharedFeedRegistry
   readonly pulse: PushHeartbeatTimer

@@ -14,6 +14,7 @@ import {
   RecordsJsonWriter,
   servingBrokerIds,
 } from '../wire/index.ts'
+import { BodyMemoryBudget, DeadlineList } from '../http/index.ts'
 import { CoordinatorRouter } from './coordinator/coordinator-router.ts'
 import { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 import { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
@@ -108,6 +109,7 @@ export class PushServer {
       gate,
       audit,
       nodeId,
+      bodyMemory: new BodyMemoryBudget(new DeadlineList()),
       drafts: new SharedChunkEncodingResources(
         new RecordsJsonWriter(broker.codec),
         limits.SOCKET_FRAME_BYTES_MAX - FRAME_MARGIN_BYTES,
@@ -198,6 +200,10 @@ export class PushServer {
     const servedBy = servingBrokerIds(opened.session)
     stream.start(subscription, fetchSessionCursor(opened.session), opened.resets)
     return toStreamResponse(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
+  }
+
+  useBodyMemory(memory: BodyMemoryBudget): void {
+    this.#context.bodyMemory = memory
   }
 
   /**

@@ -117,10 +117,11 @@ class HttpApp implements HttpApplication {
     const deadlines = new DeadlineList()
     const buffers = new ResponseBufferPool()
     const bodyMemory = new BodyMemoryBudget(deadlines, options.limits?.['produceBytesMax'])
+    push.useBodyMemory(bodyMemory)
     this.#broker = broker
     this.#options = options
     this.#admission = new AdmissionController(options, () => broker.isStandalone)
-    this.#bodies = new RequestBodyReader(deadlines, uploads)
+    this.#bodies = new RequestBodyReader(deadlines, uploads, bodyMemory.reserveWindow)
     this.#forwarder = new RequestForwarder(broker, {
       bodies: this.#bodies,
       bodyMemory: bodyMemory,

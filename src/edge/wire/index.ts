@@ -1,16 +1,23 @@
 export { COMMON_RESPONSE_HEADERS } from './response-headers.ts'
+export { BodyReport } from './body-report.ts'
 export { readJsonBody } from './bodies/json-body.ts'
 export { LineBodyParser } from './bodies/line-body-parser.ts'
 export { NdjsonRecordParser, NdjsonValueParser } from './bodies/ndjson-body.ts'
 export { mergeCloudEventAttributes, readCloudEventBody } from './bodies/cloud-event-body.ts'
 export { parseJsonFile } from './bodies/json-file.ts'
-export { type JsonValueBodyOptions, readJsonValueBody } from './bodies/json-value-body.ts'
+export { JsonArrayParser, type JsonValueBodyOptions, readJsonValueBody } from './bodies/json-value-body.ts'
 export type { JsonPointerPath, KeyAndTagJsonPointers } from './bodies/json-value-reader.ts'
 export { transcodeToUtf8ByBom, findEncoding, Utf8Transcoder } from './bodies/utf8-transcoder.ts'
-export { type ChunkDecoder, decodeChunks, DecodingError } from './decoding/chunk-decoder.ts'
+export { type ChunkDecoder, decodeChunks, type DecoderMemory, DecodingError } from './decoding/chunk-decoder.ts'
 export { compressChunks, CONTENT_CODINGS, createDecompressor } from './decoding/compression.ts'
 export { createCsvDecoder } from './decoding/csv.ts'
-export { CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX, type CsvDelimiterName } from './decoding/csv-layout.ts'
+export {
+  CSV_DELIMITER_NAMES,
+  CSV_HEADER_LINE_MAX,
+  CSV_QUOTE_NAMES,
+  type CsvDelimiterName,
+  type CsvQuoteName,
+} from './decoding/csv-layout.ts'
 export { readFormBody, readRawBody, RawLineParser } from './bodies/raw-line-parser.ts'
 export { type UnvalidatedProduceRecordParams, ProduceRecordTemplate } from './bodies/produce-record-template.ts'
 export type { RecordDelayFields, RecordSink } from './bodies/record-sink.ts'

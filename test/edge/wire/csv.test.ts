@@ -1,19 +1,34 @@
 import { expect, test } from 'bun:test'
-import { createCsvDecoder, decodeChunks } from '../../../src/edge/wire/index.ts'
+import { BodyReport, createCsvDecoder, decodeChunks } from '../../../src/edge/wire/index.ts'
+import { fc, FUZZ_RUNS } from '../../fast-check.ts'
 
-const optionNames = { encoding: 'ENCODING', delimiter: 'DELIMITER', headerLine: 'HEADER_LINE' }
+const optionNames = { encoding: 'ENCODING', delimiter: 'DELIMITER', headerLine: 'HEADER_LINE', quote: 'QUOTE' }
 
-async function convert(input: string | Uint8Array, chunkBytes: number, freeBytes = Infinity): Promise<string> {
+async function convert(
+  input: string | Uint8Array,
+  chunkBytes: number,
+  freeBytes = Infinity,
+  options = {},
+  report = new BodyReport(),
+): Promise<string> {
   const bytes = Buffer.from(input)
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes)
   }
-  const decoder = createCsvDecoder({ encoding: null, delimiter: null, headerLine: null, optionNames })
+  const decoder = createCsvDecoder(
+    { encoding: null, delimiter: null, headerLine: null, quote: null, optionNames, ...options },
+    report,
+  )
   return Buffer.concat(await Array.fromAsync(decodeChunks(chunks(), [decoder], freeBytes))).toString()
 }
 
-async function readRows(input: string | Uint8Array, chunkBytes: number): Promise<unknown[]> {
-  const lines = (await convert(input, chunkBytes)).split('\n')
+async function readRows(
+  input: string | Uint8Array,
+  chunkBytes: number,
+  options = {},
+  report = new BodyReport(),
+): Promise<unknown[]> {
+  const lines = (await convert(input, chunkBytes, Infinity, options, report)).split('\n')
   return lines.filter((line) => line !== '').map((line) => JSON.parse(line))
 }
 
@@ -64,15 +79,125 @@ test.each<[string, unknown[]]>([
 test.each<[string, string | Uint8Array]>([
   ['line 1: the delimiter could be comma or semicolon. Set DELIMITER', 'a;b,c\n1;2,3\n'],
   ['line 1: this line is followed by a blank line', 'Customers\n\nname\nAnn\n'],
-  ['line 2: the field count is 3 in this row but 2 in the header row (line 1)', 'Orders, March\na,b,c\n1,2,3\n'],
+  ['line 2: the field count is 3 in this row but 2 in the header row (line 1)', 'a,b\n1,2,3\n'],
+  ['or a title above a header row on line 2', 'Orders, March\na,b,c\n1,2,3\n'],
   ['line 3: the field count is 3 in this row but 2', 'name;price\ntea;1,5\nrope;2,5;x\n'],
   ['line 3: the field count is 1 in this row but 2', 'a,b\n1,2\n3\n'],
   ['line 3: a quoted field is not closed', 'a,b\n1,2\n3,"4\n5,6\n'],
   ['line 1: the header row has two columns named "a"', 'a,a\n1,2\n'],
   ['line 3: the text is not valid UTF-8. Set ENCODING', Buffer.from('a,b\n1,2\nJos\xe9,3\n', 'latin1')],
+  [
+    'line 1: this line may be the header row, or a title above a header row on line 2',
+    'genres\nAction|Comedy\nDrama|War\n',
+  ],
+  ['or a title above a header row on line 4', 'note\nhello\nworld\nfoo; bar\nbaz; qux\n'],
+  ['or a title above a header row on line 2', 'Preis\n1,5\n2,5\n'],
+  ['or a title above a header row on line 2', 'name,\nAnn,x\nBob,y\n'],
+  ['or a title above a header row on line 3', 'Orders, March\n\nid,name\n1,Ann\n'],
+  ['line 1: this line starts with #', '# exported\n# by hand\nname\nAnn\n'],
+  ['line 1: this line starts with #', '# one, two\nname,city\nAnn,Rome\n'],
+  ['line 2: this may be one row with a quoted line break', 'id\tnote\n1\t"a\n2\tb"\n'],
+  ['line 1: this line starts a Markdown code block', '```csv\nname\nAnn\n```\n'],
+  ['line 1: the header row has more than 32768 columns', `a${',b'.repeat(40_000)}\n`],
   ['line 1: the text contains a NUL character', Buffer.from('a,b\n1,2\n', 'utf16le')],
 ])('an ambiguous or invalid CSV file fails with: %s', async (message, input) => {
   for (const chunkBytes of [1, 100_000]) await expect(convert(input, chunkBytes)).rejects.toThrow(message)
+})
+
+test.each<[string, object, unknown[]]>([
+  ['Preis\n1,5\n', { headerLine: 1 }, [{ Preis: '1,5' }]],
+  ['name,\nAnn,x\n', { headerLine: 1 }, [{ name: 'Ann', column2: 'x' }]],
+  ['Staff\nname,city\nAnn,Rome\n', { delimiter: 'comma' }, [{ name: 'Ann', city: 'Rome' }]],
+  ['Staff\nid,city\n1,Rome\n', {}, [{ id: '1', city: 'Rome' }]],
+  ['# exported\nname,city\nAnn,Rome\n', {}, [{ name: 'Ann', city: 'Rome' }]],
+  ['#,name\n1,Ann\n', {}, [{ '#': '1', name: 'Ann' }]],
+  ['id\tnote\n1\t"a\n2\tb"\n', { quote: 'double' }, [{ id: '1', note: 'a\n2\tb' }]],
+  [
+    'id\tnote\n1\t"a\n2\tb"\n',
+    { quote: 'none' },
+    [
+      { id: '1', note: '"a' },
+      { id: '2', note: 'b"' },
+    ],
+  ],
+])('reads the CSV file %j with the options %j', async (input, options, rows) => {
+  expect(await readRows(input, 3, options)).toEqual(rows)
+})
+
+const DELIMITERS = { comma: ',', semicolon: ';', tab: '\t', pipe: '|' }
+const CELLS = [
+  'Ann',
+  'José',
+  '7',
+  '1,5',
+  '2024-01-31',
+  'a|b',
+  'c|d',
+  'x; y',
+  'Smith, J',
+  '5" disk',
+  '"q',
+  'r"',
+  'a\nb',
+  'a\tb',
+  '#1',
+]
+const tables = fc.integer({ min: 1, max: 4 }).chain((width) =>
+  fc.record({
+    header: fc.shuffledSubarray(['id', 'name', 'note', 'unit price', 'Größe'], { minLength: width, maxLength: width }),
+    rows: fc.array(
+      fc
+        .array(fc.constantFrom(...CELLS, ...(width > 1 ? [''] : [])), { minLength: width, maxLength: width })
+        .filter((row) => row.some(Boolean)),
+      { minLength: 1, maxLength: 6 },
+    ),
+    name: fc.constantFrom(...(Object.keys(DELIMITERS) as (keyof typeof DELIMITERS)[])),
+    quoting: fc.constantFrom('minimal', 'all'),
+    lineEnd: fc.constantFrom('\n', '\r\n', '\r'),
+    // Above a single column, these titles cannot be told from a header and its rows. No row is lost in that case.
+    titles: fc.constantFrom(
+      [],
+      ['Orders', ''],
+      ['# exported'],
+      ...(width > 1 ? [['Orders'], ['Orders', 'March', '']] : []),
+    ),
+    isPadded: fc.boolean(),
+    chunkBytes: fc.constantFrom(5, 100_000),
+  }),
+)
+
+test('a generated table reads back whole or is rejected, and always reads back with explicit options', async () => {
+  let readCount = 0
+  const property = fc.asyncProperty(
+    tables,
+    async ({ header, rows, name, quoting, lineEnd, titles, isPadded, chunkBytes }) => {
+      const delimiter = DELIMITERS[name]
+      const quote = (cell: string): string =>
+        quoting === 'all' || cell.includes(delimiter) || /["\n]/.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell
+      const lines = [
+        ...titles.map((title) => title + delimiter.repeat(isPadded ? header.length - 1 : 0)),
+        ...[header, ...rows].map((row) => row.map(quote).join(delimiter)),
+      ]
+      const file = lines.join(lineEnd) + lineEnd
+      const expected = rows.map((row) => Object.fromEntries(header.map((column, i) => [column, row[i]])))
+      const headerLine = titles.length + 1
+      expect(await readRows(file, chunkBytes, { delimiter: name, headerLine, quote: 'double' })).toEqual(expected)
+      const report = new BodyReport()
+      const read = await readRows(file, chunkBytes, {}, report).catch((error: Error) => error)
+      if (read instanceof Error) return expect(read.message).toMatch(/^line \d+: .*(DELIMITER|HEADER_LINE|QUOTE)/)
+      readCount++
+      expect([file, read]).toEqual([file, expected])
+      const skippedLines = titles.flatMap((title, i) => (title === '' ? [] : [i + 1]))
+      expect(report.csv).toMatchObject({
+        headerLine,
+        skippedLines,
+        ...(header.length > 1 ? { delimiter: name } : null),
+      })
+    },
+  )
+  const numRuns = Math.min(FUZZ_RUNS, 200_000)
+  await fc.assert(property, { numRuns })
+  expect(readCount).toBeGreaterThan(0.7 * numRuns)
 })
 
 test('CSV conversion fails at the row size limit if a quoted field is never closed', async () => {

@@ -40,7 +40,9 @@ function parseReferenceRecord(given: unknown): ReferenceRecord | null {
   if (!isObject(given)) return null
   const fields = new Set(['key', 'keyBase64', 'value', 'valueBase64', 'tombstone', 'headers', 'tags', 'timestamp'])
   for (const name of Object.keys(given)) if (!fields.has(name)) return null
-  const has = (name: string) => Object.hasOwn(given, name)
+  const isSet = (name: string) => (given[name] ?? null) !== null && !(name === 'tombstone' && given[name] === false)
+  const has = (name: string) =>
+    isSet(name) || (name === 'value' && given[name] === null && !isSet('valueBase64') && !isSet('tombstone'))
   if (has('key') && has('keyBase64')) return null
   if (['value', 'valueBase64', 'tombstone'].filter(has).length !== 1) return null
   const record: ReferenceRecord = {}
@@ -70,7 +72,7 @@ function parseReferenceRecord(given: unknown): ReferenceRecord | null {
   if (has('headers')) {
     const headers = given['headers']
     if (!isObject(headers)) return null
-    const entries = Object.entries(headers)
+    const entries = Object.entries(headers).filter(([, value]) => value !== null)
     for (const [name, value] of entries) {
       if (typeof value !== 'string' || name === '' || !name.isWellFormed() || !value.isWellFormed()) return null
     }

@@ -278,7 +278,7 @@ describe('JSON body validation', () => {
     ],
     ['{"tombstone":true}', 'invalid /tombstone: a tombstone requires a key'],
     [
-      '{"key":"a","tombstone":false}',
+      '{"key":"a","tombstone":0}',
       'invalid /tombstone: must be true; omit the "tombstone" field if the record has a value',
     ],
     [
@@ -293,7 +293,7 @@ describe('JSON body validation', () => {
     ['{"valueBase64":7}', 'invalid /valueBase64: must be valid base64 (RFC 4648, standard alphabet)'],
     // Invalid keys.
     ['{"key":1,"value":1}', 'invalid /key: must be a string; use keyBase64 for a binary key'],
-    ['{"key":null,"value":1}', 'invalid /key: must be a string; use keyBase64 for a binary key'],
+    ['{"key":true,"value":1}', 'invalid /key: must be a string; use keyBase64 for a binary key'],
     ['{"key":"a","keyBase64":"","value":1}', 'invalid /keyBase64: key and keyBase64 cannot be used together'],
     ['{"keyBase64":"?","value":1}', 'invalid /keyBase64: must be valid base64 (RFC 4648, standard alphabet)'],
     [
@@ -310,7 +310,7 @@ describe('JSON body validation', () => {
     ],
     // Invalid tags.
     ['{"value":1,"tags":"a"}', 'invalid /tags: must be an array of strings'],
-    ['{"value":1,"tags":null}', 'invalid /tags: must be an array of strings'],
+    ['{"value":1,"tags":1}', 'invalid /tags: must be an array of strings'],
     ['{"value":1,"tags":["a",1]}', 'invalid /tags/1: a tag must be a string'],
     ['{"value":1,"tags":["a",""]}', 'invalid /tags/1: a tag must not be empty'],
     [
@@ -324,9 +324,9 @@ describe('JSON body validation', () => {
     ],
     // Invalid headers.
     ['{"value":1,"headers":[]}', 'invalid /headers: must be an object with string values'],
-    ['{"value":1,"headers":null}', 'invalid /headers: must be an object with string values'],
+    ['{"value":1,"headers":1}', 'invalid /headers: must be an object with string values'],
     ['{"value":1,"headers":{"a":1}}', 'invalid /headers/a: a header value must be a string'],
-    ['{"value":1,"headers":{"a/b":null}}', 'invalid /headers/a~1b: a header value must be a string'],
+    ['{"value":1,"headers":{"a/b":1}}', 'invalid /headers/a~1b: a header value must be a string'],
     ['{"value":1,"headers":{"":"x"}}', 'invalid /headers/: a header name must not be empty'],
     [
       '{"value":1,"headers":{"a":"\\ud800"}}',
@@ -347,7 +347,7 @@ describe('JSON body validation', () => {
     ],
     ['{"value":1,"timestamp":1.5}', 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     ['{"value":1,"timestamp":-1}', 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
-    ['{"value":1,"timestamp":null}', 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
+    ['{"value":1,"timestamp":true}', 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     ['{"value":1,"timestamp":true}', 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     ['{"value":1,"timestamp":1e999}', 'invalid /timestamp: must be a non-negative integer Unix time in milliseconds'],
     [

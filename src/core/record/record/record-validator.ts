@@ -4,6 +4,7 @@
 import { limits, readVarint, varintEnd } from '../../base/index.ts'
 import type { Codec } from '../../ports/index.ts'
 import { isJson, createInt32ViewForJsonScan } from './json.ts'
+import { exceedsRecordSize } from './record-size.ts'
 import { RecordAttribute, type RecordFieldSpans } from './record.ts'
 
 const LINE_BREAK = 1
@@ -33,8 +34,8 @@ export class ClientRecordValidator {
     if (!(record.timestamp >= limits.TIMESTAMP_MS_MIN && record.timestamp <= limits.TIMESTAMP_MS_MAX)) {
       return 'has a timestamp outside the years 0000 to 9999'
     }
-    const bytes = record.payloadBytes
-    if (bytes > this.#recordBytesMax) return `is ${bytes} bytes, which exceeds the limit of ${this.#recordBytesMax}`
+    if (exceedsRecordSize(record, this.#recordBytesMax))
+      return `is ${record.payloadBytes} bytes, which exceeds the limit of ${this.#recordBytesMax}`
     if (record.keyEnd - record.keyStart > limits.KEY_BYTES_MAX) return 'has a key that is too long'
     if (record.headersEnd !== record.headersStart || record.headerCount !== 0) {
       const error = this.#validateHeaders(record)

@@ -65,6 +65,11 @@ export class RecordFieldSpans {
   }
 }
 
+/** Returns the approximate encoded size, which assumes a typical length for each varint. */
+export function estimateEncodedRecordBytes(record: RecordFieldSpans): number {
+  return record.payloadBytes + 10
+}
+
 /** Returns an upper bound on the encoded size, without measuring each varint. */
 export function maxEncodedRecordBytes(record: RecordFieldSpans): number {
   return record.payloadBytes + 40

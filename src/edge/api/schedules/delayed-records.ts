@@ -15,6 +15,7 @@ import {
   Problem,
   bodyErrorToProblem,
 } from '../../wire/index.ts'
+import type { Intake } from '../../http/index.ts'
 import { scheduleRemainingRecords } from './schedule-remaining.ts'
 import { scheduleRefusalToProblem } from './schedule-problems.ts'
 import type { StoredDelayedRecords } from './scheduled-format.ts'
@@ -42,6 +43,7 @@ export interface DelayedProduceResult<Taken> extends StoredDelayedRecords {
  */
 export async function scheduleDelayedRecords<Taken extends string>(
   broker: Pick<Broker, 'schedules' | 'transactions' | 'codec' | 'image' | 'nowMs'>,
+  intake: Intake,
   request: ProduceRequest,
   defaults: RecordDelayFields | null,
   body: Uint8Array,
@@ -71,6 +73,7 @@ export async function scheduleDelayedRecords<Taken extends string>(
   if (sink.problem !== null) return sink.problem
   if (session.refusal !== null) return scheduleRefusalToProblem(session.refusal, topic)
   const { records, nowMs, created } = session
+  intake.hold(records.bytes)
   let positions: readonly number[] = []
   const store = async (): Promise<DelayedProduceRefusal | null> => {
     if (sink.pastTimeProblem !== null || records.count === 0) return sink.pastTimeProblem

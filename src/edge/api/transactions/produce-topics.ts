@@ -26,6 +26,7 @@ import {
 } from '../../wire/index.ts'
 import { groupRefusalToProblem, TransactionOffsetsRequestSchema, parseOffsetCommits } from '../groups/index.ts'
 import {
+  Intake,
   jsonTextResponse,
   problemResponse,
   parseContentLength,
@@ -76,14 +77,14 @@ export async function produceToTopicsAtomically(path: DataPathDeps, call: HttpRe
   const declared = parseContentLength(call.headers['content-length'])
   const options = parseOptions(call, path.broker)
   if (options instanceof Problem) return path.bodies.refuse(call.request, declared, options)
-  const share = path.bodyMemory.reserve()
+  const intake = new Intake(path.bodyMemory, call.caller.allowance)
   try {
-    const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, intake.share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
-    call.caller.allowance?.take('produceBytes', body.length)
-    return await runAtomicProduce(path.broker, call.caller, body, options)
+    intake.receive(body.length)
+    return await runAtomicProduce(path.broker, call.caller, intake, body, options)
   } finally {
-    share.end()
+    intake.end()
   }
 }
 
@@ -124,6 +125,7 @@ function parseOptions(
 async function runAtomicProduce(
   broker: Broker,
   caller: AuthenticatedCaller,
+  intake: Intake,
   body: Uint8Array,
   options: AtomicProduceOptions,
 ): Promise<Response> {
@@ -156,13 +158,14 @@ async function runAtomicProduce(
       const opened = new Set(some)
       readMultiTopicRecords(given, (topic, partition, record, source) => {
         const part = parts.of(topic, partition)
-        if (opened.has(part)) part.session!.add(record, source, 0, source.length)
+        if (opened.has(part)) intake.addTo(part.session!, record, source, 0, source.length)
       })
     }
     const unfit = sessions.find((session) => session.refusal !== null)
-    if (refusal === null && unfit === undefined) return sessions
+    const problem = refusal ?? (unfit === undefined ? intake.settle() : refusalToProblem(unfit.refusal!))
+    if (problem === null) return sessions
     for (const session of sessions) session.abandon()
-    return refusal ?? refusalToProblem(unfit!.refusal!)
+    return problem
   }
   // Create missing topics last, after every other check has passed.
   const needsCreation = ({ topic, partition }: Destination): boolean => {
@@ -189,6 +192,7 @@ async function runAtomicProduce(
     request: keyHash === null ? null : { keyHash, digest: broker.codec.xxHash64(body, 0n).toString(16) },
     resultOf: (outcomes) => formatResultJson(broker, outcomes),
   })
+  intake.charge(parts.all.reduce((sum, { session }) => sum + (session?.storedBytes ?? 0), 0))
   return outcomeResponse(broker, outcome)
 }
 

@@ -6,11 +6,12 @@ import type { Broker } from '../../../core/broker/index.ts'
 import type { Webhook } from '../../../core/cluster/index.ts'
 import type { PartitionProduceResult } from '../../../core/contracts/index.ts'
 import type { WebhookMonitor, WebhookOutcome } from '../../../core/health/index.ts'
-import { ProduceSession } from '../../../core/produce/index.ts'
+import type { ProduceRequest } from '../../../core/produce/index.ts'
 import { AuthenticatedCaller } from '../../auth/index.ts'
 import {
   type DataPathDeps,
   type HttpRequestContext,
+  Intake,
   jsonResponse,
   parseContentLength,
   problemResponse,
@@ -50,19 +51,30 @@ export async function receiveWebhookDelivery(
   const addressed = findWebhook(broker, hash)
   if (addressed instanceof Problem) return bodies.refuse(request, declared, reject(null, addressed))
   call.caller = AuthenticatedCaller.fixed(principalOf(addressed), [], false)
-  const share = path.bodyMemory.reserve()
+  const intake = new Intake(path.bodyMemory, null)
   try {
-    const body = await bodies.readContent(request, headers, Math.min(bodies.requestBytesMax, BODY_BYTES_MAX), share)
+    const body = await bodies.readContent(
+      request,
+      headers,
+      Math.min(bodies.requestBytesMax, BODY_BYTES_MAX),
+      intake.share,
+    )
     if (body instanceof Problem) return await bodies.refuse(request, declared, reject(addressed, body))
+    intake.receive(body.length)
     // The webhook may have been changed or deleted during the upload.
     const webhook = findWebhook(broker, hash)
     if (webhook instanceof Problem) return problemResponse(reject(null, webhook))
-    const stored = await storeDelivery(broker, webhook, { settings: webhook.settings, urlSecret, headers, body })
+    const stored = await storeDelivery(broker, intake, webhook, {
+      settings: webhook.settings,
+      urlSecret,
+      headers,
+      body,
+    })
     if (stored instanceof Problem) return problemResponse(reject(webhook, stored))
     monitor.record(webhook, stored.duplicate ? 'duplicate' : 'stored')
     return jsonResponse(stored)
   } finally {
-    share.end()
+    intake.end()
   }
 }
 
@@ -85,6 +97,7 @@ function principalOf({ name }: Webhook): string {
 
 async function storeDelivery(
   broker: Broker,
+  intake: Intake,
   webhook: Webhook,
   delivery: WebhookDelivery,
 ): Promise<StoredDelivery | Problem> {
@@ -95,7 +108,7 @@ async function storeDelivery(
   // When GitHub redelivers an event, it reuses the delivery id. The same signed body with a different id is therefore
   // treated as a conflict.
   const meaning = isGitHub ? (delivery.headers['x-github-delivery'] ?? '') : ''
-  const session = await broker.openProduce({
+  const request: ProduceRequest = {
     topic,
     partition: null,
     acks: 'all',
@@ -106,18 +119,15 @@ async function storeDelivery(
     idempotency: id === null ? null : hashIdempotencyKey({ topic }, principalOf(webhook), id, meaning, broker.codec),
     author: { writerName: principalOf(webhook), ticket: null },
     mayCreate: () => false,
-  })
-  if (!(session instanceof ProduceSession)) return refusalToProblem(session)
-  let error: ReturnType<typeof convertWebhookDeliveryToRecord> | undefined
-  try {
-    error = convertWebhookDeliveryToRecord(delivery, session, broker.codec)
-  } finally {
-    // Also abandon the produce session after an exception, because retries of this delivery wait for the session to
-    // end.
-    if (error !== null) session.abandon()
   }
-  if (error !== null) return bodyErrorToProblem(error)
-  const { refusal, partitions, replayed } = await session.finish()
+  const filled = await intake.fill(
+    broker,
+    request,
+    (sink) => convertWebhookDeliveryToRecord(delivery, sink, broker.codec) ?? 'record',
+  )
+  if (filled instanceof Problem) return filled
+  if ('code' in filled) return bodyErrorToProblem(filled)
+  const { refusal, partitions, replayed } = await filled.session.finish()
   if (refusal === null) return toStoredDelivery(partitions[0], replayed)
   if (refusal.kind !== 'key-conflict') return refusalToProblem(refusal)
   // Senders may change fields such as an attempt counter between the attempts of one delivery.

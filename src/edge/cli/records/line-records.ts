@@ -2,9 +2,10 @@
 // copied, because a parser's buffer is valid only until its next call and the producer may queue the record.
 
 import type { ProducerRecord } from '../../../client/index.ts'
-import { NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
+import { exceedsRecordSize, NO_TIMESTAMP, RecordAttribute, type RecordFieldSpans } from '../../../core/record/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import {
+  type BodyReport,
   type BodyValidationError,
   decodeRecordHeaders,
   type LineBodyParser,
@@ -31,10 +32,15 @@ export class LineRecordParser {
   readonly #onRecord: (record: ProducerRecord) => void
   #error: BodyValidationError | null = null
 
-  constructor(options: LineFormatOptions, recordBytesMax: number, take: (record: ProducerRecord) => void) {
+  constructor(
+    options: LineFormatOptions,
+    report: BodyReport,
+    recordBytesMax: number,
+    take: (record: ProducerRecord) => void,
+  ) {
     this.#recordBytesMax = recordBytesMax
     this.#onRecord = take
-    this.#body = createLineParser(options, this)
+    this.#body = createLineParser(options, report, this)
   }
 
   /**
@@ -54,7 +60,7 @@ export class LineRecordParser {
   add(spans: RecordFieldSpans): void {
     if (this.#error !== null) return
     const { payloadBytes } = spans
-    if (payloadBytes <= this.#recordBytesMax) return this.#onRecord(copyRecord(spans))
+    if (!exceedsRecordSize(spans, this.#recordBytesMax)) return this.#onRecord(copyRecord(spans))
     const message = `the record is ${payloadBytes} bytes, but the topic allows at most ${this.#recordBytesMax} (recordBytesMax)`
     const { lineCount: line, recordCount: record } = this.#body
     this.#error = { code: 'too-large', pointer: '', message, record, line }
@@ -63,6 +69,7 @@ export class LineRecordParser {
 
 function createLineParser(
   { format, keyPointer, tagPointer }: LineFormatOptions,
+  report: BodyReport,
   sink: LineRecordParser,
 ): LineBodyParser {
   if (format === 'record') return new NdjsonRecordParser(sink, bunCodec)
@@ -71,6 +78,7 @@ function createLineParser(
   return new NdjsonValueParser(sink, bunCodec, parameters, {
     key: parsePointerOption(keyPointer, '--key-pointer'),
     tag: parsePointerOption(tagPointer, '--tag-pointer'),
+    report,
   })
 }
 

@@ -6,7 +6,7 @@ import { limits } from '../../../core/base/index.ts'
 import { Utf8Transcoder } from '../../wire/index.ts'
 import { CommandError, appendOutcomeToError, printJson, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
-import type { ProduceInput } from './produce-input.ts'
+import { type ProduceInput, reportInputs } from './produce-input.ts'
 import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
 
 /** Maximum size of a request body. A longer line is sent in its own request. */
@@ -38,13 +38,16 @@ export async function produceDelayed(
     for (const input of inputs) {
       for await (const body of splitIntoRequests(input.stream())) {
         const response = await remote.send(path, { method: 'POST', body, headers })
-        count += ((await response.json()) as Produced).count
+        const produced = (await response.json()) as Produced
+        count += produced.count
+        input.report.addWarnings(produced.warnings)
       }
     }
   } catch (error) {
     throw appendOutcomeToError(error, `${formatRecordCount(count)} scheduled before the error`)
   }
-  if (options.json === true) return printJson({ done: true, topic, count })
+  const reports = reportInputs(inputs, options)
+  if (options.json === true) return printJson({ done: true, topic, count, ...reports })
   printSummary(`${formatRecordCount(count)} scheduled for delivery to ${topic}`)
 }
 

@@ -6,11 +6,13 @@ import type { RecordFieldSpans } from '../../../core/record/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import {
   bodyErrorToProblem,
+  BodyReport,
   ByteWriter,
   type ChunkDecoder,
   createCsvDecoder,
   createDecompressor,
   type CsvDelimiterName,
+  type CsvQuoteName,
   decodeChunks,
   DecodingError,
   findEncoding,
@@ -18,7 +20,7 @@ import {
   readJsonValueBody,
   ProduceRecordTemplate,
 } from '../../wire/index.ts'
-import { CommandError, formatBytes, formatTransferRate, UsageError } from '../output.ts'
+import { CommandError, formatBytes, formatTransferRate, printSummary, UsageError, warn } from '../output.ts'
 import { type LineFormatOptions, parsePointerOption } from './line-records.ts'
 
 /** The options of `naru produce` that control how an input is converted to lines. */
@@ -27,6 +29,7 @@ export interface InputOptions extends LineFormatOptions {
   readonly splitPointer?: string
   readonly delimiter?: CsvDelimiterName
   readonly headerLine?: number
+  readonly quote?: CsvQuoteName
   readonly charset?: string
 }
 
@@ -34,17 +37,40 @@ const STANDARD_INPUT = 0
 const LINE_FEED = 0x0a
 /** Maximum size of an input with `--format json`, which is parsed in memory. */
 const JSON_BYTES_MAX = 512 * 1024 * 1024
-const CSV_OPTION_NAMES = { encoding: '--charset', delimiter: '--delimiter', headerLine: '--header-line' }
+const CSV_OPTION_NAMES = {
+  encoding: '--charset',
+  delimiter: '--delimiter',
+  headerLine: '--header-line',
+  quote: '--quote',
+}
 
 /** Checks the options and that every file is readable. The name `-`, or an empty list, selects standard input. */
 export function openInputs(files: readonly string[], options: InputOptions): ProduceInput[] {
-  const converter = createConverter(options)
-  return (files.length === 0 ? ['-'] : files).map((file) => new ProduceInput(file === '-' ? null : file, converter))
+  return (files.length === 0 ? ['-'] : files).map((file) => new ProduceInput(file === '-' ? null : file, options))
+}
+
+/** Prints how each input was read, and its warnings. Returns the same information as fields for `--json`. */
+export function reportInputs(inputs: readonly ProduceInput[], { json }: { json?: boolean }): { inputs?: object[] } {
+  const reports = []
+  for (const input of inputs) {
+    const { csv, warnings } = input.report
+    if (csv !== null) {
+      const { delimiter, headerLine, skippedLines } = csv
+      const layout = input.describe(`delimiter ${delimiter}, header row on line ${headerLine}`)
+      if (skippedLines.length > 0)
+        warn(`${layout}, skipped ${skippedLines.length === 1 ? 'line' : 'lines'} ${skippedLines.join(', ')}`)
+      else if (json !== true) printSummary(layout)
+    }
+    for (const { detail } of warnings) warn(input.describe(detail))
+    if (csv !== null || warnings.length > 0) reports.push({ file: input.name, ...input.report.toFields() })
+  }
+  return reports.length === 0 ? {} : { inputs: reports }
 }
 
 export class ProduceInput {
   /** The error that ended the stream early, or null. It starts with the file name. */
   failure: CommandError | null = null
+  readonly report = new BodyReport()
   readonly #path: string | null
   readonly #decoders: readonly ChunkDecoder[]
   /** The size of the input, or null if it is not a regular file. */
@@ -53,7 +79,8 @@ export class ProduceInput {
   #startedAtMs = performance.now()
 
   /** `path` is null for standard input. */
-  constructor(path: string | null, converter: ChunkDecoder | null) {
+  constructor(path: string | null, options: InputOptions) {
+    const converter = createConverter(options, this.report)
     this.#path = path
     const coding = /\.gz$/i.test(path ?? '') ? 'gzip' : /\.zst$/i.test(path ?? '') ? 'zstd' : null
     this.#decoders = [coding && createDecompressor(coding), converter].filter((decoder) => decoder !== null)
@@ -65,6 +92,11 @@ export class ProduceInput {
     } catch (error) {
       throw new CommandError(`cannot read ${path ?? 'standard input'}: ${(error as Error).message}`)
     }
+  }
+
+  /** The file name, or `-` for standard input. */
+  get name(): string {
+    return this.#path ?? '-'
   }
 
   /** Prefixes a message with the file name, if the input is a file. */
@@ -114,17 +146,18 @@ export class ProduceInput {
   }
 }
 
-function createConverter(options: InputOptions): ChunkDecoder | null {
-  const { format, delimiter = null, headerLine = null, charset } = options
+function createConverter(options: InputOptions, report: BodyReport): ChunkDecoder | null {
+  const { format, delimiter = null, headerLine = null, quote = null, charset } = options
   if (format !== 'csv' && (delimiter !== null || headerLine !== null || charset !== undefined))
     throw new UsageError('--delimiter, --header-line and --charset require --format csv')
+  if (format !== 'csv' && quote !== null) throw new UsageError('--quote requires --format csv')
   if (format !== 'json' && (options.split ?? options.splitPointer) !== undefined)
     throw new UsageError('--split and --split-pointer require --format json')
   if (format === 'json') return createJsonConverter(options)
   if (format !== 'csv') return null
   const encoding = charset === undefined ? null : findEncoding(charset)
   if (charset !== undefined && encoding === null) throw new UsageError(`--charset ${charset} is not a known encoding`)
-  return createCsvDecoder({ encoding, delimiter, headerLine, optionNames: CSV_OPTION_NAMES })
+  return createCsvDecoder({ encoding, delimiter, headerLine, quote, optionNames: CSV_OPTION_NAMES }, report)
 }
 
 /** Creates a decoder that validates one JSON document and then writes each of its record values on a line. */

@@ -13,7 +13,7 @@ import {
   formatRecordCount,
 } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
-import type { ProduceInput } from './produce-input.ts'
+import { type ProduceInput, reportInputs } from './produce-input.ts'
 import { produceLinesPath, linesContentType, type UploadOptions } from './produce-upload.ts'
 
 export async function produceInTransaction(
@@ -45,7 +45,8 @@ export async function produceInTransaction(
       `to check whether the commit succeeded, run naru transaction describe ${transaction}`,
     )
   })
-  if (options.json === true) return printJson({ done: true, topic, count, transaction })
+  const reports = reportInputs(inputs, options)
+  if (options.json === true) return printJson({ done: true, topic, count, transaction, ...reports })
   printSummary(`${formatRecordCount(count)} committed to ${topic}`)
 }
 
@@ -65,7 +66,9 @@ async function sendInputs(
       const response = await remote.send(path, { method: 'POST', body, headers }).catch((error: unknown) => {
         throw input.failure ?? error
       })
-      count += ((await response.json()) as Produced).count
+      const produced = (await response.json()) as Produced
+      count += produced.count
+      input.report.addWarnings(produced.warnings)
     }
     return count
   } finally {

@@ -4,7 +4,7 @@
 
 import { CommandError, printJson, ProgressDisplay, printSummary, formatRecordCount } from '../output.ts'
 import { ApiClient, type ApiClientOptions, exitCodeForStatus } from '../api-client.ts'
-import type { ProduceInput } from './produce-input.ts'
+import { type ProduceInput, reportInputs } from './produce-input.ts'
 
 /** The options of `naru produce` that control how the input is parsed and stored. */
 export interface UploadOptions extends ApiClientOptions {
@@ -21,6 +21,7 @@ export interface UploadOptions extends ApiClientOptions {
 interface ResponseLine {
   count?: number
   done?: boolean
+  warnings?: { code: string; count: number }[]
   problem?: { detail?: string; title?: string; outcome?: string; status?: number }
 }
 
@@ -84,7 +85,9 @@ export async function uploadWithIdempotencyKey(
       `the response was interrupted after ${stored} records were stored. Run the command again with the same input ` +
         'and --idempotency-key to store the rest.',
     )
-  if (options.json === true) await printJson(end)
+  input.report.addWarnings(end.warnings)
+  const reports = reportInputs([input], options)
+  if (options.json === true) await printJson({ ...end, ...reports })
   if (end.problem !== undefined) {
     throw new CommandError(
       `${end.problem.detail ?? end.problem.title ?? 'request rejected'} (${formatRecordCount(stored)} stored)`,

@@ -4,7 +4,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { NaruError, Producer } from '../../../client/index.ts'
-import { bodyErrorToProblem, CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX } from '../../wire/index.ts'
+import { bodyErrorToProblem, CSV_DELIMITER_NAMES, CSV_HEADER_LINE_MAX, CSV_QUOTE_NAMES } from '../../wire/index.ts'
 import { parseDurationOption } from '../duration.ts'
 import {
   CommandError,
@@ -21,7 +21,7 @@ import { ApiClient, exitCodeForStatus } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { LineRecordParser } from './line-records.ts'
 import { type DelayedProduceOptions, produceDelayed } from './produce-delayed.ts'
-import { type InputOptions, openInputs, type ProduceInput } from './produce-input.ts'
+import { type InputOptions, openInputs, type ProduceInput, reportInputs } from './produce-input.ts'
 import { uploadWithIdempotencyKey } from './produce-upload.ts'
 import { produceInTransaction } from './produce-transactional.ts'
 
@@ -55,6 +55,11 @@ export function addProduceCommand(program: Command): void {
     .option('--split-pointer <pointer>', 'with --format json, split the array at this JSON Pointer, such as /items')
     .addOption(new Option('--delimiter <name>', 'CSV field delimiter (default: detected)').choices(CSV_DELIMITER_NAMES))
     .option('--header-line <number>', 'line number of the CSV header row (default: detected)', parseHeaderLineOption)
+    .addOption(
+      new Option('--quote <name>', 'CSV quoting; with none, a double quote is ordinary text (default: double)').choices(
+        CSV_QUOTE_NAMES,
+      ),
+    )
     .option('--charset <name>', 'encoding of a CSV file without a byte order mark (default: utf-8)')
     .option(
       '--key-pointer <pointer>',
@@ -186,9 +191,9 @@ class ProduceRun {
     this.#recordBytesMax = recordBytes
   }
 
-  #createParser(): LineRecordParser {
+  #createParser({ report }: ProduceInput): LineRecordParser {
     const { ttl: ttlMs } = this.#options
-    return new LineRecordParser(this.#options, this.#recordBytesMax, (record) => {
+    return new LineRecordParser(this.#options, report, this.#recordBytesMax, (record) => {
       const bufferSpace = this.#producer.add(this.#topic, ttlMs === undefined ? record : { ttlMs, ...record })
       if (bufferSpace !== undefined)
         this.#bufferSpace = bufferSpace.catch((error: unknown) => this.#recordSendError(error))
@@ -211,7 +216,7 @@ class ProduceRun {
         if (signal !== null || this.#failure !== null) break
         this.#input = input
         reader = input.stream().getReader()
-        await this.#read(reader, this.#createParser()).catch((error: unknown) => {
+        await this.#read(reader, this.#createParser(input)).catch((error: unknown) => {
           if (input.failure === null) throw error
           this.#failure ??= input.failure.message
         })
@@ -223,7 +228,7 @@ class ProduceRun {
       this.#progress.end()
       reader?.cancel().catch(() => {})
     }
-    await this.#reportResult()
+    await this.#reportResult(inputs)
     if (signal !== null) process.exitCode = exitCodeForSignal(signal)
   }
 
@@ -278,11 +283,20 @@ class ProduceRun {
    * Prints the result as JSON on standard output or as a summary on standard error. Throws after a failure to set the
    * exit code.
    */
-  async #reportResult(): Promise<void> {
+  async #reportResult(inputs: readonly ProduceInput[]): Promise<void> {
+    const reports = reportInputs(inputs, this.#options)
     const { recordsAcknowledged: count, recordsFailed, requests, retries: repeats } = this.#producer.metrics
     const error = this.#failure
     if (this.#options.json === true) {
-      const result = { done: error === null, topic: this.#topic, count, failed: recordsFailed, requests, repeats }
+      const result = {
+        done: error === null,
+        topic: this.#topic,
+        count,
+        failed: recordsFailed,
+        requests,
+        repeats,
+        ...reports,
+      }
       await printJson(error === null ? result : { ...result, error })
     }
     if (error !== null) {

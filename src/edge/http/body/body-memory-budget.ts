@@ -6,7 +6,7 @@
 // their deadlines, and many quick small requests would be rejected.
 
 import { WeightedSemaphore, limits } from '../../../core/base/index.ts'
-import { Problem } from '../../wire/index.ts'
+import { type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
 
 /** How long a request may wait for body memory. */
@@ -20,16 +20,22 @@ const SMALL_BODIES_MIN = 8
 /** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
 
+/** The memory for the windows of decompressors, as a multiple of the budget. */
+const WINDOWS_SHARE = 2
+
 export class BodyMemoryBudget {
   readonly bytesMax: number
   readonly smallBytesMax: number
   /** The budgets for small bodies and for all others. */
   readonly budgets: readonly [small: WeightedSemaphore, large: WeightedSemaphore]
+  /** Windows have their own budget, because a streamed upload keeps its window for as long as it is open. */
+  readonly #windows: WeightedSemaphore
   readonly #deadlines: DeadlineList
 
   constructor(deadlines: DeadlineList, bytesMax: number = limits.PRODUCE_BYTES_MAX) {
     this.#deadlines = deadlines
     this.bytesMax = bytesMax
+    this.#windows = new WeightedSemaphore('decompression windows', bytesMax * WINDOWS_SHARE)
     const smallBytes = Math.floor(bytesMax * SMALL_SHARE)
     this.smallBytesMax = Math.min(SMALL_BODY_BYTES, smallBytes / SMALL_BODIES_MIN)
     this.budgets = [
@@ -43,9 +49,9 @@ export class BodyMemoryBudget {
     return small.used + large.used
   }
 
-  /** Whether a streamed upload should wait for its buffered records to be stored before it reads more. */
+  /** Whether a streamed upload or a WebSocket should wait for its records to be stored before it reads more. */
   get isFull(): boolean {
-    return this.budgets[1].isFull
+    return this.budgets[1].isFull || this.budgets[1].hasWaiters
   }
 
   /** Creates an empty reservation for one request. Its `end` method releases everything that it acquired. */
@@ -67,6 +73,13 @@ export class BodyMemoryBudget {
     this.#deadlines.add(deadline)
     void waiter.taken.then(() => this.#deadlines.delete(deadline))
     return waiter.taken
+  }
+
+  readonly reserveWindow: DecoderMemory = async (bytes) => {
+    if (await this.acquire(this.#windows, 0, bytes)) return () => this.#windows.release(bytes)
+    const bytesMax = this.#windows.limit
+    const detail = `The broker has reached its limit of ${bytesMax} bytes for decompression. Retry shortly, or use gzip.`
+    throw new DecodingError(new Problem('busy', detail, { bytesMax }))
   }
 
   refusal(): Problem {
@@ -110,6 +123,30 @@ export class BodyMemoryReservation {
     if (typeof entered !== 'boolean') return this.#awaitAcquired(bytes, entered)
     if (entered) this.#bytes += bytes
     return entered
+  }
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** Grows the reservation to `bytes`, even above the limit. */
+  extend(bytes: number): void {
+    if (bytes <= this.#bytes) return
+    if (bytes > this.memory.smallBytesMax) return this.set(bytes)
+    this.#budget.take(bytes - this.#bytes)
+    this.#bytes = bytes
+  }
+
+  /** Grows the reservation to `bytes` if the memory is free now. Otherwise returns false and changes nothing. */
+  tryExtend(bytes: number): boolean {
+    if (bytes <= this.#bytes) return true
+    const budget = bytes > this.memory.smallBytesMax ? this.memory.budgets[1] : this.#budget
+    const acquired = budget === this.#budget ? this.#bytes : 0
+    if (!budget.tryGrow(acquired, bytes - acquired)) return false
+    if (budget !== this.#budget) this.#budget.release(this.#bytes)
+    this.#budget = budget
+    this.#bytes = bytes
+    return true
   }
 
   /**

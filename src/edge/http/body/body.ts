@@ -5,7 +5,7 @@
 // see a reset instead of the response. If draining takes too long, the response has `Connection: close`.
 
 import { limits } from '../../../core/base/index.ts'
-import { type ChunkDecoder, Problem } from '../../wire/index.ts'
+import { type ChunkDecoder, type DecoderMemory, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
 import type { BodyMemoryReservation } from './body-memory-budget.ts'
 import { parseContentEncoding } from './content-encoding.ts'
@@ -52,9 +52,11 @@ interface OpenUploads {
 export class RequestBodyReader {
   readonly #deadlines: DeadlineList
   readonly #limits: UploadLimits
+  readonly #reserveWindow: DecoderMemory | undefined
   readonly #open: OpenUploads = { all: new Set(), isStopping: false }
 
-  constructor(deadlines: DeadlineList, limits: UploadLimits) {
+  constructor(deadlines: DeadlineList, limits: UploadLimits, reserveWindow?: DecoderMemory) {
+    this.#reserveWindow = reserveWindow
     this.#deadlines = deadlines
     this.#limits = limits
   }
@@ -134,7 +136,12 @@ export class RequestBodyReader {
 
   /** Opens a body for reading chunk by chunk through `decoders`. */
   openDecoded(body: ReadableStream<Uint8Array>, decoders: readonly ChunkDecoder[]): DecompressedRequestBody {
-    return new DecompressedRequestBody(this.openStream(body), decoders, this.#limits.requestBytesMax)
+    return new DecompressedRequestBody(
+      this.openStream(body),
+      decoders,
+      this.#limits.requestBytesMax,
+      this.#reserveWindow,
+    )
   }
 
   async #readAfterWait(

@@ -1,7 +1,7 @@
 // Reads a request body through chunk decoders, such as gzip and CSV. Callers see only the decoded bytes, so limits and
 // quotas apply to the decoded size.
 
-import { type ChunkDecoder, decodeChunks, DecodingError, Problem } from '../../wire/index.ts'
+import { type ChunkDecoder, decodeChunks, type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
 import type { BodyMemoryReservation } from './body-memory-budget.ts'
 
 /** A request body that is read chunk by chunk. */
@@ -28,9 +28,14 @@ export class DecompressedRequestBody implements RequestBodyStream {
   #yieldedAtMs = performance.now()
 
   /** See `decodeChunks` for `freeBytes`. */
-  constructor(source: RequestBodyStream, decoders: readonly ChunkDecoder[], freeBytes: number) {
+  constructor(
+    source: RequestBodyStream,
+    decoders: readonly ChunkDecoder[],
+    freeBytes: number,
+    reserve?: DecoderMemory,
+  ) {
     this.#source = source
-    this.#chunks = decodeChunks(this.#readSource(), decoders, freeBytes)[Symbol.asyncIterator]()
+    this.#chunks = decodeChunks(this.#readSource(), decoders, freeBytes, reserve)[Symbol.asyncIterator]()
   }
 
   async next(withinMs: number): Promise<Uint8Array | null | Problem> {

@@ -342,6 +342,7 @@ function validateOp(value: Record<string, unknown>, split: SplitFrame | null): C
   const { op } = value
   if (typeof op !== 'string') return Problem.at('/op', 'must be the name of an operation, such as "subscribe"')
   if (!Object.hasOwn(opSchemas, op)) return unknownOp(op)
+  if (op === 'produce') for (const name in produceFields) if (value[name] === null) delete value[name]
   const checked = validateWithSchema(opSchemas[op as keyof typeof opSchemas], value)
   if (checked instanceof Problem) return checked
   switch (checked.op) {

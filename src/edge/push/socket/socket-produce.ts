@@ -2,11 +2,9 @@
 // records are stored.
 
 import type { Broker } from '../../../core/broker/index.ts'
-import { type ProduceOutcome, type ProduceRequest, ProduceSession } from '../../../core/produce/index.ts'
-import type { ProduceRefusal } from '../../../core/contracts/index.ts'
+import type { ProduceOutcome, ProduceRequest } from '../../../core/produce/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import {
-  type BodyValidationError,
   ByteWriter,
   parseOwnedTransactionId,
   formatProduceResultJsonFields,
@@ -16,9 +14,10 @@ import {
   bodyErrorToProblem,
   readJsonBody,
   hashIdempotencyKey,
-  RecordSizeCheckSink,
 } from '../../wire/index.ts'
 import { scheduleDelayedRecords, writeScheduledResponse } from '../../api/schedules/index.ts'
+import { Intake, type IntakeResult } from '../../http/index.ts'
+import type { PushContext } from '../context.ts'
 import type { ProduceOp } from '../schemas/push-ops.ts'
 import { encodeErrorMessage } from '../messages.ts'
 
@@ -33,26 +32,45 @@ const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
  * the next operation can append after them. Calls `respond` once, when the outcome is known.
  */
 export function handleSocketProduce(
-  broker: Broker,
+  { broker, bodyMemory }: PushContext,
   caller: AuthenticatedCaller,
   op: ProduceOp,
   respond: (text: string) => void,
   onFailure: (error: unknown) => void,
 ): void | Promise<void> {
-  const quotaError = caller.allowance?.refusal('produceBytes') ?? null
-  if (quotaError !== null) return respond(encodeErrorMessage(op, quotaError))
-  caller.allowance?.take('produceBytes', op.records.length)
-  const request = toProduceRequest(broker, caller, op)
+  const { id, records } = op
+  const request = caller.allowance?.refusal('produceBytes') ?? toProduceRequest(broker, caller, op)
   if (request instanceof Problem) return respond(encodeErrorMessage(op, request))
-  if (broker.image.topicNamed(op.topic) === null) {
-    const check = new RecordSizeCheckSink()
-    const error = readJsonBody(op.records, check, broker.codec)
-    if (error !== null) return handleBodyError(broker, op, request, error, respond, onFailure)
-    if (check.problem !== null) return respond(encodeErrorMessage({ id: op.id }, check.problem))
+  const intake = new Intake(bodyMemory, caller.allowance)
+  intake.receive(records.length)
+  const finish = (text: string): void => {
+    intake.end()
+    respond(text)
   }
-  const opened = broker.openProduce(request)
-  if (opened instanceof Promise) return opened.then((late) => append(broker, op, request, late, respond, onFailure))
-  return append(broker, op, request, opened, respond, onFailure)
+  const fail = (error: unknown): void => {
+    intake.end()
+    onFailure(error)
+  }
+  const append = (filled: IntakeResult<'records'>): void | Promise<void> => {
+    if (filled instanceof Problem) return finish(encodeErrorMessage({ id }, filled))
+    if ('code' in filled) {
+      if (filled.code === 'later') return produceDelayed(broker, intake, op, request).then(finish)
+      return finish(encodeErrorMessage({ id }, bodyErrorToProblem({ ...filled, pointer: `/records${filled.pointer}` })))
+    }
+    const taken = op.acks === '0' ? filled.session.recordCount : null
+    filled.session.finish().then((outcome) => finish(encodeProduceOutcome(broker, id, outcome, taken)), fail)
+  }
+  const read = (isReserved: boolean): void | Promise<void> => {
+    if (!isReserved) return finish(encodeErrorMessage({ id }, bodyMemory.refusal()))
+    const filled = intake.fill(broker, request, (sink) => readJsonBody(records, sink, broker.codec) ?? 'records')
+    return filled instanceof Promise ? filled.then(append) : append(filled)
+  }
+  try {
+    const reserved = intake.share.acquire(records.length)
+    return (typeof reserved === 'boolean' ? read(reserved) : reserved.then(read))?.catch(fail)
+  } catch (error) {
+    return fail(error)
+  }
 }
 
 function toProduceRequest(
@@ -89,48 +107,16 @@ function toProduceRequest(
   }
 }
 
-function append(
-  broker: Broker,
-  op: ProduceOp,
-  request: ProduceRequest,
-  session: ProduceSession | ProduceRefusal,
-  respond: (text: string) => void,
-  onFailure: (error: unknown) => void,
-): void | Promise<void> {
-  const { id } = op
-  if (!(session instanceof ProduceSession)) return respond(encodeErrorMessage({ id }, refusalToProblem(session)))
-  let error: ReturnType<typeof readJsonBody> | undefined
-  try {
-    error = readJsonBody(op.records, session, broker.codec)
-  } finally {
-    // Abandon the session on an exception too, because retries with the same idempotency key wait for it to end.
-    if (error !== null) session.abandon()
-  }
-  if (error !== null) return handleBodyError(broker, op, request, error, respond, onFailure)
-  const taken = op.acks === '0' ? session.recordCount : null
-  session.finish().then((outcome) => respond(encodeProduceOutcome(broker, id, outcome, taken)), onFailure)
-}
-
-function handleBodyError(
-  broker: Broker,
-  op: ProduceOp,
-  request: ProduceRequest,
-  error: BodyValidationError,
-  respond: (text: string) => void,
-  onFailure: (error: unknown) => void,
-): void | Promise<void> {
-  if (error.code === 'later') return produceDelayed(broker, op, request).then(respond, onFailure)
-  respond(encodeErrorMessage({ id: op.id }, bodyErrorToProblem({ ...error, pointer: `/records${error.pointer}` })))
-}
-
 /** Schedules records that specify their own delivery time, and returns the response message. */
 async function produceDelayed(
   broker: Broker,
+  intake: Intake,
   { id, topic, records }: ProduceOp,
   request: ProduceRequest,
 ): Promise<string> {
   const stored = await scheduleDelayedRecords(
     broker,
+    intake,
     request,
     null,
     records,

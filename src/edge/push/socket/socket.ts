@@ -305,7 +305,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
             ),
           )
         }
-        return handleSocketProduce(this.#context.broker, this.#caller.current, op, response, fail)?.catch(fail)
+        return handleSocketProduce(this.#context, this.#caller.current, op, response, fail)
       }
       default:
         return this.#settle(op)
@@ -486,8 +486,9 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   #updateBackpressure(): void {
     if (this.#isClosed) return
+    const { bodyMemory } = this.#context
     const isFull =
-      this.#inFlightBytes > limits.SOCKET_PRODUCE_BYTES_MAX ||
+      this.#inFlightBytes > (bodyMemory.isFull ? bodyMemory.smallBytesMax : limits.SOCKET_PRODUCE_BYTES_MAX) ||
       (this.#sendQueue.isStalled && this.#raw.getBufferedAmount() > UNREAD_RESPONSE_BYTES_MAX + this.#stalledBytes)
     if (isFull === this.#isPaused) return
     this.#isPaused = isFull

@@ -3,7 +3,7 @@
 //
 // The fields are first located and syntax-checked, and then interpreted. As with `JSON.parse`, the last of duplicate
 // fields wins and names may contain escapes. The value is stored as sent, except that line breaks between tokens are
-// removed.
+// removed. A field that is null counts as absent, unless it is the record's only value field.
 //
 // `read` fills `record`. Its spans point into the input or a scratch buffer, and are valid until the next `read`.
 
@@ -27,6 +27,8 @@ import { TagListCache } from './tag-list-cache.ts'
 
 const QUOTE = 0x22
 const ZERO = 0x30
+const SMALL_F = 0x66
+const SMALL_N = 0x6e
 /** Integers with up to this many digits are represented exactly. */
 const DIGITS_MAX = 15
 /** Bit masks for sets of fields. Almost all records have the fields of `VALUE_ONLY` or `KEY_AND_VALUE`. */
@@ -141,6 +143,7 @@ export class JsonRecordParser {
 
   /** The general path, for records with more than a key and a value. Checks for mutually exclusive fields first. */
   #takeAll(): boolean {
+    this.#forgetEmptyFields()
     const seen = this.#fields.seen
     if ((seen & KEYS) === KEYS) return this.#refuse('keyBase64', 'key and keyBase64 cannot be used together')
     const values = seen & VALUES
@@ -165,6 +168,19 @@ export class JsonRecordParser {
     return !this.#fields.has(RecordField.headers) || this.#takeHeaders()
   }
 
+  /** Treats null fields and `"tombstone":false` as absent. Serializers write them for fields that are not set. */
+  #forgetEmptyFields(): void {
+    const fields = this.#fields
+    let empty = 0
+    for (let rest = fields.seen; rest !== 0; rest &= rest - 1) {
+      const field = (31 - Math.clz32(rest & -rest)) as RecordFieldNumber
+      const first = this.#bytes[fields.startOf(field)]
+      if (first === SMALL_N || (first === SMALL_F && field === RecordField.tombstone)) empty |= 1 << field
+    }
+    if ((fields.seen & ~empty & VALUES) === 0) empty &= ~VALUE_ONLY
+    fields.seen &= ~empty
+  }
+
   #takeValue(): void {
     const record = this.record
     const bytes = this.#bytes
@@ -182,7 +198,8 @@ export class JsonRecordParser {
     const bytes = this.#bytes
     const start = this.#fields.startOf(RecordField.key)
     const end = this.#fields.endOf(RecordField.key)
-    if (bytes[start] !== QUOTE) return this.#refuse('key', 'must be a string; use keyBase64 for a binary key')
+    if (bytes[start] !== QUOTE)
+      return bytes[start] === SMALL_N || this.#refuse('key', 'must be a string; use keyBase64 for a binary key')
     if (this.#fields.isPlain(RecordField.key)) {
       record.key = bytes
       record.keyStart = start + 1

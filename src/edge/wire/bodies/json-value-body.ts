@@ -58,6 +58,56 @@ export function readJsonValueBody(
   return typeof after === 'number' ? null : after
 }
 
+/** Splits an array into records in steps. `readJsonValueBody` must have accepted the body with the same options. */
+export class JsonArrayParser {
+  /** The sink may set this to stop parsing after the current record. */
+  isPaused = false
+  recordCount = 0
+  readonly lineCount = null
+  readonly bufferedBytes = 0
+  readonly #values: JsonValueReader
+  readonly #splitPointer: JsonPointerPath
+  #bytes: Uint8Array = new Uint8Array(0)
+  /** The position of the bracket or comma that precedes the next element. */
+  #at = 0
+
+  constructor({ parameters, pointers, splitPointer }: JsonValueBodyOptions, sink: RecordSink) {
+    this.#values = new JsonValueReader(sink, parameters, pointers)
+    this.#splitPointer = splitPointer!
+  }
+
+  /** Starts to parse the entire body. */
+  push(body: Uint8Array): null {
+    const bytes = transcodeToUtf8ByBom(asPlainUint8Array(body))
+    const words = createInt32ViewForJsonScan(bytes)
+    this.#bytes = bytes
+    this.#values.setInput(bytes, words)
+    this.#at = skipJsonSpace(bytes, 0, bytes.length)
+    if (this.#splitPointer.steps.length > 0) {
+      const array = new JsonPointerResolver([this.#splitPointer.steps])
+      array.search(bytes, this.#at, bytes.length, words)
+      this.#at = array.startOf(0)
+    }
+    return this.resume()
+  }
+
+  resume(): null {
+    const bytes = this.#bytes
+    for (this.isPaused = false; !this.isPaused && bytes[this.#at] !== CLOSE_ARRAY; this.recordCount++) {
+      const start = skipJsonSpace(bytes, this.#at + 1, bytes.length)
+      if (bytes[start] === CLOSE_ARRAY) break
+      const after = this.#values.scan(start, bytes.length)
+      this.#values.emit(start, after)
+      this.#at = skipJsonSpace(bytes, after, bytes.length)
+    }
+    return null
+  }
+
+  end(): null {
+    return null
+  }
+}
+
 /**
  * Passes each element of the array at `start` to `values`. Returns the position after the array, a negative position
  * for a syntax error, or the error of an invalid element.

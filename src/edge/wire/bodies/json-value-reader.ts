@@ -14,6 +14,7 @@ import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { parseJsonStringSpan, decodeUtf8Span } from '../json/json-text.ts'
 import { removeJsonLineBreaks } from '../json/line-breaks.ts'
 import { createBodyError, type BodyValidationError } from '../problems/body-error.ts'
+import type { BodyReport } from '../body-report.ts'
 import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 import { TagListCache } from './tag-list-cache.ts'
@@ -30,6 +31,8 @@ export interface KeyAndTagJsonPointers {
   /** The parsed JSON Pointers that select the key and the tag, or null if not used. */
   key: JsonPointerPath | null
   tag: JsonPointerPath | null
+  /** Receives the number of values in which a pointer selects nothing. Each new reader resets the counts. */
+  report?: BodyReport | null
 }
 
 export interface JsonPointerPath {
@@ -47,12 +50,15 @@ export class JsonValueReader {
   readonly #search: JsonPointerResolver | null
   readonly #keyPath: JsonPointerPath | null
   readonly #tagPath: JsonPointerPath | null
+  readonly #report: BodyReport | null
   #tags: TagListCache | null = null
   readonly #scratch = new ByteWriter(0)
   #bytes: Uint8Array = NO_BYTES
   #words: Int32Array = NO_WORDS
 
-  constructor(sink: RecordSink, parameters: ProduceRecordTemplate, { key, tag }: KeyAndTagJsonPointers) {
+  constructor(sink: RecordSink, parameters: ProduceRecordTemplate, { key, tag, report = null }: KeyAndTagJsonPointers) {
+    this.#report = report
+    if (report !== null) report.missingKeyCount = report.missingTagCount = 0
     this.#sink = sink
     this.#parameters = parameters
     parameters.fill(this.#record)
@@ -103,12 +109,15 @@ export class JsonValueReader {
     if (keyPath !== null) {
       const error = this.#takeKey(search.startOf(0), search.endOf(0))
       if (error !== null) return createBodyError('invalid', keyPath.text, error)
+      if (this.#report !== null && this.#record.keyStart < 0) this.#report.missingKeyCount++
     }
     const tagPath = this.#tagPath
     if (tagPath === null) return null
     const pointer = keyPath === null ? 0 : 1
     const error = this.#takeTag(search.startOf(pointer), search.endOf(pointer))
-    return error === null ? null : createBodyError('invalid', tagPath.text, error)
+    if (error !== null) return createBodyError('invalid', tagPath.text, error)
+    if (this.#report !== null && this.#record.tags.length === 0) this.#report.missingTagCount++
+    return null
   }
 
   /**

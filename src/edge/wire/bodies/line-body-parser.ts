@@ -21,6 +21,12 @@ export abstract class LineBodyParser {
   lineCount = 0
   /** The number of records passed to the sink so far. */
   recordCount = 0
+  /**
+   * The sink may set this to stop parsing after the current record. The parser then keeps the rest of the chunk, which
+   * must not be reused, until `resume` is called. If it pauses during `end`, call `end` again afterwards.
+   */
+  isPaused = false
+  readonly #unparsed: Uint8Array[] = []
   /** Buffers an incomplete line. `#partialLineBytes` is the length in use. */
   #partialLine: Uint8Array = NO_BYTES
   #partialLineBytes = 0
@@ -45,6 +51,18 @@ export abstract class LineBodyParser {
     return this.#transcoder === null ? this.#pushUtf8(chunk) : this.#pushTranscoded(this.#transcoder, chunk, false)
   }
 
+  /** Continues after a pause. The parser may pause again. */
+  resume(): BodyValidationError | null {
+    this.isPaused = false
+    for (const chunk of this.#unparsed.splice(0)) if (this.#error === null) this.#pushUtf8(chunk)
+    return this.#error
+  }
+
+  /** The memory of the buffer for incomplete lines. */
+  get bufferedBytes(): number {
+    return this.#partialLine.length
+  }
+
   #pushTranscoded(transcoder: Utf8Transcoder, chunk: Uint8Array, isLast: boolean): BodyValidationError | null {
     const bytes = transcoder.convert(chunk, isLast)
     if (bytes !== null) return this.#pushUtf8(bytes)
@@ -58,6 +76,10 @@ export abstract class LineBodyParser {
       const head = chunk.subarray(0, Math.max(0, limits.LINE_BYTES_MAX + 2 - this.#partialLineBytes))
       const isTooLong = this.#partialLineBytes + head.length > limits.LINE_BYTES_MAX + 1 && !head.includes(LINE_FEED)
       if (isTooLong && !this.#endsLinesWithCarriageReturn && this.#useCarriageReturns() !== null) return this.#error
+    }
+    if (this.isPaused) {
+      this.#unparsed.push(chunk)
+      return this.#error
     }
     const plain = asPlainUint8Array(chunk)
     const bytes = this.#endsLinesWithCarriageReturn ? plain.map(carriageReturnToLineFeed) : plain
@@ -113,11 +135,11 @@ export abstract class LineBodyParser {
   #readChunk(bytes: Uint8Array, at: number): void {
     const completeEnd = bytes.lastIndexOf(LINE_FEED) + 1
     if (completeEnd > at) {
-      this.#readLines(bytes, createInt32ViewForJsonScan(bytes), at, completeEnd)
+      at = this.#readLines(bytes, createInt32ViewForJsonScan(bytes), at, completeEnd)
       if (this.#error !== null) return
-      at = completeEnd
     }
-    if (at < bytes.length) this.#appendPartialLine(bytes, at, bytes.length)
+    if (at < completeEnd) this.#unparsed.push(bytes.subarray(at))
+    else if (at < bytes.length) this.#appendPartialLine(bytes, at, bytes.length)
   }
 
   #readPartialLine(): void {
@@ -126,21 +148,22 @@ export abstract class LineBodyParser {
     if (this.#error === null) this.#readLines(this.#partialLine, createInt32ViewForJsonScan(this.#partialLine), 0, end)
   }
 
-  /** Parses the complete lines in `start…end`. */
-  #readLines(bytes: Uint8Array, words: Int32Array, start: number, end: number): void {
+  /** Parses the complete lines in `start…end`, up to an error or a pause. Returns the position reached. */
+  #readLines(bytes: Uint8Array, words: Int32Array, start: number, end: number): number {
     this.setBuffer(bytes, words)
     const prevalidate = this.prevalidate(bytes, start, end)
-    while (start < end) {
+    while (start < end && !this.isPaused) {
       const lineFeed = bytes.indexOf(LINE_FEED, start)
       const lineEnd = lineFeed > start && bytes[lineFeed - 1] === CARRIAGE_RETURN ? lineFeed - 1 : lineFeed
       this.lineCount++
       const error = lineEnd - start > limits.LINE_BYTES_MAX ? tooLong() : this.readLine(start, lineEnd, prevalidate)
       if (error !== null) {
         this.#refuse(error)
-        return
+        break
       }
       start = lineFeed + 1
     }
+    return start
   }
 
   /** Appends to the incomplete line. A line that already exceeds the limit is rejected without waiting for its end. */

@@ -60,6 +60,7 @@ export function encodeHeaders(
   const from = into.length
   let count = 0
   for (const [name, value] of headers) {
+    if (value === null) continue
     const pointer = `/headers${jsonPointerSegment(name)}`
     if (typeof value !== 'string') return createBodyError('invalid', pointer, 'a header value must be a string')
     if (name === '') return createBodyError('invalid', pointer, 'a header name must not be empty')

@@ -3,7 +3,7 @@
 // depend on topic settings are checked after creation.
 
 import { limits } from '../../../core/base/index.ts'
-import type { RecordFieldSpans } from '../../../core/record/index.ts'
+import { estimateEncodedRecordBytes, exceedsRecordSize, type RecordFieldSpans } from '../../../core/record/index.ts'
 import type { Problem } from '../problems/problem.ts'
 import { refusalToProblem } from '../refusal.ts'
 import type { RecordSink } from './record-sink.ts'
@@ -11,11 +11,15 @@ import type { RecordSink } from './record-sink.ts'
 export class RecordSizeCheckSink implements RecordSink {
   /** The error for the first oversized record, or null if there is none. */
   problem: Problem | null = null
+  /** The approximate stored size of all records. */
+  storedBytes = 0
   #count = 0
 
-  add({ payloadBytes: bytes }: RecordFieldSpans): void {
+  add(spans: RecordFieldSpans): void {
     const bytesMax = limits.RECORD_BYTES_MAX
     const record = this.#count++
-    if (bytes > bytesMax) this.problem ??= refusalToProblem({ kind: 'record-too-large', bytes, bytesMax, record })
+    this.storedBytes += estimateEncodedRecordBytes(spans)
+    if (exceedsRecordSize(spans, bytesMax))
+      this.problem ??= refusalToProblem({ kind: 'record-too-large', bytes: spans.payloadBytes, bytesMax, record })
   }
 }

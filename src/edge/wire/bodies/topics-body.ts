@@ -20,6 +20,7 @@ const COLON = 0x3a
 const QUOTE = 0x22
 const OPEN_ARRAY = 0x5b
 const CLOSE_ARRAY = 0x5d
+const SMALL_N = 0x6e
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 
@@ -69,7 +70,7 @@ export function scanMultiTopicBody(body: Uint8Array, codec: Codec): MultiTopicBo
     at = skipJsonValue(bytes, at, end, words)
     if (at < 0) return malformed(-1 - at)
     if (name === 'records') recordsAt = valueAt
-    else if (name === 'offsets') offsets = bytes.subarray(valueAt, at)
+    else if (name === 'offsets') offsets = bytes[valueAt] === SMALL_N ? null : bytes.subarray(valueAt, at)
     else
       return createBodyError(
         'invalid',

@@ -4,7 +4,10 @@
 import { limits } from '../../../core/base/index.ts'
 import { Problem } from '../problems/problem.ts'
 
-export type ChunkDecoder = (chunks: AsyncIterable<Uint8Array>) => AsyncIterable<Uint8Array>
+export type ChunkDecoder = (chunks: AsyncIterable<Uint8Array>, reserve?: DecoderMemory) => AsyncIterable<Uint8Array>
+
+/** Reserves a decoder's working memory, and resolves to a function that releases it. Rejects with a `DecodingError`. */
+export type DecoderMemory = (bytes: number) => Promise<() => void>
 
 /** The amount of input that a decoder processes in one step. */
 const STEP_BYTES = 16 * 1024
@@ -27,8 +30,12 @@ export function decodeChunks(
   chunks: AsyncIterable<Uint8Array>,
   decoders: readonly ChunkDecoder[],
   freeBytes: number,
+  reserve?: DecoderMemory,
 ): AsyncIterable<Uint8Array> {
-  return decoders.reduce((input, decoder) => decodeInSteps(input, decoder, freeBytes), chunks)
+  return decoders.reduce(
+    (input, decoder) => decodeInSteps(input, (steps) => decoder(steps, reserve), freeBytes),
+    chunks,
+  )
 }
 
 async function* decodeInSteps(

@@ -13,10 +13,13 @@ type ZlibStream = Transform & Zlib
 const OUTPUT_CHUNK_BYTES = 64 * 1024
 /** Limits the zstd window, and thus the decoder's memory, to the 8 MiB that RFC 9659 specifies for HTTP. */
 const ZSTD_WINDOW_LOG_MAX = 23
+const ZSTD_MAGIC = Buffer.from('28b52ffd', 'hex')
+/** A decoder's window is reserved only if it can use more memory than this. */
+const FREE_WINDOW_BYTES = 1024 * 1024
 const PROBE = Buffer.from('end of input')
 
 export function createDecompressor(coding: ContentCoding): ChunkDecoder {
-  return async function* (chunks) {
+  return async function* (chunks, reserve) {
     const zlib = await import('node:zlib')
     const chunkSize = OUTPUT_CHUNK_BYTES
     const params = { [zlib.constants.ZSTD_d_windowLogMax]: ZSTD_WINDOW_LOG_MAX }
@@ -29,11 +32,34 @@ export function createDecompressor(coding: ContentCoding): ChunkDecoder {
     const invalid = (error: Error): Error =>
       new DecodingError(new Problem('malformed', `The body is not valid ${coding} data: ${error.message}`))
     let pump: ZlibPump | null = null
+    let windowBytes = 0
+    let outputBytes = 0
+    let reservedBytes = FREE_WINDOW_BYTES
+    let release = (): void => {}
     try {
       for await (let rest of chunks) {
         while (rest.length > 0) {
+          if (pump === null) windowBytes = declaredWindowBytes(coding, rest)
           pump ??= new ZlibPump(open(), invalid)
-          const unread = yield* pump.write(rest)
+          const outputs = pump.write(rest)
+          let output: IteratorResult<Uint8Array, number>
+          for (;;) {
+            // Brotli can fill its window before it returns any output, whereas zstd fills it as it returns output.
+            if (
+              reserve !== undefined &&
+              windowBytes > reservedBytes &&
+              (coding === 'br' || outputBytes > FREE_WINDOW_BYTES)
+            ) {
+              release()
+              release = () => {}
+              release = await reserve((reservedBytes = windowBytes))
+            }
+            output = await outputs.next()
+            if (output.done === true) break
+            outputBytes += output.value.length
+            yield output.value
+          }
+          const unread = output.value
           // The decoder stops at the end of a compressed stream, so any further input must be another stream.
           if (unread > 0) {
             pump.close()
@@ -48,8 +74,20 @@ export function createDecompressor(coding: ContentCoding): ChunkDecoder {
         throw invalid(new Error('unexpected end of file'))
     } finally {
       pump?.close()
+      release()
     }
   }
+}
+
+/** Returns the window size that a compressed stream declares in its first bytes, or the maximum if it is unknown. */
+function declaredWindowBytes(coding: ContentCoding, head: Uint8Array): number {
+  // RFC 7932, section 9.1. The other encodings of the window size declare at most 128 KiB.
+  if (coding === 'br') return (head[0] & 1) === 0 ? 0 : 2 ** (17 + ((head[0] >> 1) & 7))
+  if (coding !== 'zstd') return 0
+  // RFC 8878, section 3.1.1.1. A frame with a single segment has no window descriptor.
+  const hasDescriptor = head.length > 5 && ZSTD_MAGIC.equals(head.subarray(0, 4)) && (head[4] & 0x20) === 0
+  const declared = hasDescriptor ? 2 ** (10 + (head[5] >> 3)) * (1 + (head[5] & 7) / 8) : Number.POSITIVE_INFINITY
+  return Math.min(declared, 2 ** ZSTD_WINDOW_LOG_MAX)
 }
 
 /**

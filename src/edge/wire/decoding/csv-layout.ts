@@ -1,4 +1,7 @@
 // Splits CSV text into rows, and finds the delimiter and the header row from the first rows of a file.
+//
+// A title above a table looks like the header of a file with one column. Lines are therefore skipped only if there is
+// evidence that they are not data. Without it, the file is rejected with the option that resolves the ambiguity.
 
 import type Papa from 'papaparse'
 import { createBodyError } from '../problems/body-error.ts'
@@ -9,6 +12,8 @@ const CSV_DELIMITERS = { comma: ',', semicolon: ';', tab: '\t', pipe: '|' } as c
 export type CsvDelimiterName = keyof typeof CSV_DELIMITERS
 export const CSV_DELIMITER_NAMES = Object.keys(CSV_DELIMITERS) as readonly CsvDelimiterName[]
 export const CSV_HEADER_LINE_MAX = 1_000
+export const CSV_QUOTE_NAMES = ['double', 'none'] as const
+export type CsvQuoteName = (typeof CSV_QUOTE_NAMES)[number]
 
 export interface CsvOptions {
   /** The text encoding, or null for UTF-8. A byte order mark overrides it. */
@@ -17,11 +22,14 @@ export interface CsvOptions {
   readonly delimiter: CsvDelimiterName | null
   /** The one-based line on which the header row starts, or null to detect it. */
   readonly headerLine: number | null
+  /** How fields are quoted. Null means `double`, except that rows that can be read both ways are rejected. */
+  readonly quote: CsvQuoteName | null
   /** The user-facing names of these options. Error messages use them. */
-  readonly optionNames: { readonly encoding: string; readonly delimiter: string; readonly headerLine: string }
+  readonly optionNames: Readonly<Record<'encoding' | 'delimiter' | 'headerLine' | 'quote', string>>
 }
 
 export interface CsvLayout {
+  readonly name: CsvDelimiterName
   readonly delimiter: string
   readonly headerLine: number
 }
@@ -33,15 +41,27 @@ export interface CsvRow {
   readonly hasQuoteError: boolean
 }
 
-/** A possible delimiter, and the header row that results from splitting with it. */
-interface Candidate extends CsvLayout {
-  readonly name: string
+/** The sampled rows, split with one of the possible delimiters. */
+interface Reading {
+  readonly name: CsvDelimiterName
+  readonly delimiter: string
+  readonly rows: readonly CsvRow[]
+}
+
+/** A reading with a possible header row, which is `rows[at]`. */
+interface Candidate extends Reading, CsvLayout {
+  readonly at: number
   /** True if all sampled rows have as many fields as the header. */
   readonly isConsistent: boolean
 }
 
 /** Matches a `sep=` line at the start of a file, with which Excel declares the delimiter. */
 const DELIMITER_DECLARATION = /^"?sep=([,;\t|])"?\n/i
+
+/** Matches numbers, amounts, dates and times, which are rarely the names of columns. */
+const NUMERIC = /^[-+(]?\p{Sc}? ?\.?\d[\d\s.,:'/TZ+-]*[%)\p{Sc}]?$/u
+/** The number of rows after the header row that are checked for being the real header row. */
+const RIVAL_HEADER_ROWS = 10
 
 export function csvError(line: number, message: string): DecodingError {
   return new DecodingError(bodyErrorToProblem({ ...createBodyError('malformed', '', message), line }))
@@ -64,11 +84,12 @@ export function isBlank(field: string): boolean {
 export function parseCsvRows(
   papa: typeof Papa,
   text: string,
-  delimiter: string,
+  { delimiter, quote }: { delimiter: string; quote: CsvQuoteName | null },
   firstLine: number,
   isLast: boolean,
 ): { rows: CsvRow[]; rest: string; nextLine: number } {
-  const parser = new papa.Parser({ delimiter, newline: '\n' })
+  // The text contains no NUL characters, so that quote character disables quoting.
+  const parser = new papa.Parser({ delimiter, newline: '\n', quoteChar: quote === 'none' ? '\0' : '"' })
   const { data, errors, meta } = parser.parse(text, 0, !isLast) as Papa.ParseResult<string[]>
   const invalid = new Set(errors.map(({ row }) => row))
   const rows: CsvRow[] = []
@@ -95,29 +116,112 @@ export function detectCsvLayout(papa: typeof Papa, sample: string, isLast: boole
     .split('\n')
     .slice(firstLine - 1)
     .join('\n')
-  const readings = names.map((name) => {
+  const readings = names.map((name): Reading => {
     const delimiter = CSV_DELIMITERS[name]
-    return { name, delimiter, rows: parseCsvRows(papa, text, delimiter, firstLine, isLast).rows }
+    const { rows } = parseCsvRows(papa, text, { delimiter, quote: options.quote }, firstLine, isLast)
+    return { name, delimiter, rows }
   })
-  const candidates = readings.flatMap(({ name, delimiter, rows }): Candidate[] => {
+  const candidates = readings.flatMap((reading): Candidate[] => {
+    const { rows } = reading
     const at = options.headerLine === null ? rows.findIndex((row) => !isTitle(row)) : 0
     const header = rows[at] as CsvRow | undefined
     if (header === undefined || header.hasQuoteError || header.fields.length < 2) return []
     const fits = rows.slice(at + 1).map((row) => !row.hasQuoteError && row.fields.length === header.fields.length)
     if (!(fits[0] ?? at === 0)) return []
-    return [{ name, delimiter, headerLine: header.line, isConsistent: !fits.includes(false) }]
+    return [{ ...reading, at, headerLine: header.line, isConsistent: !fits.includes(false) }]
   })
-  if (candidates.length > 0) return chooseCandidate(candidates, options)
-  // Either the file has one column, or its first rows have different numbers of fields. The row reader will report the
-  // first invalid row.
-  const width = ({ rows }: { rows: readonly CsvRow[] }): number => rows[0]?.fields.length ?? 0
+  const { name, delimiter, rows, at } =
+    candidates.length > 0 ? chooseCandidate(candidates, options) : { ...chooseFallback(readings, options), at: 0 }
+  const headerLine = rows[at]?.line ?? firstLine
+  const doubt = options.headerLine === null ? (doubtTitles(rows, at, readings) ?? doubtHeader(rows.slice(at))) : null
+  if (doubt === null) return { name, delimiter, headerLine }
+  throw csvError(
+    doubt.line,
+    `${doubt.reason}. Set ${options.optionNames.headerLine} to the line number of the header row.`,
+  )
+}
+
+interface Doubt {
+  readonly line: number
+  readonly reason: string
+}
+
+/**
+ * Chooses the delimiter if the file has one column, or if its first rows have different numbers of fields. The row
+ * reader will report the first invalid row.
+ */
+function chooseFallback(readings: readonly Reading[], { headerLine }: CsvOptions): Reading {
+  const width = ({ rows }: Reading): number => rows[0]?.fields.length ?? 0
   const widest = readings.reduce((best, reading) => (width(reading) > width(best) ? reading : best))
-  const [first, second] = widest.rows
-  if (options.headerLine === null && width(widest) === 1 && second !== undefined && second.line > first.line + 1) {
-    const fix = `Set ${options.optionNames.headerLine} to the line number of the header row.`
-    throw csvError(first.line, `this line is followed by a blank line, so it may be a title or the header row. ${fix}`)
+  // A header row that the user has chosen shows that the file has one column, whose values may contain commas.
+  return (headerLine !== null && width(widest) === 1 && readings.find(isTable)) || widest
+}
+
+/** Returns true if the first row can be the header of all other rows. */
+function isTable({ rows }: Reading): boolean {
+  const width = rows[0]?.fields.length ?? 0
+  return rows.every(({ fields, hasQuoteError }) => !hasQuoteError && fields.slice(width).every(isBlank))
+}
+
+/** Returns a doubt unless there is evidence that the rows before `rows[at]` are titles. */
+function doubtTitles(rows: readonly CsvRow[], at: number, readings: readonly Reading[]): Doubt | null {
+  if (at === 0) return null
+  const titles = rows.slice(0, at)
+  const header = rows[at]
+  const isSetOff = isFollowedByBlankLine(titles[at - 1], header) || titles.every(isComment)
+  const isOnlyReading = (at === 1 || readings.length === 1) && !readings.some(isTable)
+  if ((isSetOff || isOnlyReading) && !header.fields.every(isNumeric)) return null
+  if (namesNumericColumn(rows.slice(at))) return null
+  const reason = `this line may be the header row, or a title above a header row on line ${header.line}`
+  return { line: titles[0].line, reason }
+}
+
+/** Returns a doubt if the first row may be a title or a comment instead of the header row. */
+function doubtHeader(rows: readonly CsvRow[]): Doubt | null {
+  if (rows.length < 2) return null
+  const [header, next] = rows
+  const { line, fields } = header
+  if (fields.length === 1 && isFollowedByBlankLine(header, next))
+    return { line, reason: 'this line is followed by a blank line, so it may be a title or the header row' }
+  if (fields[0].startsWith('```')) return { line, reason: 'this line starts a Markdown code block' }
+  // Some programs start the header row itself with #.
+  const mayBeComment = fields.length === 1 || isComment(next) || /^#\s/.test(fields[0])
+  const precedesData = !isComment(next) && next.fields.some(isNumeric)
+  const isNumberSign = fields.length > 1 && fields[0].trim() === '#'
+  if (isComment(header) && mayBeComment && !precedesData && !isNumberSign)
+    return { line, reason: 'this line starts with #, so it may be a comment or the header row' }
+  for (let at = 1; at < Math.min(rows.length, RIVAL_HEADER_ROWS); at++) {
+    const rival = rows[at]
+    const isWider = rival.fields.findLastIndex(hasText) > fields.findLastIndex(hasText)
+    const standsOut = isWider || isFollowedByBlankLine(rows[at - 1], rival)
+    if (standsOut && !rival.fields.some(isNumeric) && namesNumericColumn(rows.slice(at)))
+      return { line, reason: `this line may be the header row, or a title above a header row on line ${rival.line}` }
   }
-  return { delimiter: widest.delimiter, headerLine: first?.line ?? firstLine }
+  return null
+}
+
+/** Returns true if a column has text in the first row and only numbers in the others. */
+function namesNumericColumn([header, ...data]: readonly CsvRow[]): boolean {
+  return header.fields.some((name, column) => {
+    const values = data.map(({ fields }) => fields[column] ?? '').filter(hasText)
+    return hasText(name) && !isNumeric(name) && values.length > 0 && values.every(isNumeric)
+  })
+}
+
+function isFollowedByBlankLine({ line, fields }: CsvRow, next: CsvRow): boolean {
+  return next.line > line + 1 + countLineFeeds(fields.join(''))
+}
+
+function isComment({ fields }: CsvRow): boolean {
+  return fields[0].startsWith('#')
+}
+
+function isNumeric(field: string): boolean {
+  return NUMERIC.test(field.trim())
+}
+
+function hasText(field: string): boolean {
+  return !isBlank(field)
 }
 
 /** Returns true if only the first field has text. Spreadsheets pad a title with empty fields. */
@@ -126,7 +230,7 @@ function isTitle({ fields }: CsvRow): boolean {
 }
 
 /** Prefers the candidate that skips the fewest lines, and then one that fits all sampled rows. */
-function chooseCandidate(candidates: readonly Candidate[], options: CsvOptions): CsvLayout {
+function chooseCandidate(candidates: readonly Candidate[], options: CsvOptions): Candidate {
   const headerLine = Math.min(...candidates.map((candidate) => candidate.headerLine))
   const earliest = candidates.filter((candidate) => candidate.headerLine === headerLine)
   const consistent = earliest.filter(({ isConsistent }) => isConsistent)

@@ -3,6 +3,7 @@
 
 import type Papa from 'papaparse'
 import { limits } from '../../../core/base/index.ts'
+import type { BodyReport } from '../body-report.ts'
 import { Utf8Transcoder } from '../bodies/utf8-transcoder.ts'
 import type { ChunkDecoder, DecodingError } from './chunk-decoder.ts'
 import {
@@ -27,9 +28,10 @@ const LONG_ROW_CHARS = 16 * 1024
 const OUTPUT_CHUNK_CHARS = 64 * 1024
 const encoder = new TextEncoder()
 
-export function createCsvDecoder(options: CsvOptions): ChunkDecoder {
+/** Creates the decoder, which writes the layout of the file to `report`. */
+export function createCsvDecoder(options: CsvOptions, report: BodyReport): ChunkDecoder {
   return async function* (chunks) {
-    const converter = new CsvConverter((await import('papaparse')).default, options)
+    const converter = new CsvConverter((await import('papaparse')).default, options, report)
     for await (const chunk of chunks) yield* converter.convert(chunk, false)
     yield* converter.convert(new Uint8Array(0), true)
   }
@@ -48,6 +50,7 @@ interface Column {
 class CsvConverter {
   readonly #papa: typeof Papa
   readonly #options: CsvOptions
+  readonly #report: BodyReport
   readonly #transcoder: Utf8Transcoder
   readonly #utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   #endsWithCarriageReturn = false
@@ -58,9 +61,12 @@ class CsvConverter {
   #parseAtChars = 0
   #layout: CsvLayout | null = null
   #columns: readonly Column[] | null = null
+  /** The number of columns up to the last one that has a name. */
+  #requiredFieldCount = 0
   #outputLine = 1
 
-  constructor(papa: typeof Papa, options: CsvOptions) {
+  constructor(papa: typeof Papa, options: CsvOptions, report: BodyReport) {
+    this.#report = report
     this.#papa = papa
     this.#options = options
     this.#transcoder = new Utf8Transcoder(options.encoding)
@@ -71,7 +77,8 @@ class CsvConverter {
     if (!isLast && this.#pending.length < this.#parseAtChars) return
     const { delimiter, headerLine } = this.#layout ?? this.#detectLayout(isLast) ?? {}
     if (delimiter === undefined || headerLine === undefined || !this.#skipToLine(headerLine)) return
-    const { rows, rest, nextLine } = parseCsvRows(this.#papa, this.#pending, delimiter, this.#pendingLine, isLast)
+    const dialect = { delimiter, quote: this.#options.quote }
+    const { rows, rest, nextLine } = parseCsvRows(this.#papa, this.#pending, dialect, this.#pendingLine, isLast)
     this.#pending = rest
     this.#pendingLine = nextLine
     this.#parseAtChars = rest.length > LONG_ROW_CHARS ? Math.min(2 * rest.length, limits.LINE_BYTES_MAX + 1) : 0
@@ -126,14 +133,23 @@ class CsvConverter {
     const { delimiter, headerLine } = this.#options
     const lines = delimiter !== null && headerLine !== null ? headerLine : (headerLine ?? 0) + SAMPLE_LINES
     if (!isLast && this.#pending.length < SAMPLE_CHARS && countLineFeeds(this.#pending) < lines) return null
-    this.#layout = detectCsvLayout(this.#papa, this.#pending, isLast, this.#options)
-    return this.#layout
+    // Cut the sample, so that the layout does not depend on how the input was divided into chunks.
+    const head = this.#pending.split('\n', lines + 1)
+    const isCut = head.length > lines
+    const sample = isCut ? `${head.slice(0, lines).join('\n')}\n` : this.#pending
+    const layout = detectCsvLayout(this.#papa, sample, isLast && !isCut, this.#options)
+    this.#report.csv = { delimiter: layout.name, headerLine: layout.headerLine, skippedLines: [] }
+    return (this.#layout = layout)
   }
 
   /** Discards the lines before `line` without parsing them. Returns false if more input is needed. */
   #skipToLine(line: number): boolean {
     for (; this.#pendingLine < line; this.#pendingLine++) {
       const end = this.#pending.indexOf('\n')
+      const text = end < 0 ? this.#pending : this.#pending.slice(0, end)
+      const { skippedLines } = this.#report.csv!
+      const hasText = !isBlank(text.replaceAll(this.#layout!.delimiter, '').replaceAll('"', ''))
+      if (hasText && skippedLines.at(-1) !== this.#pendingLine) skippedLines.push(this.#pendingLine)
       this.#pending = end < 0 ? '' : this.#pending.slice(end + 1)
       if (end < 0) return false
     }
@@ -141,15 +157,26 @@ class CsvConverter {
   }
 
   #validateRow({ line, fields, hasQuoteError }: CsvRow, headerLine: number): DecodingError | null {
-    if (hasQuoteError) return csvError(line, 'a quoted field is not closed, or has text after its closing quote')
+    const names = this.#options.optionNames
+    if (hasQuoteError) {
+      const fix = `If the file does not quote its fields, set ${names.quote} to none.`
+      return csvError(line, `a quoted field is not closed, or has text after its closing quote. ${fix}`)
+    }
     const columns = this.#columns
-    if (columns === null || fields.length === columns.length) return null
+    if (columns === null) {
+      const columnsMax = limits.CSV_COLUMNS_MAX
+      return fields.length > columnsMax ? csvError(line, `the header row has more than ${columnsMax} columns`) : null
+    }
+    if (this.#options.quote === null && this.#layout!.delimiter === '\t' && mayBeSeveralRows(fields, columns.length)) {
+      const fix = `Set ${names.quote} to double or none.`
+      return csvError(line, `this may be one row with a quoted line break, or several rows that contain quotes. ${fix}`)
+    }
+    if (fields.length === columns.length) return null
     const isPadded =
       fields.length > columns.length
         ? fields.slice(columns.length).every(isBlank)
-        : columns.slice(fields.length).every(({ isNamed }) => !isNamed)
+        : fields.length >= this.#requiredFieldCount
     if (isPadded) return null
-    const names = this.#options.optionNames
     return csvError(
       line,
       `the field count is ${fields.length} in this row but ${columns.length} in the header row (line ${headerLine}). ` +
@@ -161,11 +188,12 @@ class CsvConverter {
     const columns = this.#columns
     if (columns === null) {
       this.#columns = parseHeader(row)
+      this.#requiredFieldCount = this.#columns.findLastIndex(({ isNamed }) => isNamed) + 1
       return ''
     }
     let members = ''
-    for (let i = 0; i < columns.length; i++) {
-      const field = row.fields[i] ?? ''
+    for (let i = 0; i < Math.min(columns.length, row.fields.length); i++) {
+      const field = row.fields[i]
       if (columns[i].isNamed || !isBlank(field))
         members += `${members === '' ? '' : ','}${columns[i].prefix}${JSON.stringify(field)}`
     }
@@ -173,6 +201,16 @@ class CsvConverter {
     this.#outputLine = row.line + 1
     return `${blankLines}{${members}}\n`
   }
+}
+
+/**
+ * Returns true if a tab-separated row spans several lines that each have all columns. Many programs write such files
+ * without quoting, and two stray quotes would then merge the rows between them.
+ */
+function mayBeSeveralRows(fields: readonly string[], columnCount: number): boolean {
+  if (!fields.some((field) => field.includes('\n'))) return false
+  const lines = fields.join('\t').split('\n')
+  return lines.every((line) => line === '' || line.split('\t').length === columnCount)
 }
 
 function parseHeader({ line, fields }: CsvRow): Column[] {

@@ -4,6 +4,8 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/base/index.ts'
 import { TIMESTAMP_IN_SECONDS_MAX, TIMESTAMP_IN_SECONDS_MIN } from '../../../core/record/index.ts'
+import { BODY_WARNING_CODES } from '../body-report.ts'
+import { CSV_DELIMITER_NAMES } from '../decoding/csv-layout.ts'
 import { ProblemSchema } from './problem-schema.ts'
 import { Base64TextSchema, ResourceNameSchema } from './text-patterns.ts'
 import { PartitionNumberSchema, TopicNameSchema } from './topics.ts'
@@ -30,16 +32,16 @@ const Ttl = z.int().min(1).max(limits.TTL_MS_MAX)
 const Json = z.unknown().refine((value) => value !== undefined)
 
 const commonFields = {
-  key: z.string().optional().describe('Key of the record. Records with the same key go to the same partition.'),
-  keyBase64: Base64TextSchema.optional().describe('Binary key of the record in base64. Use it instead of `key`.'),
-  headers: Headers.optional(),
-  tags: Tags.optional().describe(
+  key: z.string().nullish().describe('Key of the record. Records with the same key go to the same partition.'),
+  keyBase64: Base64TextSchema.nullish().describe('Binary key of the record in base64. Use it instead of `key`.'),
+  headers: Headers.nullish(),
+  tags: Tags.nullish().describe(
     'Tags of the record. Consumers can ask the broker to filter by tag, which does not require parsing the record value.',
   ),
-  timestamp: TimestampSchema.optional().describe(
+  timestamp: TimestampSchema.nullish().describe(
     'Application-defined timestamp in Unix milliseconds. It does not affect retention or ordering.',
   ),
-  ttlMs: Ttl.optional().describe(
+  ttlMs: Ttl.nullish().describe(
     'Time to live in milliseconds, counted from when the record is appended. Expired records are not returned to ' +
       'consumers.',
   ),
@@ -50,11 +52,11 @@ const delayFields = {
     .int()
     .min(0)
     .max(limits.SCHEDULE_MS_MAX)
-    .optional()
+    .nullish()
     .describe('Deliver the record to the topic after this many milliseconds.'),
   deliverAt: Milliseconds.min(0)
     .max(Number.MAX_SAFE_INTEGER)
-    .optional()
+    .nullish()
     .describe('Deliver the record to the topic at this time, in Unix milliseconds. Cannot be combined with `delayMs`.'),
   scheduleId: ResourceNameSchema.optional().describe(
     'Id to assign to a delayed record. Use this id to replace or cancel the record before delivery.',
@@ -101,7 +103,8 @@ function produceRecordSchema(name: string, members: z.ZodRawShape) {
       }),
     ])
     .openapi(name, {
-      description: 'A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`.',
+      description:
+        'A record to produce. It has exactly one of `value`, `valueBase64` and `tombstone`. Other fields that are null count as absent.',
       not: { properties: { key: {}, keyBase64: {} }, required: ['key', 'keyBase64'] },
     })
 }
@@ -145,6 +148,24 @@ export const ProduceResponseSchema = z
           'such as `key` and `value`.',
       ),
     created: z.literal(true).optional().describe('Present if this request created the topic.'),
+    csv: z
+      .object({
+        delimiter: z.enum(CSV_DELIMITER_NAMES).describe('The field delimiter.'),
+        headerLine: z.int().describe('Line number of the header row.'),
+        skippedLines: z.array(z.int()).describe('Numbers of the lines before the header row that contain text.'),
+      })
+      .optional()
+      .describe('How the broker read a CSV body.'),
+    warnings: z
+      .array(
+        z.object({
+          code: z.enum(BODY_WARNING_CODES).describe('`keyPointer` or `tagPointer` selected no value in some records.'),
+          count: z.int().describe('Number of affected records.'),
+          detail: z.string().describe('Explanation for people.'),
+        }),
+      )
+      .optional()
+      .describe('Present if the records were stored, but possibly not as intended.'),
     partitions: z
       .array(PartitionResultSchema)
       .optional()

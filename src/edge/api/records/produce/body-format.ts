@@ -2,6 +2,7 @@
 // parameters, and never from the content of the body.
 
 import {
+  BodyReport,
   type ChunkDecoder,
   createCsvDecoder,
   findEncoding,
@@ -34,6 +35,8 @@ export interface BodyFormat {
   readonly encoding: string | null
   /** Converts a CSV body to NDJSON. Null for other formats. */
   readonly csv: ChunkDecoder | null
+  /** Receives the layout of a CSV body. */
+  readonly report?: BodyReport
 }
 
 const COMMON = ['acks', 'timeout', 'transaction', 'ttl', 'delay', 'at', 'scheduleId', 'format']
@@ -47,7 +50,7 @@ const PARAMETERS_BY_KIND: Readonly<Record<BodyParserKind, readonly string[]>> = 
   'json-or-raw': RAW,
   raw: RAW,
   form: RAW,
-  csv: [...COMMON, ...RECORD_FIELDS, ...POINTERS, 'delimiter', 'headerLine'],
+  csv: [...COMMON, ...RECORD_FIELDS, ...POINTERS, 'delimiter', 'headerLine', 'quote'],
   cloudevent: [...COMMON, ...RECORD_FIELDS],
   'cloudevent-batch': [...COMMON, ...RECORD_FIELDS],
 }
@@ -61,6 +64,7 @@ const CSV_OPTION_NAMES = {
   encoding: 'the charset in Content-Type',
   delimiter: 'the "delimiter" parameter',
   headerLine: 'the "headerLine" parameter',
+  quote: 'the "quote" parameter',
 }
 const ENTIRE_BODY: JsonPointerPath = { text: '', steps: [] }
 
@@ -132,12 +136,15 @@ function parseCsvFormat(query: QueryParams, contentType: string | undefined): Bo
   if (delimiter instanceof Problem) return delimiter
   const headerLine = PRODUCE_QUERY.headerLine.parse(query, 'headerLine') ?? null
   if (headerLine instanceof Problem) return headerLine
+  const quote = PRODUCE_QUERY.quote.parse(query, 'quote') ?? null
+  if (quote instanceof Problem) return quote
   const charset = charsetOf(contentType)
   const encoding = charset === undefined ? null : findEncoding(charset)
   if (charset !== undefined && encoding === null)
     return new Problem('unsupported-media-type', `The charset ${charset.slice(0, 32)} is not supported`)
-  const csv = createCsvDecoder({ encoding, delimiter, headerLine, optionNames: CSV_OPTION_NAMES })
-  return { ...createFormat('csv', 'values'), csv }
+  const report = new BodyReport()
+  const csv = createCsvDecoder({ encoding, delimiter, headerLine, quote, optionNames: CSV_OPTION_NAMES }, report)
+  return { ...createFormat('csv', 'values'), csv, report }
 }
 
 function validateParameters(query: QueryParams, { kind, lines }: BodyFormat): Problem | null {

@@ -11,6 +11,7 @@ import {
 } from '../../../../core/record/index.ts'
 import { Problem, refusalToProblem } from '../../../wire/index.ts'
 import {
+  Intake,
   problemResponse,
   parseContentEncoding,
   parseContentLength,
@@ -35,14 +36,14 @@ export async function produceBatches(
   const declared = parseContentLength(call.headers['content-length'])
   const request = parseBatchRequest(address, call)
   if (request instanceof Problem) return path.bodies.refuse(call.request, declared, request)
-  const share = path.bodyMemory.reserve()
+  const intake = new Intake(path.bodyMemory, call.caller.allowance)
   try {
-    const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, share)
+    const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, intake.share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
-    call.caller.allowance?.take('produceBytes', body.length)
+    intake.receive(body.length)
     return await appendBatches(path, address, request, body)
   } finally {
-    share.end()
+    intake.end()
   }
 }
 

@@ -8,6 +8,7 @@ import type { Codec } from '../../../../core/ports/index.ts'
 import { encodeSharedHeaders, validateRecordTimestamp } from '../../../../core/record/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
+  BodyReport,
   type UnvalidatedProduceRecordParams,
   parseOwnedTransactionId,
   type RecordDelayFields,
@@ -49,6 +50,8 @@ export interface ParsedProduceRequest {
   readonly parameters: ProduceRecordTemplate
   readonly keyPointer: JsonPointerPath | null
   readonly tagPointer: JsonPointerPath | null
+  /** Null if the body format has nothing to report. */
+  readonly report: BodyReport | null
   /** Delayed delivery settings for all records in the request, or null for immediate delivery. */
   readonly delay: RecordDelayFields | null
 }
@@ -130,7 +133,8 @@ export function parseProduceRequest(
   if (delay instanceof Problem) return delay
   const decoders =
     decompressor === null && format.csv === null ? null : [decompressor, format.csv].filter((one) => one !== null)
-  return { request, format, decoders, given, parameters, keyPointer, tagPointer, delay }
+  const report = format.report ?? (keyPointer === null && tagPointer === null ? null : new BodyReport())
+  return { request, format, decoders, given, parameters, keyPointer, tagPointer, report, delay }
 }
 
 /**

@@ -1,6 +1,7 @@
 // Selects the parser for a line-based produce body and the format name that the response reports.
 
 import {
+  type JsonValueBodyOptions,
   type LineBodyParser,
   NdjsonRecordParser,
   NdjsonValueParser,
@@ -28,17 +29,20 @@ function selectParser(path: DataPathDeps, produceCall: ParsedProduceRequest, sin
     case 'records':
       return new NdjsonRecordParser(sink, codec)
     case 'values':
-      return new NdjsonValueParser(sink, codec, produceCall.parameters, {
-        key: produceCall.keyPointer,
-        tag: produceCall.tagPointer,
-      })
+      return new NdjsonValueParser(sink, codec, produceCall.parameters, valueOptions(produceCall).pointers)
     default:
       return new RawLineParser(sink, produceCall.parameters)
   }
 }
 
+export function valueOptions(produceCall: ParsedProduceRequest): JsonValueBodyOptions {
+  const { parameters, keyPointer: key, tagPointer: tag, report, format } = produceCall
+  return { parameters, pointers: { key, tag, report }, splitPointer: format.splitPointer }
+}
+
+/** Returns the format name of a body that is split into lines or array elements. */
 export function reportedBodyFormat({ format: { lines } }: ParsedProduceRequest): ProduceBodyFormat {
-  return lines === 'text' ? 'raw' : lines === 'values' ? 'json' : 'records'
+  return lines === 'text' ? 'raw' : lines === 'records' ? 'records' : 'json'
 }
 
 /**

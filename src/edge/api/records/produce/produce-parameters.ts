@@ -13,6 +13,7 @@ import {
   AbsoluteTimeTextSchema,
   CSV_DELIMITER_NAMES,
   CSV_HEADER_LINE_MAX,
+  CSV_QUOTE_NAMES,
   TagListTextSchema,
   TimestampSchema,
 } from '../../../wire/index.ts'
@@ -98,9 +99,14 @@ export const PRODUCE_QUERY = {
     'Field delimiter for `format=csv`. By default, the broker detects it from the first rows.',
     CSV_DELIMITER_NAMES,
   ),
+  quote: enumParameter(
+    'Quoting for `format=csv`. With `none`, a double quote is ordinary text. By default, fields may be in double ' +
+      'quotes, and a tab-separated row is rejected if it can be read both ways.',
+    CSV_QUOTE_NAMES,
+  ),
   headerLine: integerParameter(
     'Line number of the header row for `format=csv`. Earlier lines are skipped. By default, the broker skips ' +
-      'blank lines and single-field title lines.',
+      'blank lines and title lines, and rejects the body if a line could be either a title or data.',
     z.int().min(1).max(CSV_HEADER_LINE_MAX),
   ),
 }

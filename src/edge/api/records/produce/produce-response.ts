@@ -3,7 +3,12 @@
 
 import type { Broker } from '../../../../core/broker/index.ts'
 import type { ProduceOutcome } from '../../../../core/produce/index.ts'
-import { formatProduceResultJsonFields, partialProduceProblem, refusalToProblem } from '../../../wire/index.ts'
+import {
+  type BodyReport,
+  formatProduceResultJsonFields,
+  partialProduceProblem,
+  refusalToProblem,
+} from '../../../wire/index.ts'
 import { jsonTextResponse, problemResponse } from '../../../http/index.ts'
 
 export type ProduceBodyFormat = 'raw' | 'json' | 'records'
@@ -19,13 +24,14 @@ export function produceSuccessResponse(
   outcome: ProduceOutcome,
   as: ProduceBodyFormat,
   unacknowledged: number | null,
+  report: BodyReport | null = null,
 ): Response {
   if (unacknowledged !== null) {
     const created = outcome.created ? ',"created":true' : ''
-    const text = `{"topic":"${outcome.topic.name}","count":${unacknowledged},"as":"${as}"${created}}`
+    const text = `{"topic":"${outcome.topic.name}","count":${unacknowledged},"as":"${as}"${created}${formatReportFields(report)}}`
     return jsonTextResponse(text, 202)
   }
-  const text = formatProduceResultJson(broker, outcome, as)
+  const text = formatProduceResultJson(broker, outcome, as, report)
   return outcome.replayed ? jsonTextResponse(text, 200, IDEMPOTENCY_REPLAYED_HEADERS) : jsonTextResponse(text)
 }
 
@@ -33,10 +39,21 @@ export function produceSuccessResponse(
  * Builds the response JSON by concatenation, because this runs for every produce request. Topic names contain only
  * [A-Za-z0-9._-] and need no escaping.
  */
-export function formatProduceResultJson(broker: Broker, outcome: ProduceOutcome, as: ProduceBodyFormat): string {
+export function formatProduceResultJson(
+  broker: Broker,
+  outcome: ProduceOutcome,
+  as: ProduceBodyFormat,
+  report: BodyReport | null,
+): string {
   const createdField = outcome.created ? ',"created":true' : ''
-  const resultFields = formatProduceResultJsonFields(broker, outcome)
-  return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField},${resultFields}}`
+  const resultFields = `${formatReportFields(report)},${formatProduceResultJsonFields(broker, outcome)}`
+  return `{"topic":"${outcome.topic.name}","count":${outcome.count},"as":"${as}"${createdField}${resultFields}}`
+}
+
+/** Returns the report as JSON fields, each preceded by a comma. */
+export function formatReportFields(report: BodyReport | null): string {
+  const fields = report === null ? '' : JSON.stringify(report.toFields()).slice(1, -1)
+  return fields === '' ? '' : `,${fields}`
 }
 
 /**

@@ -6,6 +6,8 @@
 import { type AppendedBatch, type ProduceOutcome, ProduceSession } from '../../../../core/produce/index.ts'
 import type { RecordFieldSpans } from '../../../../core/record/index.ts'
 import {
+  type BodyValidationError,
+  JsonArrayParser,
   type LineBodyParser,
   partialProduceProblem,
   Problem,
@@ -16,7 +18,7 @@ import type { PrincipalQuota } from '../../../auth/index.ts'
 import {
   bodyResponse,
   problemResponse,
-  type BodyMemoryReservation,
+  type Intake,
   type RequestBodyStream,
   RecordLineNumberMap,
   type HttpRequestContext,
@@ -27,9 +29,15 @@ import {
 import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
-import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
+import { createLineBodyParser, reportedBodyFormat, prefersNdjson, valueOptions } from './produce-lines.ts'
 
 const BACKLOG_BYTES_MAX = 8 * 1024 * 1024
+/** Above this size, an upload frees the buffers in which it builds its batches. */
+const BUILDER_BYTES_MAX = 32 * 1024 * 1024
+/** Parsing pauses to check the limits whenever it has produced this many bytes of records. */
+const STEP_BYTES = 512 * 1024
+/** Parsing yields to the event loop after this much time. */
+const STEP_MS = 4
 const encoder = new TextEncoder()
 
 interface UploadResult {
@@ -42,16 +50,37 @@ export async function streamProduce(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
+  intake: Intake,
   declared: number,
   body: RequestBodyStream | null,
 ): Promise<Response> {
   disableIdleTimeout(call)
-  const upload = await openUpload(path, produceCall, call, declared, body)
+  produceCall.request.streaming = true
+  const upload = await openUpload(path, produceCall, call, intake, declared, body)
   if (!(upload instanceof Response) && prefersNdjson(call.headers))
     return respondPerBatch(path, produceCall, call, upload)
   const response = upload instanceof Response ? upload : await respondAfterUpload(path, produceCall, upload)
   restoreIdleTimeout(call)
   return response
+}
+
+/** Appends the records of a validated body in steps, because they do not fit in memory together. */
+export async function streamBufferedBody(
+  path: DataPathDeps,
+  produceCall: ParsedProduceRequest,
+  call: HttpRequestContext,
+  intake: Intake,
+  body: Uint8Array,
+): Promise<Response> {
+  disableIdleTimeout(call)
+  try {
+    const session = await path.broker.openProduce({ ...produceCall.request, streaming: true, keepsPartition: true })
+    if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
+    const stream = new ProduceStream(path, produceCall, call, intake, session, body)
+    return await respondAfterUpload(path, produceCall, { body: null, idleMs: 0, session, stream })
+  } finally {
+    restoreIdleTimeout(call)
+  }
 }
 
 interface OpenUpload {
@@ -65,6 +94,7 @@ async function openUpload(
   path: DataPathDeps,
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
+  intake: Intake,
   declared: number,
   body: RequestBodyStream | null,
 ): Promise<OpenUpload | Response> {
@@ -75,7 +105,8 @@ async function openUpload(
   if (first instanceof Problem) return drainAndReject(body, first)
   const session = await path.broker.openProduce(produceCall.request)
   if (!(session instanceof ProduceSession)) return drainAndReject(body, refusalToProblem(session))
-  return { body, idleMs, session, stream: new ProduceStream(path, produceCall, call, session, first) }
+  if (first !== null) intake.receiveChunk(first.length)
+  return { body, idleMs, session, stream: new ProduceStream(path, produceCall, call, intake, session, first) }
 }
 
 async function respondAfterUpload(
@@ -86,7 +117,13 @@ async function respondAfterUpload(
   const { outcome, problem } = await upload.stream.run(upload.body, upload.idleMs, null)
   if (problem !== null) return problemResponse(problem)
   const unacknowledged = produceCall.request.acks === '0' ? upload.session.recordCount : null
-  return produceSuccessResponse(path.broker, outcome, reportedBodyFormat(produceCall), unacknowledged)
+  return produceSuccessResponse(
+    path.broker,
+    outcome,
+    reportedBodyFormat(produceCall),
+    unacknowledged,
+    produceCall.report,
+  )
 }
 
 function respondPerBatch(
@@ -136,7 +173,7 @@ async function writeFinalLine(
   const { outcome, problem } = await run
   const last =
     problem === null
-      ? `{"done":true,${formatProduceResultJson(path.broker, outcome, reportedBodyFormat(produceCall)).slice(1)}\n`
+      ? `{"done":true,${formatProduceResultJson(path.broker, outcome, reportedBodyFormat(produceCall), produceCall.report).slice(1)}\n`
       : `${JSON.stringify({ problem: problem.body() })}\n`
   lines.write(encoder.encode(last))
   lines.close()
@@ -145,7 +182,8 @@ async function writeFinalLine(
 class ProduceStream {
   readonly #path: DataPathDeps
   readonly #session: ProduceSession
-  readonly #body: LineBodyParser
+  readonly #intake: Intake
+  readonly #body: LineBodyParser | JsonArrayParser
   readonly #lineNumbers = new RecordLineNumberMap()
   /** Returns an error if the caller no longer has permission to write to the topic, otherwise null. */
   readonly #authorize: () => Problem | null
@@ -156,12 +194,15 @@ class ProduceStream {
   #firstChunk: Uint8Array | null
   #storedCount = 0
   #linger: ReturnType<typeof setTimeout> | null = null
-  #flushedCount = 0
+  #parsedAtMs = 0
+  #pauseAtBytes = STEP_BYTES
+  #yieldedAtMs = performance.now()
 
   constructor(
     path: DataPathDeps,
     produceCall: ParsedProduceRequest,
     call: HttpRequestContext,
+    intake: Intake,
     session: ProduceSession,
     first: Uint8Array | null,
   ) {
@@ -171,22 +212,32 @@ class ProduceStream {
     this.#firstChunk = first
     this.#path = path
     this.#session = session
-    this.#body = createLineBodyParser(path, produceCall, this)
+    this.#intake = intake
+    this.#body =
+      produceCall.format.lines === 'none'
+        ? new JsonArrayParser(valueOptions(produceCall), this)
+        : createLineBodyParser(path, produceCall, this)
   }
 
   add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
-    this.#lineNumbers.note(this.#body.recordCount, this.#body.lineCount)
+    const parser = this.#body
+    if (parser.lineCount !== null) this.#lineNumbers.note(parser.recordCount, parser.lineCount)
     this.#session.add(record, source, start, end)
+    if (this.#session.heldBytes > this.#pauseAtBytes) parser.isPaused = true
   }
 
+  /** If `body` is null, the first chunk is the entire body. */
   async run(body: RequestBodyStream | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
     this.#session.onBatch = (batch) => this.#onBatchStored(batch, lines)
-    const share = this.#path.bodyMemory.reserve()
     const unwatch = this.#watchPermissions(() => {
       if (this.#authorize() !== null) body?.shortenDeadline()
     })
     try {
-      const error = body === null ? null : await this.#read(body, idleMs, lines, share)
+      const error = await this.#read(body, idleMs, lines).catch(async (failure: unknown) => {
+        // Draining also frees the memory of the decoders.
+        await body?.drain()
+        throw failure
+      })
       if (this.#linger !== null) clearTimeout(this.#linger)
       const outcome = await this.#session.finish()
       return { outcome, problem: this.#buildProblem(outcome, error) }
@@ -194,52 +245,88 @@ class ProduceStream {
       // Abandon the produce session unless it has already finished. It must always end, because a retry with the same
       // Idempotency-Key waits for it.
       this.#session.abandon()
-      share.end()
+      if (this.#linger !== null) clearTimeout(this.#linger)
+      this.#intake.charge(this.#session.storedBytes)
+      this.#intake.end()
       unwatch()
     }
   }
 
   async #read(
-    body: RequestBodyStream,
+    body: RequestBodyStream | null,
     idleMs: number,
     lines: LineResponseStream | null,
-    share: BodyMemoryReservation,
   ): Promise<Problem | null> {
-    const session = this.#session
     for (;;) {
-      const chunk = this.#firstChunk ?? (await body.next(this.#authorize() === null ? idleMs : 0))
+      const first = this.#firstChunk
       this.#firstChunk = null
+      const chunk = first ?? (await body?.next(this.#authorize() === null ? idleMs : 0)) ?? null
       if (chunk instanceof Problem) return this.#authorize() ?? chunk
+      if (chunk !== null && first === null) this.#intake.receiveChunk(chunk.length)
       // Reading pauses while the quota is exceeded, which applies backpressure to the client.
-      if (chunk !== null) await this.#allowance?.throttle('produceBytes', chunk.length)
-      const denied = this.#authorize()
-      if (denied !== null) {
-        if (chunk !== null) await body.drain()
-        return denied
-      }
-      const error = chunk === null ? this.#body.end() : this.#body.push(chunk)
-      if (error !== null || session.refusal !== null) {
-        if (chunk !== null) await body.drain()
-        return error === null || session.refusal !== null ? null : bodyErrorToProblem(error)
-      }
-      if (chunk === null) return null
-      if (this.#linger === null && session.recordCount > this.#flushedCount) this.#armLinger()
-      share.set(session.backlogBytes)
-      while (session.backlogBytes > (share.memory.isFull ? 0 : BACKLOG_BYTES_MAX) || this.#lineNumbers.isFull) {
-        await session.drained()
-        share.set(session.backlogBytes)
-        this.#lineNumbers.forgetBelow(this.#body.recordCount)
-      }
-      const capacity = lines?.waitForCapacity()
-      if (capacity) await capacity
+      if (chunk !== null) await this.#allowance?.throttle('produceBytes', 0)
+      const problem = this.#authorize() ?? (await this.#parse(chunk, lines))
+      if (problem === null && this.#session.refusal === null && chunk !== null) continue
+      if (chunk !== null) await body?.drain()
+      return this.#session.refusal === null ? problem : null
     }
+  }
+
+  /** Parses a chunk, or the end of the body if `chunk` is null, and waits for capacity after each step. */
+  async #parse(chunk: Uint8Array | null, lines: LineResponseStream | null): Promise<Problem | null> {
+    const parser = this.#body
+    const session = this.#session
+    let error: BodyValidationError | null = chunk === null ? parser.end() : parser.push(chunk)
+    while (error === null && session.refusal === null) {
+      const tooLarge = this.#intake.sizeProblem(session.storedBytes)
+      if (tooLarge !== null) return tooLarge
+      if (chunk === null && !parser.isPaused) break
+      await this.#waitForCapacity(chunk?.length ?? 0, lines)
+      this.#pauseAtBytes = session.heldBytes + STEP_BYTES
+      if (!parser.isPaused) break
+      await this.#allowance?.throttle('produceBytes', 0)
+      const denied = this.#authorize()
+      if (denied !== null) return denied
+      error = parser.resume()
+      if (error === null && chunk === null && !parser.isPaused) error = parser.end()
+    }
+    return error === null ? null : bodyErrorToProblem(error)
+  }
+
+  /** Charges the records so far, and waits until the upload may use more memory. */
+  async #waitForCapacity(chunkBytes: number, lines: LineResponseStream | null): Promise<void> {
+    const session = this.#session
+    const { share } = this.#intake
+    const reserve = (): void =>
+      share.set(chunkBytes + this.#body.bufferedBytes + session.builderBytes + session.backlogBytes)
+    this.#intake.charge(session.storedBytes)
+    reserve()
+    if (share.memory.isFull || session.builderBytes > BUILDER_BYTES_MAX) session.shrink()
+    this.#parsedAtMs = performance.now()
+    if (this.#linger === null) this.#armLinger()
+    while (session.backlogBytes > (share.memory.isFull ? 0 : BACKLOG_BYTES_MAX) || this.#lineNumbers.isFull) {
+      await session.drained()
+      reserve()
+      this.#lineNumbers.forgetBelow(this.#body.recordCount)
+    }
+    if (this.#linger === null) this.#armLinger()
+    const capacity = lines?.waitForCapacity()
+    if (capacity) await capacity
+    if (!this.#body.isPaused || performance.now() - this.#yieldedAtMs < STEP_MS) return
+    await new Promise((resolve) => setImmediate(resolve))
+    this.#yieldedAtMs = performance.now()
   }
 
   #armLinger(): void {
     this.#linger = setTimeout(() => {
       this.#linger = null
-      this.#flushedCount = this.#session.recordCount
-      this.#session.flush()
+      if (performance.now() - this.#parsedAtMs < this.#path.lingerMs / 2) {
+        this.#session.flush()
+        return this.#armLinger()
+      }
+      // The upload may stay idle for a long time, and must not hold memory meanwhile.
+      this.#session.shrink()
+      if (!this.#body.isPaused) this.#intake.share.set(0)
     }, this.#path.lingerMs)
   }
 
@@ -252,7 +339,13 @@ class ProduceStream {
     const { refusal, firstUnaccepted } = outcome
     if (refusal === null && error === null) return null
     const record = refusal === null ? this.#body.recordCount : (firstUnaccepted ?? this.#body.recordCount)
-    const line = refusal === null ? failedLineNumber(error!, this.#body) : this.#lineNumbers.lineOf(record)
+    const { lineCount } = this.#body
+    const line =
+      lineCount === null
+        ? null
+        : refusal === null
+          ? failedLineNumber(error!, lineCount)
+          : this.#lineNumbers.lineOf(record)
     const problem = refusal === null ? error! : refusalToProblem(refusal)
     return partialProduceProblem(this.#path.broker, problem, outcome, this.#storedCount, { record, line })
   }
@@ -262,7 +355,7 @@ class ProduceStream {
  * Returns the number of the line that failed to parse. After a timeout or disconnect, returns the line after the last
  * one that was read.
  */
-function failedLineNumber(error: Problem, body: LineBodyParser): number {
+function failedLineNumber(error: Problem, lineCount: number): number {
   const { line } = error.numbers
-  return typeof line === 'number' ? line : body.lineCount + 1
+  return typeof line === 'number' ? line : lineCount + 1
 }

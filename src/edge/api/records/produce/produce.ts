@@ -2,10 +2,8 @@
 // A line-based body that is large or of unknown length is appended as it arrives (see produce-stream.ts).
 
 import { limits } from '../../../../core/base/index.ts'
-import { ProduceSession } from '../../../../core/produce/index.ts'
 import {
   type BodyValidationError,
-  type JsonValueBodyOptions,
   type ChunkDecoder,
   Problem,
   refusalToProblem,
@@ -16,14 +14,13 @@ import {
   readJsonValueBody,
   readRawBody,
   type RecordSink,
-  RecordSizeCheckSink,
 } from '../../../wire/index.ts'
 import {
   problemResponse,
   parseContentLength,
   type HttpRequestContext,
   type DataPathDeps,
-  type BodyMemoryReservation,
+  Intake,
   type RequestHeaderMap,
   type RouteParams,
   type RequestBodyStream,
@@ -31,8 +28,8 @@ import {
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
 import { produceDelayed } from './produce-delayed.ts'
-import { createLineBodyParser, reportedBodyFormat, prefersNdjson } from './produce-lines.ts'
-import { streamProduce } from './produce-stream.ts'
+import { createLineBodyParser, reportedBodyFormat, prefersNdjson, valueOptions } from './produce-lines.ts'
+import { streamBufferedBody, streamProduce } from './produce-stream.ts'
 
 /**
  * Line-based bodies up to this size are buffered and stored all-or-nothing, because they fit in one batch per
@@ -49,46 +46,49 @@ export async function produceRecords(
   const declared = parseContentLength(headers['content-length'])
   const produceCall = parseProduceRequest(address, path.kinds.of(headers['content-type']), call, path.broker.codec)
   if (produceCall instanceof Problem) return path.bodies.refuse(call.request, declared, produceCall)
-  const { request, decoders } = produceCall
-  const isStreamable = produceCall.format.lines !== 'none' && produceCall.delay === null
+  const { request, format } = produceCall
+  const intake = new Intake(path.bodyMemory, call.caller.allowance)
+  const decoders = produceCall.decoders === null ? null : intake.countInputOf(produceCall.decoders)
+  const isStreamable = format.lines !== 'none' && produceCall.delay === null
+  intake.canStream = (isStreamable || format.splitPointer !== null) && request.producer === null
   if (isStreamable && (declared < 0 || declared > BUFFERED_LINES_BYTES_MAX || prefersNdjson(headers))) {
     if (request.producer !== null) return path.bodies.refuse(call.request, declared, streamedProducerHeadersProblem())
-    request.streaming = true
-    return streamProduce(path, produceCall, call, declared, openUpload(path, call, decoders))
+    return streamProduce(path, produceCall, call, intake, declared, openUpload(path, call, decoders))
   }
   const route = path.broker.routeOf(request.topic)
-  const topicExists = !('kind' in route)
-  if (!topicExists && route.kind !== 'unknown-topic' && route.kind !== 'loading')
+  if ('kind' in route && route.kind !== 'unknown-topic' && route.kind !== 'loading')
     return path.bodies.refuse(call.request, declared, refusalToProblem(route))
-  const share = path.bodyMemory.reserve()
   try {
     const body = await (decoders === null
-      ? path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, share)
+      ? path.bodies.readAll(call.request, declared, path.bodies.requestBytesMax, intake.share)
       : isStreamable
-        ? bufferOrStreamLines(path, produceCall, call, decoders, share)
-        : path.bodies.readDecoded(call.request, decoders, path.bodies.requestBytesMax, share))
+        ? bufferOrStreamLines(path, produceCall, call, decoders, intake)
+        : path.bodies.readDecoded(call.request, decoders, path.bodies.requestBytesMax, intake.share))
     if (body instanceof Response) return body
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
-    call.caller.allowance?.take('produceBytes', body.length)
+    intake.receive(body.length)
     const readInto = (sink: RecordSink): ProduceBodyFormat | BodyValidationError =>
       readBody(path, produceCall, body, sink)
-    if (produceCall.delay !== null) return await produceDelayed(path, produceCall, body, readInto)
-    const opened = openProduceSession(path, produceCall, body, headers, topicExists)
-    const session = opened instanceof Promise ? await opened : opened
-    if (session === 'later') return await produceDelayed(path, produceCall, body, readInto)
-    if (session instanceof Response) return session
-    if (!(session instanceof ProduceSession)) return problemResponse(refusalToProblem(session))
-    const taken = addBodyToSession(path, produceCall, body, session)
-    if (typeof taken !== 'string') {
+    if (produceCall.delay !== null) return await produceDelayed(path, produceCall, intake, body, readInto)
+    if (body.length === 0 && isBodyRequired(produceCall, headers)) return problemResponse(missingBodyProblem())
+    const { idempotency } = request
+    if (idempotency !== null && format.lines === 'none')
+      idempotency.bodySeed = path.broker.codec.xxHash64(body, idempotency.bodySeed)
+    const filling = intake.fill(path.broker, request, readInto)
+    const filled = filling instanceof Promise ? await filling : filling
+    if (intake.mustStream) return await streamBufferedBody(path, produceCall, call, intake, body)
+    if (filled instanceof Problem) return problemResponse(filled)
+    if ('code' in filled) {
       // An individual record can specify delayed delivery.
-      if (taken.code === 'later') return await produceDelayed(path, produceCall, body, readInto)
-      return problemResponse(bodyErrorToProblem(taken))
+      if (filled.code === 'later') return await produceDelayed(path, produceCall, intake, body, readInto)
+      return problemResponse(bodyErrorToProblem(filled))
     }
-    const outcome = await session.finish()
+    const outcome = await filled.session.finish()
     if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)
-    return produceSuccessResponse(path.broker, outcome, taken, request.acks === '0' ? session.recordCount : null)
+    const unacknowledged = request.acks === '0' ? filled.session.recordCount : null
+    return produceSuccessResponse(path.broker, outcome, filled.format, unacknowledged, produceCall.report)
   } finally {
-    share.end()
+    intake.end()
   }
 }
 
@@ -110,62 +110,17 @@ async function bufferOrStreamLines(
   produceCall: ParsedProduceRequest,
   call: HttpRequestContext,
   decoders: readonly ChunkDecoder[],
-  share: BodyMemoryReservation,
+  intake: Intake,
 ): Promise<Uint8Array | Problem | Response> {
   if (call.request.body === null) return new Uint8Array(0)
   const upload = path.bodies.openDecoded(call.request.body, decoders)
-  const body = await upload.readIfSmall(BUFFERED_LINES_BYTES_MAX, path.bodies.bodyMs, share)
+  const body = await upload.readIfSmall(BUFFERED_LINES_BYTES_MAX, path.bodies.bodyMs, intake.share)
   if (body !== null) return body
-  share.end()
   if (produceCall.request.producer !== null) {
     await upload.drain()
     return streamedProducerHeadersProblem()
   }
-  produceCall.request.streaming = true
-  return streamProduce(path, produceCall, call, parseContentLength(call.headers['content-length']), upload)
-}
-
-/**
- * Opens a produce session for the body, or returns the error. Returns `later` if the topic does not exist and the
- * records specify delayed delivery. In the common case, the function returns synchronously.
- */
-function openProduceSession(
-  path: DataPathDeps,
-  produceCall: ParsedProduceRequest,
-  body: Uint8Array,
-  headers: RequestHeaderMap,
-  topicExists: boolean,
-): Response | 'later' | ReturnType<DataPathDeps['broker']['openProduce']> {
-  const { request } = produceCall
-  if (body.length === 0 && isBodyRequired(produceCall, headers)) return problemResponse(missingBodyProblem())
-  if (request.idempotency !== null && produceCall.format.lines === 'none') {
-    request.idempotency.bodySeed = path.broker.codec.xxHash64(body, request.idempotency.bodySeed)
-  }
-  if (!topicExists) {
-    const check = new RecordSizeCheckSink()
-    const error = readBody(path, produceCall, body, check)
-    if (typeof error !== 'string') return error.code === 'later' ? 'later' : problemResponse(bodyErrorToProblem(error))
-    if (check.problem !== null) return problemResponse(check.problem)
-  }
-  return path.broker.openProduce(request)
-}
-
-/** Adds the records in the body to the session. Abandons the session if the body is invalid. */
-function addBodyToSession(
-  path: DataPathDeps,
-  produceCall: ParsedProduceRequest,
-  body: Uint8Array,
-  session: ProduceSession,
-): ProduceBodyFormat | BodyValidationError {
-  let taken: ProduceBodyFormat | BodyValidationError | null = null
-  try {
-    taken = readBody(path, produceCall, body, session)
-    return taken
-  } finally {
-    // Abandon the session even if parsing throws, because a retry with the same Idempotency-Key waits for this request
-    // to end.
-    if (typeof taken !== 'string') session.abandon()
-  }
+  return streamProduce(path, produceCall, call, intake, parseContentLength(call.headers['content-length']), upload)
 }
 
 /**
@@ -241,10 +196,6 @@ function readBody(
     default:
       return readRawBody(body, produceCall.parameters, sink) ?? 'raw'
   }
-}
-
-function valueOptions({ parameters, keyPointer, tagPointer, format }: ParsedProduceRequest): JsonValueBodyOptions {
-  return { parameters, pointers: { key: keyPointer, tag: tagPointer }, splitPointer: format.splitPointer }
 }
 
 /**

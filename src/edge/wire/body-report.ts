@@ -1,0 +1,52 @@
+// What the parsers detected or could not find in a body. Produce responses and `naru produce` report it.
+
+export const BODY_WARNING_CODES = ['key-missing', 'tag-missing'] as const
+
+interface BodyWarning {
+  readonly code: (typeof BODY_WARNING_CODES)[number]
+  readonly count: number
+  readonly detail: string
+}
+
+/** How a CSV file was read. */
+interface CsvReport {
+  readonly delimiter: string
+  readonly headerLine: number
+  /** The lines before the header row that contain text. */
+  readonly skippedLines: number[]
+}
+
+export class BodyReport {
+  csv: CsvReport | null = null
+  /** The number of records in which the key pointer or the tag pointer selected no value. */
+  missingKeyCount = 0
+  missingTagCount = 0
+
+  get warnings(): BodyWarning[] {
+    const counts = [
+      ['key', this.missingKeyCount],
+      ['tag', this.missingTagCount],
+    ] as const
+    return counts
+      .filter(([, count]) => count > 0)
+      .map(([field, count]) => ({
+        code: `${field}-missing`,
+        count,
+        detail: `${count} ${count === 1 ? 'record has' : 'records have'} no ${field}, because the ${field} pointer selects no value`,
+      }))
+  }
+
+  /** Returns the fields of a produce response. Fields with nothing to report are omitted. */
+  toFields(): { csv?: CsvReport; warnings?: BodyWarning[] } {
+    const { csv, warnings } = this
+    return { ...(csv === null ? null : { csv }), ...(warnings.length === 0 ? null : { warnings }) }
+  }
+
+  /** Adds the counts from a produce response. */
+  addWarnings(warnings: readonly { code: string; count: number }[] = []): void {
+    for (const { code, count } of warnings) {
+      if (code === 'key-missing') this.missingKeyCount += count
+      if (code === 'tag-missing') this.missingTagCount += count
+    }
+  }
+}
