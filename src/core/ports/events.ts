@@ -127,6 +127,11 @@ export const LOG_EVENT_CATALOGUE = {
     'clusterId',
   ),
   'cluster-joining': info('The data directory was empty, and this broker is joining an existing cluster.', 'clusterId'),
+  'peer-addresses-discarded': warn(
+    'This broker has a new address, and its new --seeds name none of the brokers that it knew. It assumes that the ' +
+      'whole cluster was moved or copied, and no longer connects to their former addresses.',
+    'addresses',
+  ),
   'seed-ignored': warn(
     'A broker listed in --seeds belongs to a different cluster. This broker ignores that address and connects ' +
       'to the known members of its own cluster.',

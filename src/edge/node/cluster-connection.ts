@@ -111,6 +111,8 @@ export async function connectToCluster(
     events.info(formation.kind === 'form' ? 'cluster-formed' : 'cluster-joining', { clusterId: identity.clusterId })
   }
   const hasKnownPeers = [...book.entries()].length > 0
+  const discarded = book.recordSite(address, config.seeds.length > 0 ? seeds : [])
+  if (discarded.length > 0) events.warn('peer-addresses-discarded', { addresses: discarded.join() })
   // After a quorum recovery, the seeds may still point to brokers of the old cluster.
   const ignoresOtherClusters = hasKnownPeers || isRecoveredClusterId(identity.clusterId)
   if (!isEmpty) await checkSeeds(world, { ...identity, address, processId }, seeds, ignoresOtherClusters, events)

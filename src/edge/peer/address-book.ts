@@ -2,6 +2,7 @@
 // a restarted broker must contact the other brokers to get the current metadata. The file is only a hint, and losing it
 // is harmless if `--join` is set.
 
+import { createHash } from 'node:crypto'
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -12,16 +13,44 @@ import { isPeerAddress } from './trust/hello.ts'
 export const ADDRESS_BOOK_FILES: readonly string[] = ['peers', 'peers.new']
 
 const AddressBookSchema = z.record(z.string().regex(/^[1-9][0-9]{0,8}$/), z.string().max(512))
+/**
+ * The key of the entry that holds digests of the broker's own address and seeds at its last start. No broker has this
+ * id, and earlier versions skip the entry because its value is not a URL.
+ */
+const SITE_KEY = '999999999'
 
 export class PeerAddressBook {
   readonly #path: string
   readonly #events: EventLogger
   readonly #addresses: Map<number, string>
+  #site: string | undefined
 
   constructor(folder: string, events: EventLogger) {
     this.#path = join(folder, ADDRESS_BOOK_FILES[0])
     this.#events = events
-    this.#addresses = readAddressBook(this.#path)
+    const stored = readAddressBook(this.#path)
+    const addresses = Object.entries(stored).filter(([, address]) => isPeerAddress(address))
+    this.#addresses = new Map(addresses.map(([nodeId, address]) => [Number(nodeId), address]))
+    this.#site = stored[SITE_KEY]
+  }
+
+  /**
+   * Records the broker's own address and `--seeds`. If both have changed and the seeds name none of the stored
+   * addresses, the whole cluster was moved or copied. The stored addresses may then belong to the original, so they are
+   * discarded. Returns the discarded addresses.
+   */
+  recordSite(address: string, seeds: readonly string[]): string[] {
+    const site = [address, seeds.toSorted().join()].map((text) => createHash('sha256').update(text).digest('hex'))
+    const isSeed = (one: string): boolean => seeds.includes(new URL(one).origin)
+    // Earlier versions did not record the site. Their seeds show a move if they name this broker and no known peer.
+    const hasMoved = this.#site?.split(' ').every((part, i) => part !== site[i]) ?? isSeed(address)
+    const stored = [...this.#addresses.values()]
+    const discarded = hasMoved && seeds.length > 0 && !stored.some(isSeed) ? stored : []
+    if (discarded.length > 0) this.#addresses.clear()
+    const isChanged = this.#site !== site.join(' ')
+    this.#site = site.join(' ')
+    if (isChanged && stored.length > 0) this.#save()
+    return discarded
   }
 
   entries(): Iterable<[nodeId: number, address: string]> {
@@ -44,7 +73,7 @@ export class PeerAddressBook {
     const temporaryPath = `${this.#path}.new`
     try {
       rmSync(temporaryPath, { force: true })
-      const line = `${JSON.stringify(Object.fromEntries(this.#addresses))}\n`
+      const line = `${JSON.stringify({ ...Object.fromEntries(this.#addresses), [SITE_KEY]: this.#site })}\n`
       writeFileSync(temporaryPath, line, { flag: 'wx', mode: 0o600 })
       renameSync(temporaryPath, this.#path)
     } catch (error) {
@@ -53,12 +82,10 @@ export class PeerAddressBook {
   }
 }
 
-function readAddressBook(path: string): Map<number, string> {
+function readAddressBook(path: string): Record<string, string> {
   try {
-    const book = AddressBookSchema.parse(JSON.parse(readFileSync(path, 'utf8')))
-    const good = Object.entries(book).filter(([, address]) => isPeerAddress(address))
-    return new Map(good.map(([nodeId, address]) => [Number(nodeId), address]))
+    return AddressBookSchema.parse(JSON.parse(readFileSync(path, 'utf8')))
   } catch {
-    return new Map()
+    return {}
   }
 }
