@@ -161,7 +161,7 @@ export class Broker {
 
   /** Returns how long this broker has been unable to exchange records with another, or 0 if it can. */
   peerUnreachableMs(nodeId: number): number {
-    return this.#parts.replication.reachability.unreachableMs(nodeId)
+    return this.#parts.replication.reachability.faultyMs(nodeId)
   }
 
   /** Computes the replication status of all local replicas, yielding to the event loop periodically. */

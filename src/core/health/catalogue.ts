@@ -53,7 +53,7 @@ export const HEALTH_FINDING_CATALOGUE = {
       'because one more failure could lose those writes. Reads still work.',
     doNext:
       'Run `naru cluster status` and start any broker that is down. If all brokers are running, check the logs of ' +
-      'the brokers whose replicas are out of sync.',
+      'the brokers whose replicas are out of sync, and the network between them and the leader.',
     prevent: 'Stop only one broker at a time, and set the replication factor higher than `minInSyncReplicas`.',
   },
   'under-replicated': {
@@ -125,7 +125,8 @@ export const HEALTH_FINDING_CATALOGUE = {
     doNext:
       'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to ' +
       'connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS ' +
-      'certificate errors.',
+      'certificate errors. If only large messages do not arrive, compare the MTU of the hosts and of the network ' +
+      'between them.',
     prevent: 'Set `--advertise` to an address that all brokers and clients can reach.',
   },
   'clock-off': {

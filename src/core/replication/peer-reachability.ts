@@ -33,6 +33,8 @@ interface PeerState {
   /** Null while the peer is reachable. */
   unreachableSinceMs: number | null
   echoedAtMs: number
+  /** Number of connections that have broken since the last echo. */
+  breaks: number
 }
 
 export class PeerReachability implements PeerListener {
@@ -47,6 +49,15 @@ export class PeerReachability implements PeerListener {
   unreachableMs(nodeId: number): number {
     const sinceMs = this.#stateOf(nodeId).unreachableSinceMs
     return sinceMs === null || !this.#deps.mayProbe() ? 0 : this.#deps.clock.monotonic() - sinceMs
+  }
+
+  /**
+   * Like `unreachableMs`, but 0 during the first connection after a break. A broker that has just restarted has had no
+   * chance to echo a probe yet.
+   */
+  faultyMs(nodeId: number): number {
+    const { isUp, breaks } = this.#stateOf(nodeId)
+    return isUp && breaks < 2 ? 0 : this.unreachableMs(nodeId)
   }
 
   isCutOff(nodeId: number): boolean {
@@ -77,6 +88,7 @@ export class PeerReachability implements PeerListener {
   onDown({ nodeId }: Peer): void {
     const state = this.#stateOf(nodeId)
     state.isUp = false
+    state.breaks++
     state.probeAtMs = 0
     state.echoedAtMs = -Infinity
     state.unreachableSinceMs ??= this.#deps.clock.monotonic()
@@ -88,6 +100,7 @@ export class PeerReachability implements PeerListener {
     const state = this.#stateOf(nodeId)
     state.probeAtMs = 0
     state.unreachableSinceMs = null
+    state.breaks = 0
     state.echoedAtMs = this.#deps.clock.monotonic()
   }
 
@@ -108,7 +121,7 @@ export class PeerReachability implements PeerListener {
     let state = this.#peers.get(nodeId)
     if (state === undefined) {
       const unreachableSinceMs = this.#deps.clock.monotonic()
-      state = { isUp: false, probeAtMs: 0, unreachableSinceMs, echoedAtMs: -Infinity }
+      state = { isUp: false, probeAtMs: 0, unreachableSinceMs, echoedAtMs: -Infinity, breaks: 0 }
       this.#peers.set(nodeId, state)
     }
     return state

@@ -137,7 +137,7 @@ const rows: Rows = {
   'not-enough-replicas': ({ topic, minInSyncReplicas, inSyncReplicas }) => {
     const detail =
       `Topic "${topic}" requires ${minInSyncReplicas} in-sync replicas but has ${inSyncReplicas}. Retry when ` +
-      'replicas have caught up, or produce with acks=1.'
+      'replicas have caught up, or produce with acks=1. `naru cluster health` shows why replicas are out of sync.'
     return new Problem('not-enough-replicas', detail, { inSyncReplicas, minInSyncReplicas })
   },
   'disk-low': ({ freeBytes, freeBytesMin }) =>
