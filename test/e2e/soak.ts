@@ -38,6 +38,8 @@ Options:
   --minutes N        With --schedules: period over which the records become due (default: 10).
   --older FILE       With --failovers: executable to upgrade from. Without it, rolling upgrades are skipped.
   --brokers N        With --cluster: number of brokers (default: 3 for half of the time, then 5).
+  --endurance        With --cluster: run three brokers under a light load that uses every feature, take two backups,
+                     and check that memory and open descriptors stay flat. Linux only.
   --fault NAME       With --failovers or --cluster: inject only this fault. May be repeated.
   --help             Print this help.
 
@@ -63,6 +65,7 @@ const { values: options } = parseArgs({
     older: { type: 'string' },
     cluster: { type: 'string' },
     brokers: { type: 'string' },
+    endurance: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
 })
@@ -142,13 +145,14 @@ if (options.failovers !== undefined) {
   process.exit(0)
 }
 if (options.cluster !== undefined) {
-  const counts = options.brokers === undefined ? [3, 5] : [Number(options.brokers)]
+  const counts = options.brokers !== undefined ? [Number(options.brokers)] : options.endurance ? [3] : [3, 5]
   for (const brokers of counts) {
     const { rounds, faults, acknowledged, records, handled, topicLives } = await runChaos({
       seconds: Number(options.cluster) / counts.length,
       seed,
       brokers,
-      kinds: options.fault ?? [],
+      ...(options.fault && { kinds: options.fault }),
+      isEndurance: options.endurance,
       report: (line) => console.log(line),
     })
     console.log(

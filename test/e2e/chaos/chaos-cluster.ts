@@ -55,13 +55,16 @@ export class ChaosCluster {
   readUpTo: (partition: number) => number = () => 0
   readonly #stands = new Map<number, BrokerSlot>()
   readonly #secretFile: string
+  readonly #flags: readonly string[]
   readonly #wiped = new Set<number>()
   #idMax = 0
   /** The most recent volume creation. Shutdown waits for it, so that the volume is unmounted too. */
   #making: Promise<LoopbackVolume | null> = Promise.resolve(null)
   #ending: Promise<void> | null = null
 
-  constructor(folder: string) {
+  /** `flags` are passed to every broker. */
+  constructor(folder: string, flags: readonly string[] = []) {
+    this.#flags = flags
     this.folder = folder
     this.#secretFile = join(folder, 'secret')
     writeFileSync(this.#secretFile, 'a secret of this cluster only\n', { mode: 0o600 })
@@ -141,6 +144,7 @@ export class ChaosCluster {
         'json',
         '--rack',
         stand.rack,
+        ...this.#flags,
         ...(joins ? ['--join', others.map((other) => this.wires.urlOf(other)).join()] : []),
       ],
     })

@@ -7,6 +7,7 @@ import { createScratchFolder, pollUntilTrue } from '../../support/broker-process
 import { readTopicIntoView } from '../soak/consumer.ts'
 import { findConsumerMismatches, type LogView, findLedgerViolations } from '../soak/ledger.ts'
 import { SeededRandom } from '../soak/seeded-random.ts'
+import { Endurance, ENDURANCE_FAULT_KINDS, enduranceFlags, SURVIVOR } from './endurance.ts'
 import { chooseFault } from './faults.ts'
 import { CHAOS_GROUP, ChaosWorkload } from './workload.ts'
 import { findReplicaDifferences } from './replica-bytes.ts'
@@ -24,6 +25,8 @@ export interface ChaosOptions {
   readonly kinds?: readonly string[]
   /** Maximum delay between two requests of a producer. */
   readonly pauseMsMax?: number
+  /** If true, the run has a light load, uses every feature and checks for leaks. It requires `seconds`. */
+  readonly isEndurance?: boolean
   readonly report?: (line: string) => void
 }
 
@@ -43,6 +46,8 @@ const SEGMENT_BYTES = 1 << 16
 const DOUBLE_FAULT_PROBABILITY = 0.5
 const PAUSE_MS_MAX = 60
 const ROUND_GAP_MS_MAX = 600
+const ENDURANCE_PAUSE_MS_MAX = 1_000
+const ENDURANCE_ROUND_GAP_MS_MAX = 10_000
 const CATCH_UP_TIMEOUT_MS = 60_000
 /** Conventional exit code of a process that was terminated by SIGINT. */
 const SIGINT_EXIT_CODE = 130
@@ -50,10 +55,12 @@ const SIGINT_EXIT_CODE = 130
 /** Runs the chaos test. Throws on the first violation and keeps the data folder for inspection. */
 export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
   const { rounds: roundsMax = Infinity, seconds = Infinity, seed, brokers } = options
-  const { kinds = [], pauseMsMax = PAUSE_MS_MAX, report = () => {} } = options
+  const { isEndurance = false, report = () => {} } = options
+  const { kinds = isEndurance ? ENDURANCE_FAULT_KINDS : [] } = options
+  const { pauseMsMax = isEndurance ? ENDURANCE_PAUSE_MS_MAX : PAUSE_MS_MAX } = options
   const random = new SeededRandom(seed)
   const scratch = createScratchFolder('chaos')
-  const stage = new ChaosCluster(scratch.folder)
+  const stage = new ChaosCluster(scratch.folder, isEndurance ? enduranceFlags(scratch.folder) : [])
   const faults: Record<string, number> = {}
   let rounds = 0
   let isInterrupted = false
@@ -74,18 +81,22 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
     await stage.whole()
     const load = new ChaosWorkload(stage, random.fork(), PARTITIONS, `chaos-${seed}`, pauseMsMax)
     load.start()
+    const endurance = isEndurance ? new Endurance(stage, seconds, report) : null
+    await endurance?.start()
     const endsAtMs = Date.now() + seconds * 1_000
     while (rounds < roundsMax && Date.now() < endsAtMs) {
       rounds++
-      const struck = await injectRoundFaults(stage, random, kinds, faults)
+      const struck = await injectRoundFaults(stage, random, kinds, faults, isEndurance ? SURVIVOR : null)
       const struckAtMs = Date.now()
       await stage.whole()
       report(`round ${rounds}: ${struck}; recovered after ${Date.now() - struckAtMs} ms`)
-      if (load.failure !== null) throw load.failure
-      await Bun.sleep(random.between(0, ROUND_GAP_MS_MAX))
+      const failure = load.failure ?? endurance?.failure ?? null
+      if (failure !== null) throw failure
+      await Bun.sleep(random.between(0, isEndurance ? ENDURANCE_ROUND_GAP_MS_MAX : ROUND_GAP_MS_MAX))
     }
+    await endurance?.verify()
     const records = await verifyWorkload(stage, load)
-    const wrong = [...(await findReplicaDifferences(stage)), ...stage.errors]
+    const wrong = [...(await findReplicaDifferences(stage)), ...stage.errors, ...(endurance?.findGrowth() ?? [])]
     if (wrong.length > 0) throw new Error(wrong.join('\n'))
     await stage.end()
     scratch.remove()
@@ -103,18 +114,20 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRunStats> {
   }
 }
 
+/** Injects one or two faults. The broker `survivor` is not killed. */
 async function injectRoundFaults(
   stage: ChaosCluster,
   random: SeededRandom,
   kinds: readonly string[],
   faults: Record<string, number>,
+  survivor: number | null,
 ): Promise<string> {
   const chosen = [chooseFault(stage, random, kinds)]
   if (random.chance(DOUBLE_FAULT_PROBABILITY)) chosen.push(chooseFault(stage, random, kinds))
   const isTooMuch = chosen.some(({ isGeneral }) => isGeneral) || chosen.every(({ isLasting }) => isLasting)
   const together = isTooMuch ? chosen.slice(0, 1) : chosen
-  const first = random.between(0, stage.ids.length - 1)
-  const ids = stage.ids
+  const ids = together.some(({ kind }) => kind === 'kill') ? stage.ids.filter((id) => id !== survivor) : stage.ids
+  const first = random.between(0, ids.length - 1)
   const told = together.map(async (fault, i) => {
     const id = ids[(first + i) % ids.length]
     faults[fault.kind] = (faults[fault.kind] ?? 0) + 1
