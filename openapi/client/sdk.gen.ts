@@ -757,7 +757,7 @@ export const reassignPartition = <ThrowOnError extends boolean = false>(options:
 /**
  * Transfer the leadership of a partition
  *
- * Makes another in-sync replica the leader of a partition. No data is copied or lost.
+ * Makes another in-sync replica the leader of a partition. If too few replicas are in sync, a running replica that still has every committed record is accepted too. No data is copied or lost.
  */
 export const movePartitionLeader = <ThrowOnError extends boolean = false>(options: Options<MovePartitionLeaderData, ThrowOnError>): RequestResult<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError> => (options.client ?? client).post<MovePartitionLeaderResponses, MovePartitionLeaderErrors, ThrowOnError>({
     url: '/v1/topics/{topic}/partitions/{partition}/leader',

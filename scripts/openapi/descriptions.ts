@@ -369,7 +369,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     listReassignments:
       'Returns the partitions whose replicas are being moved or added, with the number of bytes that remain to be' +
       ' copied.',
-    movePartitionLeader: 'Makes another in-sync replica the leader of a partition. If too few replicas are in sync, a running replica ' + 'that still has every committed record is accepted too. No data is copied or lost.',
+    movePartitionLeader:
+      'Makes another in-sync replica the leader of a partition. If too few replicas are in sync, a running replica ' +
+      'that still has every committed record is accepted too. No data is copied or lost.',
     recoverPartition:
       'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
       'chosen replica does not have are lost. Force such an election only if no in-sync replica can be ' +

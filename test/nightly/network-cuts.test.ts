@@ -5,7 +5,13 @@ import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { testRequiring } from '../support/requirements.ts'
 
-testRequiring('root', 'unshare', 'nsenter', 'ip', 'nft')(
+testRequiring(
+  'root',
+  'unshare',
+  'nsenter',
+  'ip',
+  'nft',
+)(
   'writes resume within 15 seconds of a partial, one-way or large-packet cut, and no acknowledged record is lost',
   async () => {
     const command = ['unshare', '--net', process.execPath, join(import.meta.dir, 'network-cuts/run.ts')]

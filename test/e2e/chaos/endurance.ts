@@ -56,7 +56,8 @@ export class Endurance {
     const startMs = Date.now()
     this.#sampler = setInterval(() => {
       const { process } = this.#stage.stand(SURVIVOR)
-      if (process !== null) this.#thirds[Math.floor((3 * (Date.now() - startMs)) / this.#runMs)]?.push(usageOf(process.pid))
+      if (process !== null)
+        this.#thirds[Math.floor((3 * (Date.now() - startMs)) / this.#runMs)]?.push(usageOf(process.pid))
     }, SAMPLE_INTERVAL_MS).unref()
     this.#backups = this.#backUp(startMs).catch((error: unknown) => void (this.#failure = error as Error))
   }
@@ -66,7 +67,13 @@ export class Endurance {
     for (const share of BACKUP_TIMES) {
       await Bun.sleep(Math.max(0, startMs + share * this.#runMs - Date.now()))
       for (let attempt = 1; ; attempt++) {
-        const { code, output } = await runCliCombined('backup', 'create', location, '--server', this.#stage.urlOf(SURVIVOR))
+        const { code, output } = await runCliCombined(
+          'backup',
+          'create',
+          location,
+          '--server',
+          this.#stage.urlOf(SURVIVOR),
+        )
         this.#report(`backup, attempt ${attempt}: ${output.trim()}`)
         if (code === 0) break
         if (code !== UNAVAILABLE_EXIT_CODE || attempt === BACKUP_ATTEMPTS_MAX) throw new Error(`backup: ${output}`)

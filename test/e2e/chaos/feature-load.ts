@@ -53,7 +53,11 @@ export class FeatureLoad {
     await stage.call('PUT', `${JOBS}/queues/pushed`, { attemptsMax: 100, push: { url: this.#endpoint.url.href } })
     await stage.call('PUT', ARCHIVED, { config: { archive: 'copy', retentionMs: 10_000, segmentBytes: SEGMENT_BYTES } })
     await stage.call('PUT', COMPACTED, { config: { cleanup: 'compact', segmentBytes: SEGMENT_BYTES } })
-    await stage.call('PUT', '/v1/schedules/tick', { cron: '* * * * *', topic: 'jobs', record: { value: { id: 'tick' } } })
+    await stage.call('PUT', '/v1/schedules/tick', {
+      cron: '* * * * *',
+      topic: 'jobs',
+      record: { value: { id: 'tick' } },
+    })
     const { url } = await stage.call<{ url: string }>('PUT', `${JOBS}/webhooks/in`, {})
     const fail = (error: unknown): void => void (this.failure ??= error as Error)
     this.#producing = this.#produce(url).catch(fail)
@@ -61,7 +65,8 @@ export class FeatureLoad {
   }
 
   async #produce(webhookPath: string): Promise<void> {
-    for (let n = 0; this.#isProducing; n++) {
+    while (this.#isProducing) {
+      const n = this.#archived.length
       const [delayed, hooked, atomic, keyed] = ['delayed', 'hooked', 'atomic', 'keyed'].map((kind) => `${kind}-${n}`)
       const key = `k${n % KEY_COUNT}`
       const records = [
@@ -72,7 +77,12 @@ export class FeatureLoad {
         this.#send('POST', `${JOBS}/records?delay=2s`, { value: { id: delayed } }),
         this.#send('POST', webhookPath, { id: hooked }),
         this.#send('POST', '/v1/records', { records }, { 'idempotency-key': atomic }),
-        this.#send('POST', `${COMPACTED}/records`, { key, value: { id: keyed, PADDING } }, { 'idempotency-key': keyed }),
+        this.#send(
+          'POST',
+          `${COMPACTED}/records`,
+          { key, value: { id: keyed, PADDING } },
+          { 'idempotency-key': keyed },
+        ),
       ])
       this.#jobs.push(delayed, hooked, atomic)
       this.#archived.push(atomic)
@@ -100,7 +110,8 @@ export class FeatureLoad {
     await this.#producing
     const missing = (ids: readonly string[], seen: ReadonlySet<string>): string[] => ids.filter((id) => !seen.has(id))
     const isDelivered = async (): Promise<boolean> =>
-      this.#received.has('tick') && [this.#received, this.#pushed].every((seen) => missing(this.#jobs, seen).length === 0)
+      this.#received.has('tick') &&
+      [this.#received, this.#pushed].every((seen) => missing(this.#jobs, seen).length === 0)
     await pollUntilTrue(Date.now() + DELIVERY_TIMEOUT_MS, isDelivered, 200).catch(() => {})
     this.#isReceiving = false
     await this.#receiving
@@ -121,7 +132,7 @@ export class FeatureLoad {
   async #readAll(path: string): Promise<{ key?: string; value: Value }[]> {
     type Page = { records: { key?: string; value: Value }[]; cursor: string; caughtUp: boolean }
     const records: Page['records'] = []
-    for (let place = 'from=earliest'; ; ) {
+    for (let place = 'from=earliest'; ;) {
       const page = await this.#send<Page>('GET', `${path}/records?${place}&limit=1000`)
       records.push(...page.records)
       if (page.caughtUp) return records
@@ -135,7 +146,8 @@ export class FeatureLoad {
       const { status, body: answer } = await this.#stage.ask(this.#nextBroker(), method, path, body, headers)
       if (status >= 200 && status < 300) return answer as Answer
       const isRetryable = status === 0 || (answer as { retryable?: boolean } | null)?.retryable === true
-      if (!isRetryable || Date.now() > deadline) throw new Error(`${method} ${path}: ${status} ${JSON.stringify(answer)}`)
+      if (!isRetryable || Date.now() > deadline)
+        throw new Error(`${method} ${path}: ${status} ${JSON.stringify(answer)}`)
     }
   }
 

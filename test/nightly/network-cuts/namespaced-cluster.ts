@@ -45,7 +45,10 @@ export class NamespacedCluster {
       this.#brokers.push(BrokerProcess.spawn({ data, binary, flags, outputFile: `${data}.log` }))
     }
     for (const id of this.ids)
-      await pollUntilTrue(Date.now() + START_TIMEOUT_MS, async () => (await this.ask(id, 'GET', '/v1/cluster')) !== null)
+      await pollUntilTrue(
+        Date.now() + START_TIMEOUT_MS,
+        async () => (await this.ask(id, 'GET', '/v1/cluster')) !== null,
+      )
   }
 
   async #addNamespace(id: number): Promise<void> {
@@ -67,7 +70,10 @@ export class NamespacedCluster {
   /** Silently drops the packets that arrive at broker `to` from the brokers `from` and are longer than `bytesMax`. */
   drop(from: readonly number[], to: number, bytesMax: number): void {
     const rule = `ip saddr { ${from.map(addressOf).join()} } meta length > ${bytesMax} drop`
-    run([...this.#enter(to), 'nft', '-f', '-'], `table ip cut { chain in { type filter hook input priority 0; ${rule}; }; }\n`)
+    run(
+      [...this.#enter(to), 'nft', '-f', '-'],
+      `table ip cut { chain in { type filter hook input priority 0; ${rule}; }; }\n`,
+    )
   }
 
   heal(): void {
