@@ -22,6 +22,7 @@ import { type FetchWaitManager, FetchWaitList } from '../contracts/index.ts'
 import type { Replica } from '../replicas/index.ts'
 import type { GroupLagTracker } from './group-lag.ts'
 import type { GroupMetrics } from './group-metrics.ts'
+import { MemberHistory } from './member-history.ts'
 
 /** Dependencies shared by all group coordinators of a broker. */
 export interface GroupCoordinatorContext {
@@ -73,12 +74,14 @@ export class GroupCoordinator implements TimerListener {
   #isRefreshing = false
   /** The partition of `__groups` that this coordinator leads. */
   readonly partition: number
+  readonly history = new MemberHistory()
 
   constructor(replica: Replica, context: GroupCoordinatorContext) {
     this.#context = context
     this.partition = replica.partition
     const { clock, timers, events, pen, topics, groupCount, offsetsRetentionMs, canStoreStartTime, notCoordinator } =
       context
+    const onMemberExpired = this.history.recordExpiry.bind(this.history)
     this.#coordinator = new Coordinator({
       topic: GROUPS_TOPIC,
       offlineEvent: 'groups-unreadable',
@@ -87,7 +90,7 @@ export class GroupCoordinator implements TimerListener {
       timers,
       events,
       batchEncoder: pen,
-      create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, canStoreStartTime })),
+      create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, canStoreStartTime, onMemberExpired })),
       records: groupRecordCodec,
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => this.#onLoaded(),
@@ -110,7 +113,12 @@ export class GroupCoordinator implements TimerListener {
     if (command.kind !== 'refresh' && this.#view?.groups.has(command.group) === true) {
       this.#context.lag.markUsed(command.group)
     }
-    return reply
+    if (reply.kind === 'polled')
+      this.history.recordPoll(reply.group, reply.member.member, reply.positions, this.#context.clock.now())
+    if (reply.kind === 'left' && command.kind === 'leave') this.history.recordLeave(command.group, command.member)
+    if (reply.kind !== 'unknown-member') return reply
+    const expiry = this.history.expiryOf(reply.group, reply.member)
+    return expiry === null ? reply : { ...reply, expiry }
   }
 
   /** Returns the committed offsets of every group. */

@@ -56,6 +56,9 @@ const SINGLE_ACTIONS = [
  */
 const RESOURCE_NAMES = ['orders', 'order', 'orders-2', 'nothing', '__groups', 'o%72ders']
 
+/** The routes that also admit a caller with another permission, which allows some of their requests. */
+const ALTERNATIVE_PERMISSIONS: Record<string, string> = { 'PUT /v1/groups/{group}/offsets': 'consume group' }
+
 function isAuthorized(grants: readonly Grant[], expected: string, name: string): boolean {
   if (expected === 'somebody') return true
   return expected.split(' + ').every((one) => {
@@ -117,7 +120,7 @@ test.each(callers)('a request with %s is authorized on exactly the routes that i
       const headers = key === null ? {} : { authorization: `Bearer ${key}` }
       const response = await target.fetch(address, { method, headers })
       const isThrough =
-        expected === 'open' || (grants !== null && isAuthorized(grants, expected, decodeURIComponent(name)))
+        expected === 'open' || (grants !== null && [expected, ALTERNATIVE_PERMISSIONS[route] ?? expected].some((one) => isAuthorized(grants, one, decodeURIComponent(name))))
       const isDenied = await isRefused(method, response)
       expect([method, address, isDenied ? 'refused' : 'through']).toEqual([
         method,
@@ -354,6 +357,9 @@ test('requests on behalf of a group member are accepted only with the API key th
   expect((await as(ben, 'POST', `/v1/transactions/${transaction}/offsets`, offsets)).status).toBe(403)
   expect((await as(ben, 'POST', '/v1/records', { records: [], offsets })).status).toBe(403)
   expect((await as(ann, 'POST', '/v1/records', { records: [], offsets })).status).toBe(200)
+  expect((await as(ben, 'PUT', '/v1/groups/shared/offsets', commit)).status).toBe(403)
+  expect((await as(ann, 'PUT', '/v1/groups/shared/offsets', commit)).status).toBe(200)
+  expect((await as(ann, 'PUT', '/v1/groups/shared/offsets', { offsets: commit.offsets })).status).toBe(403)
   const alter = await keyFor([...grants, { actions: ['alter'], groups: ['shared'] }])
   expect((await as(alter, 'PUT', '/v1/groups/shared/offsets', commit)).status).toBe(403)
   expect((await as(ann, 'POST', `${member}/poll`)).status).toBe(200)

@@ -402,13 +402,19 @@ export interface FencedMemberRefusal {
   readonly isReplaced?: true
 }
 
+/** The timeout whose expiry removed a member, with the member's value for it. */
+export interface MemberExpiry {
+  readonly timeout: 'sessionMs' | 'pollMs' | 'rebalanceMs'
+  readonly timeoutMs: number
+}
+
 export type GroupRefusal =
   | { kind: 'unknown-group'; group: string }
   /**
    * The member never joined, has left or has timed out, or another member with the same static id has replaced it. It
-   * must join again.
+   * must join again. The coordinator adds `expiry` if it remembers that the member timed out.
    */
-  | { kind: 'unknown-member'; group: string; member: string }
+  | { kind: 'unknown-member'; group: string; member: string; expiry?: MemberExpiry }
   /** The member belongs to a different principal. */
   | { kind: 'foreign-member'; group: string; member: string }
   /**

@@ -42,6 +42,7 @@ export interface GroupMachineOptions {
   offsetsRetentionMs: number
   /** Whether the cluster's feature level allows group records to store the group's start time (`begunAt`). */
   canStoreStartTime: () => boolean
+  onMemberExpired?: NonNullable<GroupDecisionContext['onMemberExpired']>
   /** Lowers the maximum size of the records that one decision may change. Used only by the simulator. */
   draftBytesMax?: number
 }

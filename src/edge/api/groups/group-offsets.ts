@@ -64,7 +64,7 @@ export const groupOffsetOperations: readonly ControlOperation[] = [
     method: 'PUT',
     path: '/v1/groups/{group}/offsets',
     leader: 'group',
-    needs: [['alter', 'group']],
+    needs: [['consume', 'group-offsets']],
     tag: 'groups',
     summary: 'Commit offsets for a group',
     body: { shape: OffsetCommitOpenApiSchema, isOptional: false },
@@ -127,11 +127,14 @@ async function getOffsets(path: ControlPathDeps, { address, caller }: ControlReq
 }
 
 async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+  const { group } = address
   const given = parseJsonWithSchema(OffsetCommitRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
+  // The `consume` action allows only a member's commit.
+  const denied = (given.member ?? null) === null ? caller.groupRefusal('alter', group) : null
+  if (denied !== null) return problemResponse(denied)
   const offsets = parseOffsetCommits(path, caller, given)
   if (offsets instanceof Problem) return problemResponse(offsets)
-  const group = address.group
   const { member = null, generation = null } = given
   const reply = await path.broker.groups.commit({
     group,

@@ -18,10 +18,27 @@ type GroupProblemMappers = {
   ) => Problem
 }
 
+/** For each timeout, what a removed member failed to do and what it should do instead. */
+const EXPIRY_DETAILS = {
+  sessionMs: ['sent no request', 'send heartbeats while you process records'],
+  pollMs: ['neither polled nor committed', 'commit while you process records'],
+  rebalanceMs: ['did not release its revoked partitions', 'commit and poll as soon as a heartbeat reports "revoking"'],
+} as const
+
 const groupProblemMappers: GroupProblemMappers = {
   // --- Members and generations ---
   'unknown-group': ({ group }) => new Problem('unknown-group', `Consumer group "${group}" does not exist`, { group }),
-  'unknown-member': ({ group, member }) => unknownMemberProblem(group, member),
+  'unknown-member': ({ group, member, expiry }) => {
+    // The refusal may come from another broker, so the name of the timeout may be unknown.
+    if (!expiry || !Object.hasOwn(EXPIRY_DETAILS, expiry.timeout)) return unknownMemberProblem(group, member)
+    const { timeout, timeoutMs } = expiry
+    const [failure, remedy] = EXPIRY_DETAILS[timeout]
+    const detail =
+      `Member "${member}" was removed from group "${group}" because it ${failure} within its ${timeout} of ` +
+      `${timeoutMs} ms. Its uncommitted records are delivered again. Join the group to continue. To stay in the ` +
+      `group, ${remedy}, process fewer records at a time (a lower "limit"), or join with a higher ${timeout}.`
+    return new Problem('fenced', detail, { group, member, currentGeneration: null, timeout, timeoutMs })
+  },
   'foreign-member': ({ group, member }) => {
     const detail =
       `Member "${member}" of group "${group}" joined with different credentials. Use the same credentials, or join ` +

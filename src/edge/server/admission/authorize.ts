@@ -166,6 +166,8 @@ function checkPermission(
       return caller.mayOnSomeTopic(need[0]) ? null : caller.refusal(need[0], { topic: '*' })
     case 'group':
       return caller.groupRefusal(need[0], group)
+    case 'group-offsets':
+      return caller.mayOnGroup('alter', group) ? null : caller.groupRefusal(need[0], group)
     case 'queue':
       return caller.groupRefusal(need[0], queue)
     case 'cluster':

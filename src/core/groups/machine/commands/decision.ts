@@ -14,6 +14,7 @@ import type {
   GroupCommand,
   GroupRefusal,
   GroupReply,
+  MemberExpiry,
   Membership,
 } from '../commands.ts'
 import type { Assignment } from '../view.ts'
@@ -29,6 +30,8 @@ export interface GroupDecisionContext extends GroupChangeSetOptions {
   offsetsRetentionMs: number
   /** Whether the cluster's feature level allows `begunAt`, the group's start time, to be stored in group records. */
   canStoreStartTime: () => boolean
+  /** Observes the decision to remove a member that has timed out. */
+  onMemberExpired?: (group: string, member: string, expiry: MemberExpiry) => void
 }
 
 /** Maximum number of offsets that one decision removes. */

@@ -105,6 +105,12 @@ function hasUncommittedRecords(
 
 type Expiry = Extract<GroupCommand, { kind: 'session-expired' | 'poll-expired' | 'rebalance-expired' }>
 
+const EXPIRED_TIMEOUTS = {
+  'session-expired': 'sessionMs',
+  'poll-expired': 'pollMs',
+  'rebalance-expired': 'rebalanceMs',
+} as const
+
 /**
  * Removes a member whose timeout has expired. The rebalance is left to a later `refresh` command, so that it runs only
  * once if many members expire together. Applying the new group record schedules that refresh.
@@ -122,6 +128,8 @@ export function decideMemberExpiry(
       (command.kind === 'poll-expired' && !member.isAway) ||
       (command.kind === 'rebalance-expired' && member.revoking.length > 0))
   if (!isOver) return { records: [], reply: { kind: 'timed' } }
+  const timeout = EXPIRED_TIMEOUTS[command.kind]
+  if (!member.isAway) context.onMemberExpired?.(group.name, member.member, { timeout, timeoutMs: member[timeout] })
   const draft = createGroupChangeSet(group, context)
   draft.remove(member.member, now)
   if (draft.members.size === 0 || groupRecordOf(group).settings.assignor === 'leader') {
