@@ -39,22 +39,22 @@ async function fetchCommittedOffset(group: string): Promise<number | null> {
 }
 
 /**
- * A poll returns at most 1,000 records. Its offsets are committed only if the pipe's reader consumed all of them before
+ * The size of a poll depends on the reader's speed. Its offsets are committed only if the pipe's reader consumed all of them before
  * it exited.
  */
 test.each([
-  ['(exec <&-; sleep 1)', 0],
-  ['head -3', 0],
-  ['(read a; read b)', 0],
-  ['head -999', 0],
-  ['head -1000', 1_000],
-  ['head -1500', 1_000],
-  ['(head -1; cat)', 3_000],
-])('consume --group commits only the polls that the pipe reader fully consumed: | %s', async (reader, count) => {
+  ['(exec <&-; sleep 1)', 0, 0],
+  ['head -3', 0, 0],
+  ['(read a; read b)', 0, 0],
+  ['head -999', 10, 999],
+  ['head -1500', 10, 1_500],
+  ['(head -1; cat)', 3_000, 3_000],
+])('consume --group commits only the polls that the pipe reader fully consumed: | %s', async (reader, least, most) => {
   const group = `taken-${Bun.hash(reader)}`
   await ensureTopicWithRecords('many', 3_000)
   await runShell(`$naru consume many --group ${group} $S | ${reader}`)
-  expect((await fetchCommittedOffset(group)) ?? 0).toBe(count)
+  const count = (await fetchCommittedOffset(group)) ?? 0
+  expect(count).toBeWithin(least, most + 1)
   const { out } = await runShell(`$naru consume many --group ${group} $S`)
   expect(out).toBe(Array.from({ length: 3_000 - count }, (_, n) => `${n + count}\n`).join(''))
   expect(await fetchCommittedOffset(group)).toBe(3_000)

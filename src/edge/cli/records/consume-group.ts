@@ -3,9 +3,11 @@
 // Each poll commits the previous poll's records, but only after the reader of standard output has read them, so records
 // lost in the pipe are redelivered. On SIGINT, on completion or when the reader exits, the command commits the records
 // that were read and leaves the group, so that its partitions are reassigned immediately.
+//
+// A poll requests about as many records as the reader consumes in a second, so that commits keep up with a slow reader.
 
 import { type OutputPipeStatus, inspectOutputPipe } from '../../host/index.ts'
-import { tryPrint, onStdoutClosed, escapeRecordsForTerminal, warnIfBlockedByTransaction } from '../output.ts'
+import { tryPrint, onStdoutClosed, escapeRecordsForTerminal, warn, warnIfBlockedByTransaction } from '../output.ts'
 import { BrokerResponseError, type ApiClient } from '../api-client.ts'
 
 export interface GroupConsumeOptions {
@@ -28,6 +30,12 @@ export interface GroupConsumeOptions {
 const FOLLOW_WAIT = '30s'
 const REBALANCE_WAIT = '1s'
 const POLL_RECORDS_MAX = 1_000
+/** The time that the reader should need for the records of one poll. */
+const POLL_READ_MS = 1_000
+/** A reader that needs less time for a poll is fast. Its polls grow so that they end after 10, 100 and 1,000 records. */
+const FAST_READ_MS = 250
+const POLL_GROWTH = 10
+const KEEP_ALIVE_INTERVAL_MS = 2_000
 const RETRY_INTERVAL_MS = 250
 /**
  * Initial interval at which the command checks whether the reader has drained the pipe. Correctness does not depend on
@@ -83,6 +91,9 @@ class ConsumingMember {
   #isSettling = false
   /** True once the user has been warned that the broker is unavailable. */
   #isBrokerUnavailable = false
+  /** The number of records to request. It starts low for a pipe, because the speed of its reader is not known yet. */
+  #pollRecords = this.#pipe === null ? POLL_RECORDS_MAX : POLL_GROWTH
+  #printedRecords = 0
 
   constructor(remote: ApiClient, options: GroupConsumeOptions, signal: AbortSignal) {
     this.#remote = remote
@@ -93,19 +104,62 @@ class ConsumingMember {
 
   async consume(): Promise<void> {
     await this.#join()
+    await this.#warnIfTopicMissing()
     for (let left = this.#options.limit; left > 0 && !this.#signal.aborted;) {
-      const polled = await this.#poll(Math.min(left, POLL_RECORDS_MAX))
+      const polled = await this.#poll(Math.min(left, this.#pollRecords))
       if (polled === null) continue
       const { lines, headers } = polled
       this.#isBrokerUnavailable = false
-      if (!(await this.#deliver(lines))) return
+      const startMs = performance.now()
+      if (!(await this.#whileAlive(() => this.#deliver(lines)))) return
+      const count = countLines(lines)
+      this.#resizePoll(count, performance.now() - startMs)
       this.#isSettling = lines.length === 0
       this.#cursor = headers.get('naru-cursor') ?? ''
       this.#generation = headers.get('naru-generation') ?? ''
-      left -= countLines(lines)
+      left -= count
       const isAtEnd = headers.get('naru-caught-up') === 'true' && headers.get('naru-member-state') === 'stable'
       if (isAtEnd && !this.#options.follow) return warnIfBlockedByTransaction(headers)
     }
+  }
+
+  #resizePoll(count: number, readMs: number): void {
+    if (count === 0) return
+    this.#printedRecords += count
+    const grown = Math.max(Math.min(count * POLL_GROWTH, this.#printedRecords * (POLL_GROWTH - 1)), this.#pollRecords)
+    const size = readMs < FAST_READ_MS ? grown : Math.ceil((count * POLL_READ_MS) / readMs)
+    this.#pollRecords = Math.min(size, POLL_RECORDS_MAX)
+  }
+
+  /**
+   * Keeps the member in the group while `write` waits for the reader. It sends heartbeats, or an empty commit if the
+   * reader has made progress. The next poll reports any error.
+   */
+  async #whileAlive<Result>(write: () => Promise<Result>): Promise<Result> {
+    let lastUnreadBytes: number | undefined
+    const keepAlive = (): void => {
+      const unreadBytes = this.#pipe?.unreadBytes
+      const request =
+        unreadBytes === lastUnreadBytes
+          ? this.#remote.call('POST', `${this.#memberPath()}/heartbeat`)
+          : this.#remote.call('PUT', `${this.#path}/offsets`, { member: this.#options.member, offsets: [] })
+      lastUnreadBytes = unreadBytes
+      request.catch(() => {})
+    }
+    const timer = setInterval(keepAlive, KEEP_ALIVE_INTERVAL_MS)
+    try {
+      return await write()
+    } finally {
+      clearInterval(timer)
+    }
+  }
+
+  /** Warns about a missing topic, which a group accepts. */
+  async #warnIfTopicMissing(): Promise<void> {
+    const { topic } = this.#options
+    await this.#remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`).catch((error: unknown) => {
+      if (error instanceof BrokerResponseError && error.code === 'unknown-topic') warn(`topic "${topic}" does not exist`)
+    })
   }
 
   /**
@@ -139,15 +193,18 @@ class ConsumingMember {
   async leave(): Promise<void> {
     if (!this.#isMember) return
     this.#isMember = false
-    // If the member was removed in the meantime, it has nothing to commit and no group to leave.
     const { member } = this.#options
-    if (this.#cursor !== '') {
-      const generation = Number(this.#generation)
-      await unlessRemoved(
-        this.#remote.call('PUT', `${this.#path}/offsets`, { cursor: this.#cursor, member, generation }),
-      )
+    const commit = { cursor: this.#cursor, member, generation: Number(this.#generation) }
+    try {
+      if (commit.cursor !== '') await this.#remote.call('PUT', `${this.#path}/offsets`, commit)
+    } catch (error) {
+      // If the partition is no longer held, an interrupted poll has already committed the cursor and released it.
+      if (error instanceof BrokerResponseError && error.code === 'not-held') return
+      if (!isRemoved(error)) throw error
+      warn(`the last records may not be committed: ${error.message}`)
+    } finally {
+      await unlessRemoved(this.#remote.call('DELETE', this.#memberPath()))
     }
-    await unlessRemoved(this.#remote.call('DELETE', this.#memberPath()))
   }
 
   async #join(): Promise<void> {
@@ -180,6 +237,7 @@ class ConsumingMember {
     } catch (error) {
       if (this.#signal.aborted) throw error
       if (!isRemoved(error)) return this.#waitOrThrow(error)
+      warn(`joining the group again: ${error.message}`)
       this.#cursor = ''
       this.#isSettling = false
       await this.#join()
@@ -205,7 +263,7 @@ class ConsumingMember {
   }
 }
 
-function isRemoved(error: unknown): boolean {
+function isRemoved(error: unknown): error is BrokerResponseError {
   return error instanceof BrokerResponseError && (error.code === 'fenced' || error.code === 'unknown-member')
 }
 
