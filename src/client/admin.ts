@@ -6,19 +6,23 @@ import * as api from '../../openapi/client/index.ts'
 import { Backoff, sleep } from './backoff.ts'
 import { type ApiKeySource, BrokerSelector } from './brokers.ts'
 import { NaruError } from './naru-error.ts'
+import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
 import { StopController } from './stop.ts'
+import { ClientWarnings, type WarningOptions } from './warnings.ts'
 
 /** Options for {@link Admin}. */
-export interface AdminOptions {
+export interface AdminOptions extends WarningOptions {
   /** One or more broker URLs. The client fails over between them. */
   brokers: string | readonly string[]
   /**
    * API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request.
    */
-  key?: ApiKeySource
+  key?: ApiKeySource | undefined
   /** Total time for one call, including retries. Default: 30 seconds. */
-  timeoutMs?: number
+  timeoutMs?: number | undefined
 }
+
+const ADMIN_RULES: OptionRules<AdminOptions> = { ...CONNECTION_RULES, timeoutMs: rule.duration() }
 
 /** The position of a record in its topic. A job or a listed queue record can be passed as it is. */
 export interface RecordPosition {
@@ -56,11 +60,10 @@ export class Admin {
   readonly #stopping = new StopController()
 
   /** @throws {TypeError} If an option is invalid. */
-  constructor({ brokers, key, timeoutMs = 30_000 }: AdminOptions) {
-    if (!(timeoutMs > 0 && timeoutMs < 2 ** 31)) {
-      throw new TypeError(`timeoutMs must be between 1 and ${2 ** 31 - 1}, got ${timeoutMs}`)
-    }
-    this.#brokers = new BrokerSelector(brokers, key)
+  constructor(options: AdminOptions) {
+    const warnings = new ClientWarnings(options)
+    const { brokers, key, timeoutMs = 30_000 } = checkOptions(options, ADMIN_RULES, warnings)
+    this.#brokers = new BrokerSelector(brokers, key, warnings)
     this.#timeoutMs = timeoutMs
   }
 

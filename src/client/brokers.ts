@@ -7,10 +7,14 @@ import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
 import { withRequestTimeout } from './request-timeout.ts'
+import type { TicketCache } from './ticket-cache.ts'
+import type { ClientWarnings } from './warnings.ts'
 
 const RETRY_AFTER_MS_MAX = 30_000
 /** How long to ignore leader hints that point to a broker that failed to respond. */
 const UNREACHABLE_COOLDOWN_MS = 30_000
+/** Maximum number of nested causes that an error message includes. */
+const CAUSES_SHOWN_MAX = 3
 
 export type BrokerResponse<Data> =
   | { readonly kind: 'done'; readonly data: Data; readonly leaderUrl: string | null }
@@ -50,9 +54,19 @@ export class BrokerSelector {
   /** Time of the last failure of each broker that is not in the configured list. */
   readonly #failedAtMs = new Map<string, number>()
   readonly #key: ApiKeySource | undefined
+  readonly #warnings: ClientWarnings | null
+  readonly #tickets: TicketCache | null
 
-  constructor(urls: string | readonly string[], key?: ApiKeySource) {
+  /** If `warnings` is given, it is told about requests that get no response. `tickets` replaces `key`. */
+  constructor(
+    urls: string | readonly string[],
+    key?: ApiKeySource,
+    warnings: ClientWarnings | null = null,
+    tickets: TicketCache | null = null,
+  ) {
     this.#key = key
+    this.#warnings = warnings
+    this.#tickets = tickets
     this.#urls = (typeof urls === 'string' ? [urls] : urls).map((url) => url.replace(/\/+$/, ''))
     if (this.#urls.length === 0)
       throw new TypeError('The "brokers" option must contain at least one URL, such as http://localhost:7070')
@@ -133,7 +147,21 @@ export class BrokerSelector {
     const run = (signal: AbortSignal) => toBrokerResponse(send(this.client(url), signal))
     const response = await withRequestTimeout(ms, stopping, run, this.urlToMonitor(url))
     if (response.kind === 'lost' && !stopping.aborted) this.markFailed(url)
+    if (!stopping.aborted) this.observe(response)
     return response
+  }
+
+  /** Tracks whether the brokers respond, for the warning about an outage. `request` calls it for its own responses. */
+  observe(response: BrokerResponse<unknown>): void {
+    if (response.kind === 'lost') this.#warnings?.failed(this.unreachableError(response.error))
+    else if (response.kind === 'done' || !response.problem.retryable) this.#warnings?.recovered()
+  }
+
+  /** The query parameter that carries the ticket. Empty if the client has no ticket. */
+  async ticketQuery(ms: number, stopping: StopSignal): Promise<{ ticket?: string }> {
+    const tickets = this.#tickets
+    if (tickets === null) return {}
+    return { ticket: await withRequestTimeout(ms, stopping, (signal) => awaitCredential('ticket', tickets.get(), signal)) }
   }
 
   /**
@@ -145,9 +173,9 @@ export class BrokerSelector {
     return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
   }
 
-  /** Whether the key comes from a function, so that a new connection may present a new key. */
+  /** Whether the credential comes from a function, so that a new connection may present a new one. */
   get canRenewKey(): boolean {
-    return typeof this.#key === 'function'
+    return typeof this.#key === 'function' || this.#tickets?.canRenew === true
   }
 
   async #addAuthorization(request: Request): Promise<Request> {
@@ -159,17 +187,7 @@ export class BrokerSelector {
   /** Returns the current key. Stops waiting for an async key function when `signal` aborts. */
   #resolveKey(signal: AbortSignal): string | null | Promise<string> {
     const key = typeof this.#key === 'function' ? this.#key() : (this.#key ?? null)
-    if (key === null || typeof key === 'string') return key
-    return new Promise((resolve, reject) => {
-      const abort = (): void => reject(new Error(`the key function did not finish: ${errorMessageOf(signal.reason)}`))
-      signal.addEventListener('abort', abort)
-      if (signal.aborted) abort()
-      Promise.resolve(key)
-        .finally(() => signal.removeEventListener('abort', abort))
-        .then(resolve, (cause: unknown) => {
-          reject(new Error(`the key function failed: ${errorMessageOf(cause)}`, { cause }))
-        })
-    })
+    return key === null || typeof key === 'string' ? key : awaitCredential('key', key, signal)
   }
 
   /**
@@ -196,10 +214,39 @@ export class BrokerSelector {
 
   /** Creates the error for a request that got no response. The request may have been applied. */
   unreachableError(error: unknown): NaruError {
-    const hint = 'Check that a broker is running and that the URL is correct.'
-    const message = `No response from ${this.#urls.join(', ')} (${errorMessageOf(error)}). ${hint}`
+    const cause = describeCauses(error)
+    const hint = /certificate|CERT_|UNABLE_TO_VERIFY/i.test(cause)
+      ? "Check the broker's TLS certificate. To trust a private CA on Node.js or Bun, set NODE_EXTRA_CA_CERTS to its file."
+      : 'Check that a broker is running and that the URL is correct.'
+    const message = `No response from ${this.#urls.join(', ')} (${cause}). ${hint}`
     return new NaruError('unreachable', message, { outcome: 'unknown', retryable: true, cause: error })
   }
+}
+
+/** Waits for the result of the application's `key` or `ticket` function, until `signal` aborts. */
+function awaitCredential(option: string, pending: Promise<string>, signal: AbortSignal): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void =>
+      reject(new Error(`the ${option} function did not finish: ${errorMessageOf(signal.reason)}`))
+    signal.addEventListener('abort', abort)
+    if (signal.aborted) abort()
+    Promise.resolve(pending)
+      .finally(() => signal.removeEventListener('abort', abort))
+      .then(resolve, (cause: unknown) => {
+        reject(new Error(`the ${option} function failed: ${errorMessageOf(cause)}`, { cause }))
+      })
+  })
+}
+
+/** Describes an error with its causes and system error codes. The message of Node's `fetch` is only "fetch failed". */
+function describeCauses(error: unknown): string {
+  let text = errorMessageOf(error)
+  let at = error
+  for (let depth = 0; depth < CAUSES_SHOWN_MAX && at instanceof Error; depth++, at = at.cause) {
+    const { code } = at as { code?: unknown }
+    for (const part of [at.message, code]) if (typeof part === 'string' && !text.includes(part)) text += `: ${part}`
+  }
+  return text
 }
 
 export async function toBrokerResponse<Data>(

@@ -10,8 +10,10 @@
 // With `group`, consumers share the partitions and the broker stores their offsets. A record counts as processed, and
 // is committed, when the application requests the next one.
 
+import { getTopic } from '../../openapi/client/index.ts'
+import { limits } from '../core/base/index.ts'
 import { Backoff, sleep } from './backoff.ts'
-import { BrokerSelector, type ApiKeySource } from './brokers.ts'
+import { BrokerSelector } from './brokers.ts'
 import { runEventStreamTransport } from './feeds/feed-events.ts'
 import { runHttpGroupTransport, isMemberRemoved, leaveGroup } from './feeds/feed-member.ts'
 import { runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
@@ -20,75 +22,16 @@ import { type ConsumerTransportLoop, type ConsumerTransportContext, RecordExceed
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
-import { checkSchemaOption, type StandardSchema } from './schema.ts'
-import { type InvalidRecordCallback, validateBatch } from './consumer/batch-validation.ts'
-import { PrefetchBuffer, type RecordBatch, type Reset } from './consumer/prefetch-buffer.ts'
-import { type GroupOptions, Membership } from './consumer/membership.ts'
+import { StopController } from './stop.ts'
+import { TicketCache } from './ticket-cache.ts'
+import { ClientWarnings } from './warnings.ts'
+import { validateBatch } from './consumer/batch-validation.ts'
+import { GroupMember } from './consumer/group-member.ts'
+import { PrefetchBuffer, type RecordBatch } from './consumer/prefetch-buffer.ts'
+import { Membership } from './consumer/membership.ts'
+import { checkConsumerOptions, type ConsumerOptions, type Transport } from './consumer/options.ts'
 import type { ConsumedRecord } from './consumer/consumed-record.ts'
-import { parseWithValueParser } from './consumer/value-parser.ts'
-
-/** How a consumer receives records: over a WebSocket, as server-sent events, or by HTTP long polling. */
-export type Transport = 'websocket' | 'events' | 'poll'
-
-/** Options for {@link Consumer}. */
-export interface ConsumerOptions<T = unknown> extends GroupOptions {
-  /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
-  brokers: string | readonly string[]
-  /**
-   * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
-   * may be async and is called for each request and connection.
-   */
-  key?: ApiKeySource
-  /** The topic or topics to read. */
-  topics: string | readonly string[]
-  /** Reads only this partition. Requires a single topic and cannot be used with `group`. Default: all partitions. */
-  partition?: number
-  /**
-   * The start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@time` such as `@-24h`,
-   * or an offset (with `partition`). Default: `earliest`.
-   *
-   * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest` or
-   * `none`. With `none`, such a partition causes an error.
-   */
-  from?: string
-  /** Resumes from a saved {@link Consumer.cursor}. Cannot be used with `from` or `group`. */
-  cursor?: string
-  /** Receives only records that have at least one of these tags. The broker applies the filter. */
-  tags?: readonly string[]
-  /**
-   * Receives only records that have one of these record keys. The broker applies the filter. Cannot be used with
-   * `group`.
-   */
-  recordKeys?: readonly string[]
-  /** The isolation level. `uncommitted` also returns records of open and aborted transactions. Default: `committed`. */
-  isolation?: 'committed' | 'uncommitted'
-  /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
-  parse?: (json: string) => unknown
-  /**
-   * A Standard Schema, such as a zod schema. The consumer validates each value and delivers the schema's output. It
-   * skips records that do not match. A tombstone is validated as `undefined`. Default: no validation.
-   */
-  schema?: StandardSchema<unknown, T>
-  /**
-   * Called for each record that does not match `schema`, before the rest of its batch is delivered. If it throws, the
-   * consumer stops with that error and does not commit the batch. Default: logs a warning to the console.
-   */
-  onInvalid?: InvalidRecordCallback
-  /** The transports to try, in order. Group members never use `events`. Default: `['websocket', 'events', 'poll']`. */
-  transports?: readonly Transport[]
-  /**
-   * Maximum number of records to prefetch. With `at-most-once` delivery, a crash can lose this many. Default: 1,000.
-   */
-  prefetchRecords?: number
-  /** Maximum number of bytes to prefetch. A single batch that is larger is still received. Default: 1 MiB. */
-  prefetchBytes?: number
-  /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
-  onReset?: (reset: Reset) => void | Promise<void>
-  /**
-   * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
-   */
-  onInterrupted?: (error: unknown) => void | Promise<void>
-}
+import { parseWithValueParser, valueParserOf } from './consumer/value-parser.ts'
 
 /** A batch that the consumer loop has taken from the prefetch buffer. */
 interface BatchDelivery<T> {
@@ -103,12 +46,15 @@ const FEEDS: Readonly<Record<Transport, ConsumerTransportLoop>> = {
   websocket: runWebSocketTransport,
   events: runEventStreamTransport,
   poll: (context, signal) =>
-    (context.membership === null ? runLongPollTransport : runHttpGroupTransport)(context, signal),
+    (context.member === null ? runLongPollTransport : runHttpGroupTransport)(context, signal),
 }
 /** The error codes for a transaction that was aborted, or whose input partitions were reassigned to another member. */
 const TRANSACTION_INVALIDATED_CODES: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])
 const DELETED_INPUT_CODES: ReadonlySet<string> = new Set(['unknown-topic', 'unknown-partition'])
+const CREDENTIAL_CODES: ReadonlySet<string> = new Set(['token-expired', 'token-invalid', 'token-missing'])
 const REQUEST_TIMEOUT_MS = 30_000
+/** How long `close` waits for the current record. It must give up, because that record's handler may be its caller. */
+const CLOSE_WAIT_MS = 2_000
 const RETRY_FIRST_MS = 100
 const RETRY_LONGEST_MS = 5_000
 /** Number of failed connection attempts on one transport before falling back to the next. */
@@ -133,15 +79,25 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   readonly #inbox: PrefetchBuffer
   #transports: readonly Transport[]
   readonly #closing = new AbortController()
+  /** Ends the current connection. */
+  #connection = new AbortController()
+  readonly #warnings: ClientWarnings
+  readonly #tickets: TicketCache | null
+  readonly #member: GroupMember | null
   #transportIndex = 0
   #isOpen = false
+  /** Whether a connection has opened since a credential was last rejected. */
+  #hasConnectedWithCredential = false
   #cursor: string | null
   #connections = 0
   #openedAtMs = 0
   readonly #membership: Membership | null
   #running: Promise<void> | null = null
   #isIterating = false
-  #resolveStopped!: () => void
+  /** Aborts when the consumer loop has stopped and has finished processing its last item. */
+  readonly #stopped = new StopController()
+  /** Settles when a closed consumer has committed and disconnected. Null until it is closed. */
+  #finished: Promise<void> | null = null
   #resolveOpened!: () => void
   #rejectOpened!: (error: unknown) => void
   /**
@@ -154,48 +110,39 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   })
 
   /** @throws {TypeError} If an option is invalid or conflicts with another option. */
-  constructor(options: ConsumerOptions<T>) {
-    const { topics, partition = null, from = 'earliest', cursor = null, tags, parse, prefetchRecords = 1_000 } = options
+  constructor(given: ConsumerOptions<T>) {
+    this.#warnings = new ClientWarnings(given)
+    const options = checkConsumerOptions(given, this.#warnings)
+    const { topics, partition = null, from = 'earliest', cursor = null, tags = [], recordKeys, group, ticket } = options
+    const { prefetchRecords = 1_000, prefetchBytes = 1024 * 1024 } = options
+    const parse = valueParserOf(options)
     this.#options = options
     this.#cursor = cursor
-    if (options.from !== undefined && cursor !== null)
-      throw new TypeError('The "from" and "cursor" options cannot be used together')
     this.#transports = usableTransports(options)
-    checkPrefetch(options)
-    checkSchemaOption(options.schema)
-    this.#inbox = new PrefetchBuffer({ records: prefetchRecords, bytes: options.prefetchBytes ?? 1024 * 1024 }, cursor)
-    const { group } = options
+    this.#inbox = new PrefetchBuffer({ records: prefetchRecords, bytes: prefetchBytes }, cursor)
     this.#membership = group === undefined ? null : new Membership(group, options, this.#inbox)
-    if (this.#membership !== null && (cursor !== null || partition !== null)) {
-      throw new TypeError('The "group" option cannot be used with "cursor" or "partition"')
-    }
-    const { recordKeys } = options
-    if (recordKeys !== undefined && (!Array.isArray(recordKeys) || recordKeys.length === 0))
-      throw new TypeError('The "recordKeys" option must be an array of at least one key')
-    if (recordKeys !== undefined && group !== undefined)
-      throw new TypeError('The "group" option cannot be used with "recordKeys"')
+    this.#member = this.#membership && new GroupMember(this.#membership, this.#inbox, this.#warnings)
+    this.#tickets = ticket === undefined ? null : new TicketCache(ticket)
+    if (this.#tickets !== null) this.#tickets.onExpiring = () => this.#connection.abort()
     this.#context = {
-      brokers: new BrokerSelector(options.brokers, options.key),
+      brokers: new BrokerSelector(options.brokers, options.key, this.#warnings, this.#tickets),
       inbox: this.#inbox,
-      topics: typeof topics === 'string' ? [topics] : [...topics],
+      topics,
       partition,
       from,
       read: parse === undefined ? JSON.parse : (text) => parseWithValueParser(text, parse),
       acceptsBatches: parse === undefined,
-      tags: tags === undefined ? null : [...tags],
+      tags: tags.length === 0 ? null : tags,
       keys: recordKeys === undefined ? null : [...recordKeys],
       isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},
-      membership: this.#membership,
-      consumerStopped: new Promise((resolve) => (this.#resolveStopped = resolve)),
+      member: this.#member,
+      closing: this.#closing.signal,
       requestTimeoutMs: REQUEST_TIMEOUT_MS,
       onConnected: (position) => this.#opened(position),
       onCursorAdvanced: (position) => this.#setResumeCursor(position),
     }
     // Most callers iterate and never use this promise, so its rejection must not count as unhandled.
     this.opened.catch(() => {})
-    if (this.#context.topics.length === 0) throw new TypeError('The "topics" option must contain at least one topic')
-    if (partition !== null && this.#context.topics.length > 1)
-      throw new TypeError('The "partition" option requires exactly one topic')
   }
 
   /**
@@ -225,6 +172,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   /** Iterates over individual records. A consumer can be iterated only once. */
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord<T>, void, undefined> {
     const membership = this.#membership
+    const member = this.#member
     for await (const { batch, stamp } of this.#consumeBatches()) {
       for (const record of batch.records) {
         if (this.#inbox.isInterrupted) await this.#inbox.runPendingCallbacks()
@@ -232,6 +180,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
         if (membership?.shouldDeliver(record, stamp) === false) continue
         yield record
         membership?.markProcessed(record, stamp)
+        if (member?.isBlocked() === true) await member.catchUp()
       }
     }
   }
@@ -271,15 +220,16 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
             yield { batch: batch as RecordBatch<T>, received, stamp }
             this.#advanceCursor(received.cursor)
             this.#membership?.markBatchProcessed(received, stamp)
+            if (this.#member?.isBlocked() === true) await this.#member.catchUp()
           }
         }
         // The buffer's cursor may be past the last record if later records were filtered out.
         if (this.#inbox.isEmpty) this.#cursor = this.#inbox.cursor
       }
     } finally {
-      this.close()
-      this.#resolveStopped()
-      if (this.#membership !== null) await this.#running
+      this.#stopped.abort(null)
+      const finished = this.#beginClose()
+      if (this.#member !== null) await finished.catch(() => {})
     }
   }
 
@@ -366,20 +316,60 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   }
 
   /**
-   * Closes the consumer. Processing of the current record or batch may finish first. If the consumer is in a group, it
-   * then commits its offsets. Finally, the loop or `run` ends.
+   * Closes the consumer. Processing of the current record or batch may finish first, however long it takes. If the
+   * consumer is in a group, it then commits its offsets and leaves. Finally, the loop or `run` ends.
+   *
+   * The promise resolves when all of that is done. If the current record takes more than two seconds, as it does when
+   * its own handler awaits the promise, the promise resolves once the earlier records are committed.
+   *
+   * @throws {NaruError} `commit-failed` if processed records could not be committed. The error is also reported as a
+   * warning, so you need not await the promise.
    */
-  close(): void {
-    this.#closing.abort()
-    this.#end(null)
-    this.resume()
-    if (!this.#isIterating) this.#resolveStopped()
+  close(): Promise<void> {
+    const closed = this.#awaitClose(this.#beginClose())
+    closed.catch(() => {})
+    return closed
   }
 
   /** Closes the consumer at the end of an `await using` block, and waits until it has disconnected and left its group. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.close()
-    await this.#running
+    await this.#beginClose().catch(() => {})
+  }
+
+  async #awaitClose(finished: Promise<void>): Promise<void> {
+    const member = this.#member
+    if (member?.isAttached !== true) return finished
+    await sleep(CLOSE_WAIT_MS, this.#stopped)
+    return this.#stopped.aborted ? finished : member.commitBeforeClose()
+  }
+
+  #beginClose(): Promise<void> {
+    if (this.#finished !== null) return this.#finished
+    this.#closing.abort()
+    this.#end(null)
+    this.resume()
+    if (!this.#isIterating) this.#stopped.abort(null)
+    this.#finished = this.#finish()
+    this.#finished.catch(() => {})
+    return this.#finished
+  }
+
+  /** Waits for the current record, commits, leaves the group and disconnects. */
+  async #finish(): Promise<void> {
+    const member = this.#member
+    let timer: ReturnType<typeof setTimeout> | undefined
+    try {
+      if (member?.isAttached !== true) return
+      // After `pollMs`, the broker no longer accepts the commit.
+      await sleep(this.#options.pollMs ?? limits.GROUP_POLL_MS_DEFAULT, this.#stopped)
+      timer = setTimeout(() => this.#connection.abort(), REQUEST_TIMEOUT_MS)
+      await member.commitBeforeClose()
+    } finally {
+      if (member?.isAttached === true) await member.leave()
+      clearTimeout(timer)
+      this.#connection.abort()
+      await this.#running
+    }
   }
 
   #start(): void {
@@ -395,6 +385,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
 
   #end(error: unknown): void {
     this.#inbox.end(error)
+    this.#tickets?.close()
     this.#rejectOpened(
       error ?? new NaruError('closed', 'The consumer is closed', { outcome: 'none', retryable: false }),
     )
@@ -407,12 +398,14 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
     let failures = 0
     while (!signal.aborted) {
-      const error = await this.#connect(signal)
+      this.#connection = new AbortController()
+      const error = await this.#connect(this.#connection.signal)
+      this.#member?.detach(error)
       if (this.#membership !== null && isMemberRemoved(error)) this.#membership.isJoined = false
       if (signal.aborted) return
-      if (error instanceof NaruError && !error.retryable && this.#membership?.mayRejoin(error) !== true) {
-        return this.#end(error)
-      }
+      // The connection was ended to replace its ticket.
+      if (this.#connection.signal.aborted) continue
+      if (error instanceof NaruError && !error.retryable && !this.#recoverFrom(error)) return this.#end(error)
       // Below feature level 6, a WebSocket member must connect to the group coordinator. HTTP requests need no
       // redirect.
       if (brokers.followLeaderHint(error)) {
@@ -421,6 +414,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
         continue
       }
       this.#notifyInterrupted(error)
+      this.#warnings.failed(error instanceof NaruError ? error : brokers.unreachableError(error))
       if (this.#isOpen) {
         // Reset the backoff only after a stable connection, so that repeated immediate disconnects are retried less
         // often.
@@ -436,6 +430,36 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       }
       this.#isOpen = false
       await sleep(backoff.next(), signal)
+    }
+  }
+
+  /** Prepares a new connection after an error that is not retryable. Returns false if that would not help. */
+  #recoverFrom(error: NaruError): boolean {
+    if (CREDENTIAL_CODES.has(error.code)) {
+      this.#tickets?.discard()
+      // The next credential may be valid, unless this one has just been obtained.
+      const mayRenew = this.#context.brokers.canRenewKey && this.#hasConnectedWithCredential
+      this.#hasConnectedWithCredential = false
+      return mayRenew
+    }
+    if (this.#membership?.mayRejoin(error) !== true) return false
+    if (error.problem?.['timeout'] !== undefined) this.#warnings.warn(error)
+    return true
+  }
+
+  /** Warns about topics that do not exist. A group accepts them, and reads them once they are created. */
+  async #warnOfMissingTopics({ group }: Membership): Promise<void> {
+    const { brokers, topics } = this.#context
+    for (const topic of topics) {
+      // The broker creates the retry topic of a group when it is first needed.
+      if (topic === `${group}.retry`) continue
+      const response = await brokers.request(REQUEST_TIMEOUT_MS, this.#closing.signal, (client, signal) =>
+        getTopic({ client, path: { topic }, signal }),
+      )
+      if (response.kind !== 'refused' || response.problem.code !== 'unknown-topic') continue
+      const { problem } = response
+      const message = `Topic "${topic}" does not exist. Group "${group}" will read it once it is created. Check the "topics" option.`
+      this.#warnings.warn(new NaruError(problem.code, message, { outcome: 'none', retryable: true, problem }))
     }
   }
 
@@ -483,6 +507,9 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
    * before any record arrives.
    */
   #opened(cursor: string | null): void {
+    if (this.#connections === 0 && this.#membership !== null) void this.#warnOfMissingTopics(this.#membership)
+    this.#warnings.recovered()
+    this.#hasConnectedWithCredential = true
     if (!this.#isOpen) {
       this.#connections++
       this.#openedAtMs = Date.now()
@@ -503,14 +530,6 @@ function shouldConsumeAgain(error: unknown, { records }: RecordBatch): boolean {
   if (error.retryable || TRANSACTION_INVALIDATED_CODES.has(error.code)) return true
   // If an input topic or partition was deleted during processing, the group continues without it.
   return DELETED_INPUT_CODES.has(error.code) && records.some(({ topic }) => topic === error.problem?.['topic'])
-}
-
-/** Validates the prefetch limits. With a limit of zero, no record would ever be requested. */
-function checkPrefetch({ prefetchRecords = 1, prefetchBytes = 1 }: ConsumerOptions): void {
-  for (const [name, value] of Object.entries({ prefetchRecords, prefetchBytes })) {
-    if (!(Number.isSafeInteger(value) && value >= 1))
-      throw new TypeError(`${name} must be a positive integer, got ${value}`)
-  }
 }
 
 /** Returns the transports that are usable with this runtime and these options, in the order to try them. */

@@ -15,7 +15,8 @@ export type {
   TopicAlter,
   TopicCreate,
 } from '../../openapi/client/index.ts'
-export { Consumer, type ConsumerOptions, type Transport } from './consumer.ts'
+export { Consumer } from './consumer.ts'
+export type { ConsumerOptions, Transport } from './consumer/options.ts'
 export type { RecordBatch, Reset } from './consumer/prefetch-buffer.ts'
 export type { GroupOptions, GroupPartition } from './consumer/membership.ts'
 export { NaruError, type ClientCode, type Outcome } from './naru-error.ts'

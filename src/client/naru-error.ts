@@ -13,11 +13,13 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  *
  * - `buffer-full`: too many records are waiting for space in the producer's buffer.
  * - `closed`: the producer, consumer or transaction is closed.
+ * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
+ * - `ignored-option`: an option has no effect. This code is used only for warnings.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `unreachable`: no broker responded.
  */
-export type ClientCode = 'buffer-full' | 'closed' | 'delivery-timeout' | 'invalid-record' | 'unreachable'
+export type ClientCode = 'buffer-full' | 'closed' | 'commit-failed' | 'delivery-timeout' | 'ignored-option' | 'invalid-record' | 'unreachable'
 
 /**
  * The error type for failed operations. Switch on `code`, and check `retryable` and `outcome` before you retry.

@@ -3,6 +3,8 @@
 
 import { errorMessageOf } from './brokers.ts'
 import { NaruError } from './naru-error.ts'
+import { rule } from './option-rules.ts'
+import { isPlainJson, restoreBytes, restoreDates, type Restorer } from './stored-value.ts'
 
 /** A validator that implements version 1 of Standard Schema. It accepts `Input` values and returns `Output` values. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -27,20 +29,68 @@ export type SchemaValidationResult = { readonly value: unknown } | NaruError
 /** Maximum number of issues that an error message lists. */
 const ISSUES_SHOWN_MAX = 5
 
+/** The `invalid-record` error for a schema that threw an exception instead of returning issues. */
+export class SchemaThrewError extends NaruError {}
+
+export const SCHEMA_RULE = rule.where(
+  'a Standard Schema, such as a zod or valibot schema',
+  (schema) => typeof (schema as StandardSchema | null)?.['~standard']?.validate === 'function',
+)
+
 /** @throws {TypeError} If the `schema` option is set and is not a Standard Schema. */
 export function checkSchemaOption(schema: StandardSchema | undefined): void {
-  if (schema === undefined || typeof schema?.['~standard']?.validate === 'function') return
-  throw new TypeError('The "schema" option must be a Standard Schema, such as a zod or valibot schema')
+  if (schema === undefined || SCHEMA_RULE.read(schema) !== undefined) return
+  throw new TypeError(`The "schema" option must be ${SCHEMA_RULE.expected}`)
+}
+
+type Pending<Result> = Result | Promise<Result>
+
+/**
+ * Validates a value that was read from the broker. Dates, and bytes that are valid UTF-8, are read as strings. If the
+ * schema rejects such a string, it is offered the date or the bytes instead. Returns a promise only if the schema is
+ * asynchronous. If the validator throws, the result is a `SchemaThrewError`.
+ */
+export function validateValue(schema: StandardSchema, value: unknown): Pending<SchemaValidationResult> {
+  const first = runSchema(schema, value)
+  if (!(first instanceof Promise) && !(first instanceof NaruError)) return first
+  return andThen(first, (result) => {
+    if (!(result instanceof NaruError) || result instanceof SchemaThrewError) return result
+    const paths = (result.cause as readonly SchemaIssue[]).map(keysOf)
+    return andThen(
+      validateRestored(schema, (wrap) => restoreDates(value, paths, wrap), value),
+      (dated) =>
+        dated ??
+        andThen(
+          validateRestored(schema, (wrap) => restoreBytes(value, wrap), value),
+          (bytes) => bytes ?? result,
+        ),
+    )
+  })
 }
 
 /**
- * Validates a value. Returns a promise only if the schema is asynchronous. If the validator throws, the value counts as
- * invalid.
+ * Validates a value whose dates or bytes are restored. Returns null if there are none or the schema rejects them. Also
+ * returns null if the schema accepts an empty object in their place, because it then expects neither dates nor bytes.
  */
-export function validateValue(
+function validateRestored(
   schema: StandardSchema,
-  value: unknown,
-): SchemaValidationResult | Promise<SchemaValidationResult> {
+  restore: (wrap: Restorer) => unknown,
+  stored: unknown,
+): Pending<SchemaValidationResult | null> {
+  const restored = restore((part) => part)
+  if (restored === stored) return null
+  return andThen(runSchema(schema, restored), (result) => {
+    if (result instanceof NaruError) return null
+    const withEmptyObjects = restore(() => ({}))
+    return andThen(runSchema(schema, withEmptyObjects), (probe) => (probe instanceof NaruError ? result : null))
+  })
+}
+
+function andThen<From, To>(pending: Pending<From>, next: (result: From) => Pending<To>): Pending<To> {
+  return pending instanceof Promise ? pending.then(next) : next(pending)
+}
+
+function runSchema(schema: StandardSchema, value: unknown): Pending<SchemaValidationResult> {
   try {
     const result = schema['~standard'].validate(value)
     return result instanceof Promise ? result.then(toValidation, validatorThrewError) : toValidation(result)
@@ -52,18 +102,37 @@ export function validateValue(
 /**
  * Validates the value of a record that is about to be produced. Tombstones have no value and are not validated.
  *
- * @throws {NaruError} `invalid-record` if the value does not match the schema.
+ * @throws {NaruError} `invalid-record` if the value does not match the schema, or would not match it when it is read.
  * @throws {TypeError} If the schema is asynchronous, because waiting for it could reorder records.
  */
 export function checkProducedValue(
   schema: StandardSchema | undefined,
-  record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true },
+  record: { readonly value?: unknown; readonly json?: unknown; readonly tombstone?: true | undefined },
 ): void {
   // If the record is not an object, the record encoder reports the error later.
   if (schema === undefined || typeof record !== 'object' || record === null || record.tombstone === true) return
-  const validation = validateValue(schema, record.json === undefined ? record.value : parseJsonField(record.json))
+  const { value, json } = record
+  const validation = runSchema(schema, json === undefined ? value : parseJsonField(json))
   if (validation instanceof Promise) throw new TypeError('The "schema" option of a Producer must be synchronous')
   if (validation instanceof NaruError) throw validation
+  if (json === undefined && !isPlainJson(value)) checkReadable(schema, value)
+}
+
+/** Throws if storing the value as JSON changes it so that it no longer matches the schema. */
+function checkReadable(schema: StandardSchema, value: unknown): void {
+  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return
+  let stored: unknown
+  try {
+    stored = JSON.parse(JSON.stringify(value))
+  } catch {
+    // The record encoder reports a value that cannot be serialized.
+    return
+  }
+  const validation = validateValue(schema, stored)
+  if (!(validation instanceof NaruError)) return
+  const advice = 'After it is stored as JSON, the value no longer matches the schema. Convert it to JSON types first.'
+  const { message, cause } = validation
+  throw new NaruError('invalid-record', `${message}. ${advice}`, { outcome: 'none', retryable: false, cause })
 }
 
 function parseJsonField(json: unknown): unknown {
@@ -76,15 +145,17 @@ function parseJsonField(json: unknown): unknown {
 
 function toValidation(result: SchemaResult<unknown>): SchemaValidationResult {
   if (result.issues === undefined) return result
-  const shown = result.issues.slice(0, ISSUES_SHOWN_MAX).map(({ message, path = [] }) => {
-    const keys = path.map((segment) => String(typeof segment === 'object' ? segment.key : segment))
-    return `${['value', ...keys].join('.')}: ${message}`
-  })
+  const shown = result.issues.slice(0, ISSUES_SHOWN_MAX).map((issue) => `${['value', ...keysOf(issue)].join('.')}: ${issue.message}`)
   return invalidValueError(shown.join('; '), result.issues)
 }
 
-function validatorThrewError(error: unknown): NaruError {
-  return invalidValueError(`the schema threw an error (${errorMessageOf(error)})`, error)
+function keysOf({ path = [] }: SchemaIssue): string[] {
+  return path.map((segment) => String(typeof segment === 'object' ? segment.key : segment))
+}
+
+function validatorThrewError(cause: unknown): NaruError {
+  const message = `Invalid record: the schema threw an error (${errorMessageOf(cause)})`
+  return new SchemaThrewError('invalid-record', message, { outcome: 'none', retryable: false, cause })
 }
 
 function invalidValueError(reason: string, cause: unknown): NaruError {

@@ -32,47 +32,47 @@ export interface PendingCommit {
 /** Consumer options for consumer groups. */
 export interface GroupOptions {
   /** The consumer group to join. Its members share the partitions, and the broker stores their committed offsets. */
-  group?: string
+  group?: string | undefined
   /**
    * The name of this member in the group. If another consumer joins with the same name, this one fails with `fenced`.
    * Default: a random name.
    */
-  member?: string
+  member?: string | undefined
   /**
    * The delivery guarantee. `at-least-once` commits a record after it is processed. `at-most-once` commits it before
    * the broker sends it. All members must use the same value. Default: `at-least-once`.
    */
-  delivery?: 'at-least-once' | 'at-most-once'
+  delivery?: 'at-least-once' | 'at-most-once' | undefined
   /**
    * The partition assignment strategy. `sticky` moves as few partitions as possible in a rebalance. `range` gives each
    * member a contiguous range of each topic. All members must use the same value. Default: `sticky`.
    */
-  assignor?: 'sticky' | 'range'
+  assignor?: 'sticky' | 'range' | undefined
   /** Session timeout. The broker removes a member that sends no heartbeat for this long. Default: 45 seconds. */
-  sessionMs?: number
+  sessionMs?: number | undefined
   /** Maximum time to process one record or batch before the broker removes the member. Default: 5 minutes. */
-  pollMs?: number
+  pollMs?: number | undefined
   /**
    * Maximum time to release revoked partitions in a rebalance before the broker removes the member. Default: 1 minute.
    */
-  rebalanceMs?: number
+  rebalanceMs?: number | undefined
   /**
    * Static membership ID. A consumer that rejoins with the same ID within `sessionMs` gets the same partitions without
    * a rebalance.
    */
-  static?: string
+  static?: string | undefined
   /** Called when partitions are assigned, before their first record is delivered. */
-  onAssigned?: (partitions: readonly GroupPartition[]) => void | Promise<void>
+  onAssigned?: ((partitions: readonly GroupPartition[]) => void | Promise<void>) | undefined
   /**
    * Called between records when partitions are revoked. After it returns, the consumer commits the processed offsets
    * and releases the partitions.
    */
-  onRevoked?: (partitions: readonly GroupPartition[]) => void | Promise<void>
+  onRevoked?: ((partitions: readonly GroupPartition[]) => void | Promise<void>) | undefined
   /**
    * Called when partitions are lost without an orderly revocation, for example after a session timeout. Another member
    * may already own them and will receive the uncommitted records again.
    */
-  onLost?: (partitions: readonly GroupPartition[]) => void | Promise<void>
+  onLost?: ((partitions: readonly GroupPartition[]) => void | Promise<void>) | undefined
 }
 
 /** The assignment of one partition to this member. It lasts until the member releases or loses the partition. */
@@ -186,6 +186,7 @@ export class Membership {
    * processed offsets.
    */
   revoked(partitions: readonly GroupPartition[]): Promise<void> {
+    if (partitions.length === 0) return Promise.resolve()
     this.#stamp++
     for (const { topic, partition } of partitions) {
       const assignment = this.#findAssignment(topic, partition)
@@ -219,9 +220,13 @@ export class Membership {
     this.#scheduleCallback(this.#options.onLost, partitions)
   }
 
+  get hasPendingCommit(): boolean {
+    return this.#processedCursor !== null || this.#uncommittedAssignments.length > 0
+  }
+
   /** Returns and clears the positions processed since the last call. Returns null if there are none. */
   takePendingCommit(): PendingCommit | null {
-    if (this.#processedCursor === null && this.#uncommittedAssignments.length === 0) return null
+    if (!this.hasPendingCommit) return null
     const offsets = this.#uncommittedAssignments.map(({ place, processedOffset }) => ({
       ...place,
       nextOffset: processedOffset,
@@ -282,14 +287,14 @@ export class Membership {
   }
 
   /**
-   * Marks this batch and all earlier ones as processed. If a rebalance caused records to be skipped, the member commits
-   * explicit per-partition offsets instead of the batch's cursor.
+   * Marks this batch and all earlier ones as processed. If a rebalance caused records to be skipped, or if the batch has
+   * no cursor, the member commits explicit per-partition offsets.
    */
   markBatchProcessed({ cursor, records }: RecordBatch, stamp: number): void {
     if (this.isTransactional) return
-    if (stamp !== this.#stamp) {
+    if (stamp !== this.#stamp || cursor === '') {
       if (!this.isAtMostOnce) for (const record of records) this.#recordOffset(record, stamp)
-    } else if (cursor !== '' && !this.isAtMostOnce) {
+    } else if (!this.isAtMostOnce) {
       this.#clearProcessedOffsets()
       this.#processedCursor = cursor
     }
@@ -302,6 +307,7 @@ export class Membership {
    */
   advanceCursor(cursor: string): void {
     if (this.isAtMostOnce || cursor === '') return
+    this.#clearProcessedOffsets()
     this.#processedCursor = cursor
     this.onProcessed?.()
   }

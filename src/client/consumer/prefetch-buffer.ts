@@ -2,6 +2,7 @@
 // its size. It outlives connections, so a new connection resumes after the last buffered batch.
 
 import { Deque } from '../../core/base/index.ts'
+import type { StopSignal } from '../stop.ts'
 import type { ConsumedRecord } from './consumed-record.ts'
 
 /** Records from one topic that were received together. */
@@ -192,7 +193,7 @@ export class PrefetchBuffer {
   }
 
   /** Waits up to `ms` for all buffered records to be processed. Resolves to whether the consumer loop is idle. */
-  async whenIdle(ms: number, signal: AbortSignal): Promise<boolean> {
+  async whenIdle(ms: number, signal: StopSignal): Promise<boolean> {
     if (this.isIdle || signal.aborted) return this.isIdle
     await new Promise<void>((resolve) => {
       const wake = (): void => {

@@ -9,8 +9,33 @@ import {
   skipJsonString,
   skipJsonValue,
 } from '../../core/record/index.ts'
+import { rule } from '../option-rules.ts'
 
 export type RecordValueParser = (json: string) => unknown
+
+/** The options that decide how a reader receives record values. */
+export interface ValueOptions {
+  /** Parses each JSON value. Default: `JSON.parse`, which rounds integers above 2^53. */
+  parse?: RecordValueParser | undefined
+  /**
+   * With `bytes`, every value is a `Uint8Array`: the stored bytes, the UTF-8 text of a JSON string, or the JSON text of
+   * any other value. Cannot be used with `parse`. Default: `auto`, with which bytes that are valid UTF-8 are a string.
+   */
+  valueFormat?: 'auto' | 'bytes' | undefined
+}
+
+export const VALUE_RULES = { parse: rule.callback, valueFormat: rule.oneOf(['auto', 'bytes']) }
+
+/**
+ * Returns the parser for record values, or undefined if they are parsed as JSON.
+ *
+ * @throws {TypeError} If the options conflict.
+ */
+export function valueParserOf({ parse, valueFormat }: ValueOptions): RecordValueParser | undefined {
+  if (valueFormat !== 'bytes') return parse
+  if (parse !== undefined) throw new TypeError(`The "parse" option cannot be used with valueFormat: 'bytes'`)
+  return (json) => encoder.encode(json.startsWith('"') ? (JSON.parse(json) as string) : json)
+}
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })

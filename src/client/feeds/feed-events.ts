@@ -19,6 +19,7 @@ export async function runEventStreamTransport(context: ConsumerTransportContext,
   const leaving = new AbortController()
   const leave = (): void => leaving.abort()
   signal.addEventListener('abort', leave)
+  if (signal.aborted) leave()
   const watch = context.brokers.watch(leave)
   let silence = setTimeout(leave, FIRST_EVENT_TIMEOUT_MS)
   try {
@@ -41,6 +42,7 @@ export async function runEventStreamTransport(context: ConsumerTransportContext,
 async function openStream(context: ConsumerTransportContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
   const { brokers, topics, partition, keys, tags, isolation } = context
   const position = {
+    ...(await brokers.ticketQuery(context.requestTimeoutMs, signal)),
     ...resumePosition(context),
     ...(tags === null ? null : { tag: tags }),
     ...(keys === null ? null : { key: keys }),

@@ -1,18 +1,20 @@
-// Runs a group member over HTTP. Each poll commits the records that the previous poll returned, so the member polls
-// only after it has processed those records. Heartbeats keep the member alive during processing.
+// Runs a group member over HTTP. A poll reads from the committed offsets, so the member polls only after it has
+// processed all received records. In the meantime, heartbeats keep it in the group and report rebalances.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
+import { limits } from '../../core/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
-import type { BrokerResponse } from '../brokers.ts'
+import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
 import { NaruError } from '../naru-error.ts'
-import { bufferBatch, type ConsumerTransportContext, bufferOffsetResets } from './feed.ts'
+import { StopController, type StopSignal } from '../stop.ts'
+import { bufferResponseRecords, type ConsumerTransportContext, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
 /** Maximum number of attempts per request. After that, the consumer reconnects. */
 const ATTEMPTS_MAX = 5
-/** How long a closing consumer waits for the current record to be processed. */
-const LEAVE_TIMEOUT_MS = 30_000
+/** How long processed records wait for a commit. A fast application polls first, and the poll carries the commit. */
+const COMMIT_DELAY_MS = 100
 /** Timeout for leaving the group after the connection is lost. */
 const DISCONNECTED_LEAVE_TIMEOUT_MS = 5_000
 
@@ -39,25 +41,13 @@ interface Request {
   body?: object
   query?: Record<string, unknown>
   timeoutMs?: number
+  /** Aborts the request. Default: the end of the session. */
+  signal?: StopSignal
 }
 
 export async function runHttpGroupTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
-  const { membership } = context
-  if (membership === null) throw new TypeError('a group member requires the group option')
-  const polling = new HttpMemberSession(context, membership, signal)
-  try {
-    await polling.run()
-  } catch (error) {
-    const isFinal = error instanceof NaruError && !error.retryable && !membership.mayRejoin(error)
-    if (isMemberRemoved(error)) membership.isJoined = false
-    // The consumer loop first processes and commits the buffered records, and then receives this error.
-    if (isFinal) context.inbox.end(error)
-    if (isFinal || signal.aborted) await polling.leave().catch(() => {})
-    throw error
-  } finally {
-    if (signal.aborted && membership.isJoined) await polling.leave().catch(() => {})
-    membership.lost()
-  }
+  if (context.member === null) throw new TypeError('a group member requires the group option')
+  await new HttpMemberSession(context, context.member).run(signal)
 }
 
 /**
@@ -85,10 +75,11 @@ export async function leaveGroup({ brokers }: ConsumerTransportContext, membersh
  * process.
  */
 export async function throwIfMemberReplaced(
-  { brokers, membership, requestTimeoutMs }: ConsumerTransportContext,
-  stopping: AbortSignal,
+  { brokers, member, requestTimeoutMs }: ConsumerTransportContext,
+  stopping: StopSignal,
 ): Promise<void> {
-  if (membership === null || !membership.hasExplicitName || membership.latestGeneration === null) return
+  const membership = member?.membership
+  if (membership === undefined || !membership.hasExplicitName || membership.latestGeneration === null) return
   const request = { body: { generation: membership.latestGeneration }, url: `${urlOf(membership)}/heartbeat` }
   const response = await brokers.request(requestTimeoutMs, stopping, (client, signal) =>
     client.post({ ...request, headers: { 'content-type': 'application/json' }, signal }),
@@ -102,39 +93,96 @@ function urlOf({ group, member }: Membership): string {
 }
 
 /** One session of a group member over HTTP, from joining the group until the consumer closes or has to reconnect. */
-class HttpMemberSession {
+class HttpMemberSession implements MemberChannel {
+  readonly commitDelayMs = COMMIT_DELAY_MS
   readonly #context: ConsumerTransportContext
+  readonly #member: GroupMember
   readonly #membership: Membership
-  readonly #signal: AbortSignal
+  readonly #ended = new StopController()
+  /** Aborts when no more records are needed. */
+  readonly #stopPolling = new StopController()
   readonly #path: string
   #generation = 0
   #heartbeatMs = 0
-  /** The positions that are being committed by the poll in flight. */
-  #inFlightCommit: PendingCommit | null = null
+  #owesRelease = false
 
-  constructor(context: ConsumerTransportContext, membership: Membership, signal: AbortSignal) {
+  constructor(context: ConsumerTransportContext, member: GroupMember) {
     this.#context = context
-    this.#membership = membership
-    this.#signal = signal
-    this.#path = `/members/${encodeURIComponent(membership.member)}`
+    this.#member = member
+    this.#membership = member.membership
+    this.#path = `/members/${encodeURIComponent(member.membership.member)}`
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { closing } = this.#context
+    const stopPolling = (): void => this.#stopPolling.abort(closing.reason)
+    const end = (): void => {
+      stopPolling()
+      this.#ended.abort(signal.reason)
+    }
+    closing.addEventListener('abort', stopPolling)
+    signal.addEventListener('abort', end)
+    try {
+      await this.#participate()
+    } finally {
+      closing.removeEventListener('abort', stopPolling)
+      signal.removeEventListener('abort', end)
+      end()
+    }
+  }
+
+  async commit({ cursor, offsets }: PendingCommit): Promise<void> {
+    if (cursor !== null) await this.#putOffsets({ cursor })
+    if (offsets.length > 0) await this.#putOffsets({ offsets })
+  }
+
+  /** Sends an empty commit. If it fails, the next heartbeat finds the cause. */
+  signalProgress(): void {
+    this.#putOffsets({ offsets: [] }).catch(() => {})
+  }
+
+  release(): void {
+    this.#owesRelease = true
+  }
+
+  async leave(): Promise<void> {
+    // Send the generation, because another process may have taken over the member name.
+    const of = this.#membership.hasExplicitName ? { query: { generation: this.#generation } } : null
+    await this.#request({ method: 'delete', path: this.#path, ...of })
   }
 
   /** Joins the group, then polls whenever all received records are processed, and sends heartbeats in between. */
-  async run(): Promise<void> {
+  async #participate(): Promise<void> {
     const { isJoined, generation } = this.#membership
     // After a reconnect, check membership with a heartbeat. A join would fence a process that has taken over the member
     // name.
     const isBack = isJoined && generation !== null
     if (isBack) this.#generation = generation
-    if (!isBack) await throwIfMemberReplaced(this.#context, this.#signal)
-    const status = isBack ? await this.#heartbeat() : await this.#join()
-    this.#membership.isJoined = true
-    await this.#applyAssignment(status)
+    else await throwIfMemberReplaced(this.#context, this.#ended)
+    let status: MemberStatus | null = isBack ? await this.#heartbeat() : await this.#join()
+    this.#member.attach(this)
     this.#context.onConnected(null)
-    while (!this.#signal.aborted) {
-      if (await this.#context.inbox.whenIdle(this.#heartbeatMs, this.#signal)) await this.#poll()
-      else if (!this.#signal.aborted) await this.#heartbeat()
+    for (;;) {
+      if (status !== null) await this.#applyStatus(status)
+      if (this.#ended.aborted) return
+      status = await this.#step()
     }
+  }
+
+  /** Sends the next poll or heartbeat. Returns the member's status, or null if it is unchanged. */
+  async #step(): Promise<MemberStatus | null> {
+    if (this.#owesRelease) {
+      this.#owesRelease = false
+      const owned = this.#membership.assignedPartitions
+      const topics = [...new Set(owned.map(({ topic }) => topic))]
+      const partitionsOf = (name: string): number[] => owned.flatMap((one) => (one.topic === name ? one.partition : []))
+      return this.#heartbeat({ owned: topics.map((topic) => ({ topic, partitions: partitionsOf(topic) })) })
+    }
+    const isIdle = await this.#context.inbox.whenIdle(this.#heartbeatMs, this.#stopPolling)
+    if (!this.#stopPolling.aborted) return isIdle ? this.#poll() : this.#heartbeat()
+    // The consumer is closing, and stays in the group while the application finishes its current record.
+    await sleep(this.#heartbeatMs / 2, this.#ended)
+    return this.#ended.aborted ? null : this.#heartbeat()
   }
 
   #join(): Promise<MemberStatus> {
@@ -145,153 +193,106 @@ class HttpMemberSession {
     const body = { topics, from, ...(tags === null ? null : { tags }), ...settings, ...takeOver }
     // Wait for the join response even if the consumer is closing. Otherwise the join could reach the broker after the
     // leave request. The group would then have a member without a running consumer.
-    return this.#request<MemberStatus>({ method: 'put', path: this.#path, body }, new AbortController().signal)
-  }
-
-  /** Commits the processed offsets and leaves the group. */
-  async leave(): Promise<void> {
-    if (!this.#membership.isJoined) return
-    this.#membership.isJoined = false
-    const limit = new AbortController()
-    const timer = setTimeout(() => limit.abort(), LEAVE_TIMEOUT_MS)
-    try {
-      await Promise.race([this.#context.consumerStopped, sleep(LEAVE_TIMEOUT_MS, limit.signal)])
-      // Resend the commit, because the poll that carried it was aborted. If the broker did receive that poll, the
-      // resent commit is either a duplicate or refers to a partition that has since been reassigned.
-      if (this.#inFlightCommit !== null) await this.#commit(this.#inFlightCommit, limit.signal).catch(() => {})
-      await this.#commit(this.#membership.takePendingCommit(), limit.signal).catch(() => {})
-      // Send the generation, because another process may have taken over the member name.
-      const of = this.#membership.hasExplicitName ? { query: { generation: this.#generation } } : null
-      await this.#request({ method: 'delete', path: this.#path, ...of }, limit.signal)
-    } finally {
-      clearTimeout(timer)
-      limit.abort()
-    }
+    return this.#request({ method: 'put', path: this.#path, body, signal: new StopController() })
   }
 
   /**
    * Commits the processed offsets and fetches the next records. If the generation changed, fetches the new assignment
    * before delivering them.
    */
-  async #poll(): Promise<void> {
-    const { inbox, isolation } = this.#context
-    const done = this.#membership.takePendingCommit()
-    this.#inFlightCommit = done
-    if (done !== null && done.offsets.length > 0) await this.#putOffsets({ offsets: done.offsets }, this.#signal)
-    const query = {
-      wait: `${POLL_WAIT_S}s`,
-      limit: inbox.bounds.records,
-      generation: this.#generation,
-      ...isolation,
-      ...(done === null || done.cursor === null ? null : { commit: done.cursor }),
+  async #poll(): Promise<MemberStatus | null> {
+    const { inbox, isolation, requestTimeoutMs } = this.#context
+    const limit = Math.min(inbox.bounds.records, limits.FETCH_RECORDS_MAX)
+    const send = (commit: string | null): Promise<string> =>
+      this.#requestText({
+        method: 'post',
+        path: `${this.#path}/poll`,
+        query: { wait: `${POLL_WAIT_S}s`, limit, generation: this.#generation, ...isolation, ...(commit && { commit }) },
+        timeoutMs: requestTimeoutMs + POLL_WAIT_S * 1000,
+        signal: this.#stopPolling,
+      })
+    let text: string
+    try {
+      text = await this.#member.commitWith(send)
+    } catch (error) {
+      if (this.#stopPolling.aborted) return null
+      throw error
     }
-    const timeoutMs = this.#context.requestTimeoutMs + POLL_WAIT_S * 1000
-    const polled = await this.#request<PollResponse>({ method: 'post', path: `${this.#path}/poll`, query, timeoutMs })
-    this.#inFlightCommit = null
+    const polled = this.#context.read(text) as PollResponse
     const isAsBefore = polled.generation === this.#generation && polled.state !== 'revoking'
     const status = isAsBefore ? null : await this.#heartbeat()
-    if (status !== null) this.#addAssigned(status)
-    this.#bufferRecords(polled)
-    if (status !== null) await this.#applyAssignment(status)
+    // A partition can be assigned and revoked again before the member sees the assignment. Such partitions are added
+    // too, because their records may already have arrived.
+    if (status !== null) this.#adopt(status, [...status.assignment, ...(status.revoke ?? [])])
+    bufferOffsetResets(this.#context, polled.resets, polled.cursor)
+    bufferResponseRecords(this.#context, polled, text.length, '')
+    // The cursor may have advanced past records that were filtered out for this consumer.
+    if (polled.records.length === 0) this.#membership.advanceCursor(polled.cursor)
+    return status
   }
 
   /** Sends a heartbeat and returns the current assignment. */
-  async #heartbeat(): Promise<MemberStatus> {
-    const body = { generation: this.#generation }
-    return this.#request<MemberStatus>({ method: 'post', path: `${this.#path}/heartbeat`, body })
+  #heartbeat(fields: { owned?: TopicPartitions[] } = {}): Promise<MemberStatus> {
+    const body = { generation: this.#generation, ...fields }
+    return this.#request({ method: 'post', path: `${this.#path}/heartbeat`, body })
   }
 
-  async #commit(done: PendingCommit | null, signal: AbortSignal): Promise<void> {
-    if (done === null) return
-    if (done.cursor !== null) await this.#putOffsets({ cursor: done.cursor }, signal)
-    if (done.offsets.length > 0) await this.#putOffsets({ offsets: done.offsets }, signal)
+  #putOffsets(offsets: object): Promise<unknown> {
+    const body = { member: this.#membership.member, generation: this.#generation, ...offsets }
+    return this.#request({ method: 'put', path: '/offsets', body })
   }
 
-  #putOffsets(offsets: object, signal: AbortSignal): Promise<unknown> {
-    const { member } = this.#membership
-    const body = { member, generation: this.#generation, ...offsets }
-    return this.#request({ method: 'put', path: '/offsets', body }, signal)
-  }
-
-  /**
-   * Applies the partition assignment from the coordinator. The next poll confirms that this member has released the
-   * partitions that are no longer assigned to it.
-   */
-  async #applyAssignment(status: MemberStatus): Promise<void> {
-    this.#addAssigned(status)
+  /** Applies the assignment from the coordinator. Sends heartbeats until any revoked partitions can be released. */
+  async #applyStatus(status: MemberStatus): Promise<void> {
+    this.#adopt(status, status.assignment)
     const assigned = new Set(flattenPartitions(status.assignment).map(keyOf))
     const dropped = this.#membership.assignedPartitions.filter((groupPartition) => !assigned.has(keyOf(groupPartition)))
-    if (dropped.length > 0) await Promise.race([this.#membership.revoked(dropped), this.#context.consumerStopped])
-    this.#generation = status.generation
-    this.#membership.generation = status.generation
-    this.#membership.latestGeneration = status.generation
-    this.#heartbeatMs = status.heartbeatMs
-  }
-
-  /**
-   * Adds newly assigned partitions to the member. A partition can be assigned and revoked again before the member sees
-   * the assignment. Such partitions are added too, because their records may already have arrived.
-   */
-  #addAssigned({ assignment, revoke = [] }: MemberStatus): void {
-    const owned = new Set(this.#membership.assignedPartitions.map(keyOf))
-    this.#membership.assigned(
-      flattenPartitions([...assignment, ...revoke]).filter((groupPartition) => !owned.has(keyOf(groupPartition))),
-    )
-  }
-
-  /** Adds the records of a poll response to the prefetch buffer, one batch per topic. */
-  #bufferRecords({ records, cursor, caughtUp, resets }: PollResponse): void {
-    bufferOffsetResets(this.#context, resets, cursor)
-    for (let start = 0; start < records.length;) {
-      const topic = records[start].topic ?? this.#context.topics[0]
-      let end = start + 1
-      while (end < records.length && (records[end].topic ?? topic) === topic) end++
-      // Only the last batch has a cursor, because the cursor covers the entire response.
-      const isLast = end === records.length
-      const part = {
-        topic,
-        records: records.slice(start, end),
-        cursor: isLast ? cursor : '',
-        caughtUp: isLast && caughtUp,
-      }
-      bufferBatch(this.#context, part, JSON.stringify(part.records).length)
-      start = end
+    if (dropped.length === 0 && (status.revoke ?? []).length === 0) return
+    const waiting = new StopController()
+    const stopWaiting = (): void => waiting.abort(null)
+    const revoking = this.#member.revoke(dropped)
+    revoking.then(stopWaiting, stopWaiting)
+    this.#ended.addEventListener('abort', stopWaiting)
+    while (!waiting.aborted && !this.#ended.aborted) {
+      await sleep(this.#heartbeatMs, waiting)
+      if (!waiting.aborted) await this.#heartbeat()
     }
-    // The cursor may have advanced past records that were filtered out for this consumer.
-    if (records.length === 0) this.#membership.advanceCursor(cursor)
+    this.#ended.removeEventListener('abort', stopWaiting)
+    if (!this.#ended.aborted) await revoking
+  }
+
+  /** Takes over the generation of `status`, and adds those of `partitions` that the member does not own yet. */
+  #adopt({ generation, heartbeatMs }: MemberStatus, partitions: readonly TopicPartitions[]): void {
+    this.#generation = this.#membership.generation = this.#membership.latestGeneration = generation
+    this.#heartbeatMs = heartbeatMs
+    const owned = new Set(this.#membership.assignedPartitions.map(keyOf))
+    this.#membership.assigned(flattenPartitions(partitions).filter((one) => !owned.has(keyOf(one))))
+  }
+
+  async #request<Data>(request: Request): Promise<Data> {
+    return JSON.parse(await this.#requestText(request)) as Data
   }
 
   /** Sends an idempotent request, and retries it with backoff. */
-  async #request<Data>(request: Request, signal = this.#signal): Promise<Data> {
+  async #requestText({ method, path, body, query, timeoutMs, signal = this.#ended }: Request): Promise<string> {
+    const { brokers, requestTimeoutMs } = this.#context
     const backoff = new Backoff(100, 2_000)
     for (let attempt = 1; ; attempt++) {
-      const response = await this.#requestOnce<Data>(request, signal)
+      const response = await brokers.request(timeoutMs ?? requestTimeoutMs, signal, (client, limited) =>
+        client[method]<{ 200: string }>({
+          url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,
+          ...(body === undefined ? null : { body, headers: { 'content-type': 'application/json' } }),
+          ...(query === undefined ? null : { query }),
+          parseAs: 'text',
+          signal: limited,
+        }),
+      )
       if (response.kind === 'done') return response.data
       const isFinal = response.kind === 'refused' && !response.problem.retryable
-      if (isFinal || attempt === ATTEMPTS_MAX || signal.aborted) {
-        throw response.kind === 'lost'
-          ? this.#context.brokers.unreachableError(response.error)
-          : NaruError.of(response.problem)
-      }
+      if (isFinal || attempt === ATTEMPTS_MAX || signal.aborted || this.#ended.aborted)
+        throw response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
       await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), signal)
     }
-  }
-
-  async #requestOnce<Data>(
-    { method, path, body, query, timeoutMs }: Request,
-    signal: AbortSignal,
-  ): Promise<BrokerResponse<Data>> {
-    const { brokers, requestTimeoutMs } = this.#context
-    const response = await brokers.request(timeoutMs ?? requestTimeoutMs, signal, (client, limited) =>
-      client[method]<{ 200: string }>({
-        url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,
-        ...(body === undefined ? null : { body, headers: { 'content-type': 'application/json' } }),
-        ...(query === undefined ? null : { query }),
-        parseAs: 'text',
-        signal: limited,
-      }),
-    )
-    return response.kind === 'done' ? { ...response, data: this.#context.read(response.data) as Data } : response
   }
 }
 

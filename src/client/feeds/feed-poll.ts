@@ -1,9 +1,10 @@
 // Receives records by long polling, which works on networks that block WebSockets and event streams.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
+import { limits } from '../../core/base/index.ts'
 import type { BrokerResponse } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { bufferBatch, type ConsumerTransportContext, resumePosition, bufferOffsetResets } from './feed.ts'
+import { bufferResponseRecords, type ConsumerTransportContext, resumePosition, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
 
@@ -20,28 +21,29 @@ export async function pollOnce(context: ConsumerTransportContext, signal: AbortS
   if (response.kind === 'lost') throw context.brokers.unreachableError(response.error)
   if (response.kind === 'refused') throw NaruError.of(response.problem)
   context.brokers.switchToLeader(response.leaderUrl)
-  bufferResponse(context, response.data)
+  bufferResponse(context, context.read(response.data) as Fetched, response.data.length)
 }
 
 /**
  * Sends one fetch request. Its `clamp` parameter makes the broker skip deleted offsets instead of returning an error,
  * as it does for WebSockets and event streams.
  */
-async function fetchRecords(context: ConsumerTransportContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
+async function fetchRecords(context: ConsumerTransportContext, signal: AbortSignal): Promise<BrokerResponse<string>> {
   const { brokers, topics, partition, keys, tags, isolation, inbox, requestTimeoutMs } = context
   const query = {
+    ...(await brokers.ticketQuery(requestTimeoutMs, signal)),
     ...resumePosition(context),
     ...(tags === null ? null : { tag: tags }),
     ...(keys === null ? null : { key: keys }),
     ...isolation,
     clamp: true,
-    limit: inbox.bounds.records,
+    limit: Math.min(inbox.bounds.records, limits.FETCH_RECORDS_MAX),
     // The first request only resolves the start position, so it does not wait.
     ...(inbox.cursor === null ? null : { wait: `${POLL_WAIT_S}s` }),
   }
   const isOne = topics.length === 1
   // Read the body as text, because the user may have supplied a custom JSON parser.
-  const response = await brokers.request(requestTimeoutMs + POLL_WAIT_S * 1000, signal, (client, limited) =>
+  return brokers.request(requestTimeoutMs + POLL_WAIT_S * 1000, signal, (client, limited) =>
     client.get<{ 200: string }>({
       url:
         partition !== null
@@ -56,33 +58,17 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
       signal: limited,
     }),
   )
-  return response.kind === 'done' ? { ...response, data: context.read(response.data) as Fetched } : response
+
 }
 
 /** Adds a fetch response to the prefetch buffer: its resets, its records by topic, and the next cursor. */
-function bufferResponse(
-  context: ConsumerTransportContext,
-  { records, cursor, caughtUp, partitions, resets }: Fetched,
-): void {
+function bufferResponse(context: ConsumerTransportContext, response: Fetched, bytes: number): void {
+  const { records, cursor, partitions, resets } = response
   const before = context.inbox.cursor ?? ''
   context.onConnected(context.inbox.cursor)
   bufferOffsetResets(context, resets, before)
-  for (let start = 0; start < records.length;) {
-    const topic = records[start].topic ?? context.topics[0]
-    let end = start + 1
-    while (end < records.length && (records[end].topic ?? topic) === topic) end++
-    // The new cursor points past the entire response, so only the last batch carries it. Earlier batches carry the
-    // previous cursor, so a consumer that stops partway reads the response again.
-    const isLast = end === records.length
-    const part = {
-      topic,
-      records: records.slice(start, end),
-      cursor: isLast ? cursor : before,
-      caughtUp: isLast && caughtUp,
-    }
-    bufferBatch(context, part, JSON.stringify(part.records).length)
-    start = end
-  }
+  // A consumer that stops partway reads the response again.
+  bufferResponseRecords(context, response, bytes, before)
   context.onCursorAdvanced(cursor)
   const problem = partitions.find((partition) => partition.problem !== undefined)?.problem
   if (problem !== undefined && records.length === 0) throw NaruError.of(problem)

@@ -2,9 +2,11 @@
 // as records are consumed. A slow consumer therefore buffers no more than its prefetch limit. If the broker misses a
 // heartbeat, the client sends a ping. If the ping times out, the client closes the socket.
 
+import { limits } from '../../core/base/index.ts'
 import { BATCHES_SUBPROTOCOL } from '../../core/record/index.ts'
-import { errorMessageOf, isProblem } from '../brokers.ts'
+import { errorMessageOf, isProblem, toBrokerResponse } from '../brokers.ts'
 import { decodeBatchFrame } from '../consumer/batch-decoder.ts'
+import type { GroupPartition } from '../consumer/membership.ts'
 import type { RecordBatch, Reset } from '../consumer/prefetch-buffer.ts'
 import { NaruError } from '../naru-error.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
@@ -17,14 +19,14 @@ import {
   type ReceivedRecords,
 } from './feed.ts'
 import { throwIfMemberReplaced } from './feed-member.ts'
-import { type MemberMessage, WebSocketGroupMember } from './socket-member.ts'
+import { WebSocketMemberChannel } from './socket-member.ts'
 
 const SUBSCRIPTION_ID = 'records'
 const PROTOCOL = 'naru.v1.json'
 /** Timeout for opening the connection and receiving the welcome message. The same timeout applies to a ping. */
 const RESPONSE_TIMEOUT_MS = 10_000
-/** How long a closing consumer may take to finish the current record, commit it and leave the group. */
-const LEAVE_TIMEOUT_MS = 30_000
+/** Timeout for the request that finds out why a socket could not be opened. */
+const DIAGNOSIS_TIMEOUT_MS = 2_000
 const UNAUTHENTICATED_CLOSE_CODE = 4401
 /** Maps WebSocket close codes to error codes. The client does not reconnect after these close codes. */
 const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
@@ -37,7 +39,7 @@ const FATAL_CLOSE_CODES: ReadonlyMap<number, NaruError['code']> = new Map([
 type Message =
   | { op: 'welcome'; heartbeatMs: number }
   | { op: 'subscribed'; cursor?: string; generation?: number }
-  | MemberMessage
+  | { op: 'assigned' | 'revoked'; partitions: GroupPartition[] }
   | ({ op: 'records' } & ReceivedRecords)
   | { op: 'position'; cursor: string }
   | ({ op: 'reset' } & Reset)
@@ -49,21 +51,38 @@ export function hasWebSocket(): boolean {
   return typeof WebSocket === 'function'
 }
 
+/** A failure before the socket opened. The WebSocket API does not report its cause. */
+class HandshakeError extends Error {}
+
 export async function runWebSocketTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
+  const { brokers, requestTimeoutMs } = context
   await throwIfMemberReplaced(context, signal)
-  const keyProtocols = await withRequestTimeout(context.requestTimeoutMs, signal, (timeout) =>
-    context.brokers.keyProtocols(timeout),
-  )
-  return new Promise((resolve, reject) => {
-    const following = new WebSocketSession(context, keyProtocols, (error) => {
+  const keyProtocols = await withRequestTimeout(requestTimeoutMs, signal, (timeout) => brokers.keyProtocols(timeout))
+  const query = await brokers.ticketQuery(requestTimeoutMs, signal)
+  if (signal.aborted) return
+  const error = await new Promise<Error | null>((resolve) => {
+    const session = new WebSocketSession(context, keyProtocols, query.ticket, (reason) => {
       signal.removeEventListener('abort', stop)
-      if (error === null) resolve()
-      else reject(error)
+      resolve(reason)
     })
-    const stop = (): void => void following.stop()
+    const stop = (): void => session.end(null)
     signal.addEventListener('abort', stop)
-    if (signal.aborted) stop()
   })
+  if (error instanceof HandshakeError) throw (await diagnoseHandshake(context, query, signal)) ?? error
+  if (error !== null) throw error
+}
+
+/** Repeats the handshake as a plain request. Returns its error if the broker is unreachable or rejects the credential. */
+async function diagnoseHandshake(
+  { brokers }: ConsumerTransportContext,
+  query: { ticket?: string },
+  stopping: AbortSignal,
+): Promise<NaruError | null> {
+  const response = await withRequestTimeout(DIAGNOSIS_TIMEOUT_MS, stopping, (signal) =>
+    toBrokerResponse(brokers.client().get({ url: '/v1/ws', query, signal })),
+  )
+  if (response.kind === 'lost') return brokers.unreachableError(response.error)
+  return response.kind === 'refused' && response.problem.status === 401 ? NaruError.of(response.problem) : null
 }
 
 /** One WebSocket connection of a consumer, from connect to close. */
@@ -71,12 +90,10 @@ class WebSocketSession {
   readonly #context: ConsumerTransportContext
   readonly #onEnd: (error: Error | null) => void
   readonly #socket: WebSocket
-  /** The group protocol handler. Null if the consumer is not in a group. */
-  readonly #member: WebSocketGroupMember | null
+  readonly #channel = new WebSocketMemberChannel(SUBSCRIPTION_ID, (message) => this.#send(message))
   /** Detects a hung broker before the idle timeout does. Null if there is no other broker to fail over to. */
   readonly #watch: BrokerHangDetector | null
   #idleTimer: ReturnType<typeof setTimeout>
-  #leaveTimer: ReturnType<typeof setTimeout> | undefined
   #heartbeatMs = 0
   #isPingPending = false
   #owedRecords = 0
@@ -86,6 +103,7 @@ class WebSocketSession {
   constructor(
     context: ConsumerTransportContext,
     keyProtocols: readonly string[],
+    ticket: string | undefined,
     onEnd: (error: Error | null) => void,
   ) {
     this.#context = context
@@ -95,31 +113,19 @@ class WebSocketSession {
       () => this.end(new Error('timed out waiting for the WebSocket welcome message')),
       RESPONSE_TIMEOUT_MS,
     )
-    const url = `${context.brokers.url.replace(/^http/, 'ws')}/v1/ws`
+    const query = ticket === undefined ? '' : `?ticket=${encodeURIComponent(ticket)}`
+    const url = `${context.brokers.url.replace(/^http/, 'ws')}/v1/ws${query}`
     // A broker that does not support stored batches selects the JSON subprotocol.
     const protocols = context.acceptsBatches ? [PROTOCOL, BATCHES_SUBPROTOCOL] : [PROTOCOL]
     this.#socket = new WebSocket(url, [...protocols, ...keyProtocols])
     this.#socket.binaryType = 'arraybuffer'
     this.#socket.addEventListener('message', ({ data }) => this.#onMessage(data as string | ArrayBuffer))
-    this.#socket.addEventListener('error', () => this.end(new Error('the WebSocket connection failed')))
-    this.#socket.addEventListener('close', ({ code, reason }) =>
-      this.end(closeError(code, reason, context.brokers.canRenewKey)),
-    )
+    let isOpened = false
+    const fail = (error: Error): void => this.end(isOpened ? error : new HandshakeError(error.message))
+    this.#socket.addEventListener('open', () => (isOpened = true))
+    this.#socket.addEventListener('error', () => fail(new Error('the WebSocket connection failed')))
+    this.#socket.addEventListener('close', ({ code, reason }) => fail(closeError(code, reason)))
     context.inbox.onTaken = (records, bytes) => this.#renewCredit(records, bytes)
-    const { membership } = context
-    this.#member =
-      membership === null
-        ? null
-        : new WebSocketGroupMember(membership, SUBSCRIPTION_ID, (message) => this.#send(message))
-  }
-
-  /** Called when the consumer is closed. A group member commits its processed offsets and leaves. */
-  async stop(): Promise<void> {
-    if (this.#member === null || this.#socket.readyState !== WebSocket.OPEN) return this.end(null)
-    this.#leaveTimer = setTimeout(() => this.end(null), LEAVE_TIMEOUT_MS)
-    await this.#context.consumerStopped
-    await this.#member.leave()
-    this.end(null)
   }
 
   /** Closes the socket and ends the feed. Messages that arrive later are ignored. */
@@ -128,9 +134,8 @@ class WebSocketSession {
     this.#hasEnded = true
     this.#watch?.end()
     clearTimeout(this.#idleTimer)
-    clearTimeout(this.#leaveTimer)
     this.#context.inbox.onTaken = null
-    this.#member?.end()
+    this.#channel.end(error ?? new Error('the WebSocket was closed'))
     this.#socket.close()
     this.#onEnd(error)
   }
@@ -155,7 +160,7 @@ class WebSocketSession {
    * connection reads them again as JSON. The broker then reports any corrupt stored batch as a reset.
    */
   #bufferStoredBatches(frame: Uint8Array): void {
-    const { inbox, membership } = this.#context
+    const { inbox, member } = this.#context
     let batch: RecordBatch
     try {
       batch = decodeBatchFrame(frame)
@@ -163,35 +168,42 @@ class WebSocketSession {
       this.#context.acceptsBatches = false
       throw new Error(`received a corrupt record batch (${errorMessageOf(cause)}); reconnecting`, { cause })
     }
-    inbox.push({ kind: 'batch', batch, bytes: frame.length, stamp: membership?.stamp ?? 0 })
+    inbox.push({ kind: 'batch', batch, bytes: frame.length, stamp: member?.membership.stamp ?? 0 })
   }
 
   #dispatch(message: Message, text: string): void {
+    const { member, inbox } = this.#context
     switch (message.op) {
       case 'welcome':
         this.#heartbeatMs = message.heartbeatMs
         this.#resetIdleTimer()
         return this.#subscribe()
       case 'subscribed':
-        this.#member?.subscribed(message.generation!)
+        if (member !== null) {
+          member.membership.generation = null
+          member.membership.latestGeneration = message.generation!
+          member.attach(this.#channel)
+        }
         return this.#context.onConnected(message.cursor ?? null)
       case 'assigned':
+        return member?.membership.assigned(message.partitions)
       case 'revoked':
-        return this.#member?.onMessage(message)
+        // A failed commit ends the connection, which reports the error.
+        return void member?.revoke(message.partitions).catch(() => {})
       case 'records':
         return bufferBatch(this.#context, message, utf8Bytes(text))
       case 'position':
-        this.#member?.onPosition(message.cursor, this.#context.inbox)
+        // The position can be past the last processed record if the broker's filter skipped later records.
+        if (inbox.isIdle && !inbox.isPaused) member?.membership.advanceCursor(message.cursor)
         return this.#context.onCursorAdvanced(message.cursor)
       case 'reset':
-        return this.#context.inbox.push({ kind: 'reset', reset: resetOf(message) })
+        return inbox.push({ kind: 'reset', reset: resetOf(message) })
       case 'error':
         return this.end(this.#failureOf(message.id, message.problem))
       case 'drain':
         return this.end(new Error('the broker is shutting down'))
       case 'ok':
-        this.#member?.onAcknowledged(message.id)
-        return
+        return this.#channel.onAcknowledged(message.id)
       case 'pong':
     }
   }
@@ -202,7 +214,7 @@ class WebSocketSession {
    */
   #failureOf(id: string | undefined, problem: unknown): Error {
     const failure = failureOf(problem)
-    return this.#member === null || id === undefined || id === SUBSCRIPTION_ID
+    return this.#context.member === null || id === undefined || id === SUBSCRIPTION_ID
       ? failure
       : new Error(`${id}: ${failure.message}`)
   }
@@ -212,14 +224,19 @@ class WebSocketSession {
    * record.
    */
   #subscribe(): void {
-    const { topics, partition, keys, tags, isolation, inbox } = this.#context
+    const { topics, partition, keys, tags, isolation, inbox, member } = this.#context
     const filter = {
       ...(partition === null ? null : { partition }),
       ...(tags === null ? null : { tags }),
       ...(keys === null ? null : { keys }),
     }
-    const position =
-      this.#member === null ? resumePosition(this.#context) : { ...this.#member.join(), from: this.#context.from }
+    let position: object = resumePosition(this.#context)
+    if (member !== null) {
+      const { membership } = member
+      membership.latestGeneration = null
+      position = { group: membership.group, member: membership.member, ...membership.settings, from: this.#context.from }
+    }
+    const { records, bytes } = inbox.freeCapacity
     this.#send({
       op: 'subscribe',
       id: SUBSCRIPTION_ID,
@@ -227,7 +244,7 @@ class WebSocketSession {
       ...position,
       ...filter,
       ...isolation,
-      credit: inbox.freeCapacity,
+      credit: { records: Math.min(records, limits.CREDIT_MAX), bytes: Math.min(bytes, limits.CREDIT_MAX) },
     })
   }
 
@@ -274,11 +291,8 @@ function failureOf(problem: unknown): Error {
   return problem.code === 'record-too-large' ? new RecordExceedsFrameSizeError(problem.detail) : NaruError.of(problem)
 }
 
-/**
- * Converts a close code to an error. The error is not retryable if the code is in `FATAL_CLOSE_CODES`. As an exception,
- * the client retries after an expired or revoked credential if it can obtain a new one.
- */
-function closeError(code: number, reason: string, canRenewKey: boolean): Error {
+/** Converts a close code to an error. The error is not retryable if the code is in `FATAL_CLOSE_CODES`. */
+function closeError(code: number, reason: string): Error {
   const message = `The WebSocket was closed with code ${code} ${reason}`
   const problemCode = FATAL_CLOSE_CODES.get(code)
   if (problemCode === undefined) return new Error(message)
@@ -286,7 +300,7 @@ function closeError(code: number, reason: string, canRenewKey: boolean): Error {
     return new NaruError(problemCode, message, { outcome: 'none', retryable: false })
   // The broker sends the error code as the close reason.
   const credentialCode = reason === 'token-expired' || reason === 'token-missing' ? reason : problemCode
-  return new NaruError(credentialCode, message, { outcome: 'none', retryable: canRenewKey })
+  return new NaruError(credentialCode, message, { outcome: 'none', retryable: false })
 }
 
 const encoder = new TextEncoder()

@@ -4,7 +4,7 @@
 import type { Fetched, Record as WireRecord } from '../../../openapi/client/index.ts'
 import type { BrokerSelector } from '../brokers.ts'
 import type { PrefetchBuffer } from '../consumer/prefetch-buffer.ts'
-import type { Membership } from '../consumer/membership.ts'
+import type { GroupMember } from '../consumer/group-member.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { UnreadableValue } from '../consumer/value-parser.ts'
 
@@ -25,10 +25,10 @@ export interface ConsumerTransportContext {
   readonly keys: string[] | null
   /** The isolation parameter, in the form that all transports use. Empty if only committed records are read. */
   readonly isolation: { readonly isolation?: 'uncommitted' }
-  /** The group member state. Null if the consumer is not in a group. */
-  readonly membership: Membership | null
-  /** Resolves when the consumer loop has stopped and has finished processing its last item. */
-  readonly consumerStopped: Promise<void>
+  /** Null if the consumer is not in a group. */
+  readonly member: GroupMember | null
+  /** Aborts when the consumer needs no more records. A group member's connection stays open until it has left. */
+  readonly closing: AbortSignal
   readonly requestTimeoutMs: number
   /**
    * Whether a WebSocket requests stored batches instead of JSON records. False if a custom parser is set, because such
@@ -65,12 +65,12 @@ export interface ReceivedRecords {
  * and the consumer loop then throws that error.
  */
 export function bufferBatch(
-  { inbox, membership }: ConsumerTransportContext,
+  { inbox, member }: ConsumerTransportContext,
   received: ReceivedRecords,
   bytes: number,
 ): void {
   const { topic, cursor, caughtUp } = received
-  const stamp = membership?.stamp ?? 0
+  const stamp = member?.membership.stamp ?? 0
   const badAt = received.records.findIndex(({ value }) => value instanceof UnreadableValue)
   if (badAt < 0) {
     const records = received.records.map((record) => toConsumedRecord(record, topic))
@@ -80,10 +80,36 @@ export function bufferBatch(
     const records = received.records.slice(0, badAt).map((record) => toConsumedRecord(record, topic))
     // A batch that was cut short by a parse error has no cursor of its own. A group member commits explicit offsets for
     // it. A consumer without a group resumes from the cursor before the batch.
-    const before = membership === null ? (inbox.cursor ?? '') : ''
+    const before = member === null ? (inbox.cursor ?? '') : ''
     inbox.push({ kind: 'batch', batch: { topic, records, cursor: before, caughtUp: false }, bytes, stamp })
   }
   inbox.end((received.records[badAt].value as UnreadableValue).error)
+}
+
+/**
+ * Adds the records of an HTTP response to the prefetch buffer, one batch per topic. The response's cursor points past
+ * all of its records, so only the last batch carries it. The other batches carry `earlierCursor`.
+ */
+export function bufferResponseRecords(
+  context: ConsumerTransportContext,
+  { records, cursor, caughtUp }: Fetched,
+  responseBytes: number,
+  earlierCursor: string,
+): void {
+  for (let start = 0; start < records.length;) {
+    const topic = records[start].topic ?? context.topics[0]
+    let end = start + 1
+    while (end < records.length && (records[end].topic ?? topic) === topic) end++
+    const isLast = end === records.length
+    const part = {
+      topic,
+      records: records.slice(start, end),
+      cursor: isLast ? cursor : earlierCursor,
+      caughtUp: isLast && caughtUp,
+    }
+    bufferBatch(context, part, Math.ceil((responseBytes * part.records.length) / records.length))
+    start = end
+  }
 }
 
 /**

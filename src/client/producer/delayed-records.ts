@@ -12,11 +12,11 @@ import { type RetriedRequestContext, sendWithRetries } from './retried-request.t
 /** A record for {@link Producer.schedule}. Set exactly one of `delayMs` and `deliverAt`. */
 export interface DelayedRecord<T = unknown> extends Omit<ProducerRecord<T>, 'partition'> {
   /** The delay before delivery, in milliseconds. */
-  delayMs?: number
+  delayMs?: number | undefined
   /** The delivery time, in milliseconds since the Unix epoch. */
-  deliverAt?: number
+  deliverAt?: number | undefined
   /** The ID of the delayed record. Scheduling the same ID again replaces the pending record. Default: a random ID. */
-  scheduleId?: string
+  scheduleId?: string | undefined
 }
 
 /** @deprecated Use {@link DelayedRecord}. */

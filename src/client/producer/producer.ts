@@ -13,8 +13,10 @@ import { limits } from '../../core/base/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { BrokerSelector, type ApiKeySource } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { checkProducedValue, checkSchemaOption, type StandardSchema } from '../schema.ts'
+import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from '../option-rules.ts'
+import { checkProducedValue, SCHEMA_RULE, type StandardSchema } from '../schema.ts'
 import { StopController } from '../stop.ts'
+import { ClientWarnings, type WarningOptions } from '../warnings.ts'
 import { BatchBufferPool } from './batch-buffer-pool.ts'
 import { ProducerBufferBudget } from './budget.ts'
 import { canCompress, createClientCodec } from './codec.ts'
@@ -32,54 +34,54 @@ import { commitClientTransaction, Transaction, type TransactionContext } from '.
 import { yieldToEventLoop } from './yield-to-event-loop.ts'
 
 /** Options for {@link Producer}. */
-export interface ProducerOptions<T = unknown> {
+export interface ProducerOptions<T = unknown> extends WarningOptions {
   /** One or more broker URLs. The producer discovers the partition leaders and fails over between brokers. */
   brokers: string | readonly string[]
   /**
    * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
    * may be async and is called for each request.
    */
-  key?: ApiKeySource
+  key?: ApiKeySource | undefined
   /**
    * A synchronous Standard Schema, such as a zod schema, that every value must match. An invalid value fails with
    * `invalid-record`. A valid value is stored as given, without the schema's transformations. Default: no validation.
    */
-  schema?: StandardSchema<T, unknown>
+  schema?: StandardSchema<T, unknown> | undefined
   /** How long to wait for more records before sending a batch, in milliseconds. Default: 5. */
-  lingerMs?: number
+  lingerMs?: number | undefined
   /** The size at which a batch is sent without waiting for `lingerMs`. Default: 256 KiB. Maximum: 2 MiB. */
-  batchBytes?: number
+  batchBytes?: number | undefined
   /** Maximum total size of unacknowledged records. When the buffer is full, `send` and `add` wait. Default: 32 MiB. */
-  bufferBytes?: number
+  bufferBytes?: number | undefined
   /** Batch compression. `gzip` requires `CompressionStream` in the runtime. Default: `none`. */
-  compression?: 'none' | 'gzip'
+  compression?: 'none' | 'gzip' | undefined
   /**
    * Whether the broker deduplicates retries, so that each record is stored exactly once. If false, the producer does
    * not retry a batch whose outcome is unknown. Default: true, unless `acks` is `'0'`.
    */
-  idempotence?: boolean
+  idempotence?: boolean | undefined
   /**
    * Maximum in-flight batches per partition, from 1 to 5. Always 1 without idempotence, to preserve order. Default: 5.
    */
-  inFlightMax?: number
+  inFlightMax?: number | undefined
   /**
    * The acknowledgements to wait for. `'all'`: all in-sync replicas. `'1'`: only the leader. `'0'`: none; records are
    * never retried and can be lost without an error. Default: `'all'`.
    */
-  acks?: 'all' | '1' | '0'
+  acks?: 'all' | '1' | '0' | undefined
   /** Total time to deliver a record, including retries, before it fails with `delivery-timeout`. Default: 2 minutes. */
-  deliveryTimeoutMs?: number
+  deliveryTimeoutMs?: number | undefined
   /** Timeout for each request, after which the request is retried. Default: 30 seconds. */
-  requestTimeoutMs?: number
+  requestTimeoutMs?: number | undefined
   /** How long the partition metadata of a topic is cached. Default: 1 minute. */
-  metadataMs?: number
+  metadataMs?: number | undefined
   /**
    * Whether to create a topic that does not exist, if the broker allows it (`--auto-create-topics`). In a transaction,
    * records without an explicit `partition` ignore this option and follow the broker's setting. Default: true.
    */
-  createTopics?: boolean
+  createTopics?: boolean | undefined
   /** Called for each batch that fails. If it throws, the next `flush` rejects with that error. */
-  onError?: (error: NaruError, lost: { topic: string; partition: number; recordCount: number }) => void
+  onError?: ((error: NaruError, lost: { topic: string; partition: number; recordCount: number }) => void) | undefined
 }
 
 /** The location of a stored record, returned by {@link Producer.send}. */
@@ -122,6 +124,26 @@ export interface ProducerMetrics {
   readonly batchesKept: number
   /** @deprecated Use `retries`. */
   readonly repeats: number
+}
+
+const PRODUCER_RULES: OptionRules<ProducerOptions> = {
+  ...CONNECTION_RULES,
+  schema: SCHEMA_RULE,
+  lingerMs: rule.duration({ allowsZero: true }),
+  batchBytes: rule.number(`between 1 and ${limits.BATCH_BYTES_MAX}`, (n) => n > 0 && n <= limits.BATCH_BYTES_MAX),
+  bufferBytes: rule.number('greater than 0', (n) => n > 0),
+  compression: rule.oneOf(['none', 'gzip'], { false: 'none', '': 'none' }),
+  idempotence: rule.boolean,
+  inFlightMax: rule.number(
+    `between 1 and ${limits.PRODUCER_BATCHES_KEPT}`,
+    (n) => n >= 1 && n <= limits.PRODUCER_BATCHES_KEPT,
+  ),
+  acks: rule.oneOf(['all', '1', '0']),
+  deliveryTimeoutMs: rule.duration(),
+  requestTimeoutMs: rule.duration(),
+  metadataMs: rule.duration(),
+  createTopics: rule.boolean,
+  onError: rule.callback,
 }
 
 const KIB = 1024
@@ -169,8 +191,9 @@ export class Producer<T = unknown> {
   #retries = 0
 
   /** @throws {TypeError} If an option is invalid. */
-  constructor(options: ProducerOptions<T>) {
-    checkSchemaOption(options.schema)
+  constructor(given: ProducerOptions<T>) {
+    const warnings = new ClientWarnings(given)
+    const options = checkOptions(given, PRODUCER_RULES, warnings)
     this.#options = options
     this.#budget = new ProducerBufferBudget(options.bufferBytes ?? BUFFER_BYTES)
     const settings = resolveSettings(options)
@@ -178,7 +201,7 @@ export class Producer<T = unknown> {
       settings,
       codec: createClientCodec(),
       buffers: new BatchBufferPool(),
-      brokers: new BrokerSelector(options.brokers, options.key),
+      brokers: new BrokerSelector(options.brokers, options.key, warnings),
       encoder: new RecordEncoder(),
       stopping: this.#stopping,
       createsTopics: options.createTopics ?? true,
@@ -313,9 +336,9 @@ export class Producer<T = unknown> {
    * Flushes buffered records and closes the producer. Records that are not acknowledged within `timeoutMs` (default:
    * 30 seconds) fail with `closed`. Rejects like {@link Producer.flush}.
    */
-  async close({ timeoutMs = 30_000 }: { timeoutMs?: number } = {}): Promise<void> {
+  async close({ timeoutMs = 30_000 }: { timeoutMs?: number | undefined } = {}): Promise<void> {
     this.#isClosed = true
-    const timer = setTimeout(() => this.#stop(), timeoutMs)
+    const timer = setTimeout(() => this.#stop(), Math.min(timeoutMs, TIMER_MS_MAX))
     try {
       // Wait for these commits, but ignore their results. Each reports its own outcome to the caller of `transaction`.
       await Promise.allSettled(this.#committing)
@@ -464,17 +487,6 @@ function resolveSettings(options: ProducerOptions): SendQueueSettings {
   const lingerMs = options.lingerMs ?? 5
   const inFlightMax = options.inFlightMax ?? limits.PRODUCER_BATCHES_KEPT
   const { compression = 'none' } = options
-  for (const name of ['bufferBytes', 'deliveryTimeoutMs', 'requestTimeoutMs', 'metadataMs'] as const) {
-    const value = options[name]
-    if (value !== undefined && !(value > 0)) throw new TypeError(`${name} must be greater than 0, got ${value}`)
-  }
-  if (batchBytes > limits.BATCH_BYTES_MAX || !(batchBytes > 0)) {
-    throw new TypeError(`batchBytes must be between 1 and ${limits.BATCH_BYTES_MAX}, got ${batchBytes}`)
-  }
-  if (!(lingerMs >= 0)) throw new TypeError(`lingerMs must be 0 or greater, got ${lingerMs}`)
-  if (!(inFlightMax >= 1 && inFlightMax <= limits.PRODUCER_BATCHES_KEPT)) {
-    throw new TypeError(`inFlightMax must be between 1 and ${limits.PRODUCER_BATCHES_KEPT}, got ${inFlightMax}`)
-  }
   if (options.acks === '0' && options.idempotence === true) {
     throw new TypeError("idempotence cannot be enabled with acks: '0', because the producer never retries in that mode")
   }

@@ -40,6 +40,7 @@ export async function sendWithRetries<Data>(
       (signal) => toBrokerResponse(send(signal)),
       watched,
     )
+    if (!stopping.aborted) brokers.observe(response)
     if (response.kind === 'done') return response.data
     if (response.kind === 'lost') {
       isUncertain = true

@@ -219,6 +219,7 @@ export class PartitionSendQueue {
         }),
       )
     const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, watched)
+    if (!stopping.aborted) brokers.observe(response)
     if (response.kind !== 'done') {
       this.#leaderUrl = response.kind === 'lost' ? null : brokers.usableLeaderUrl(response.leaderUrl)
       // If the broker cannot accept the batch and gives no leader hint, try another broker next.

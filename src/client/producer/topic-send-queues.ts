@@ -83,6 +83,8 @@ export class TopicSendQueues {
   #expiry: ReturnType<typeof setTimeout> | null = null
   #route: TopicMetadata | null = null
   #isLoading = false
+  /** Why the latest metadata request failed. Null if it succeeded or has not ended. */
+  #metadataFailure: NaruError | null = null
   #wasDeleted = false
   /** The send queue that receives keyless records until its batch is closed. */
   #sticky: PartitionSendQueue | null = null
@@ -253,13 +255,17 @@ export class TopicSendQueues {
       const url = brokers.url
       const send = (signal: AbortSignal) => this.#requestMetadata(url, signal)
       const response = await withRequestTimeout(settings.requestTimeoutMs, stopping, send, brokers.urlToMonitor(url))
+      if (!stopping.aborted) brokers.observe(response)
+      this.#metadataFailure = null
       if (response.kind === 'done') return response.data
+      this.#metadataFailure =
+        response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
       if (response.kind === 'lost') brokers.markFailed(url)
-      if (response.kind === 'refused' && !response.problem.retryable) throw NaruError.of(response.problem)
+      if (response.kind === 'refused' && !response.problem.retryable) throw this.#metadataFailure
       await sleep(backoff.next(response.kind === 'refused' ? response.retryAfterMs : 0), stopping)
       // Stop retrying once the deadlines of all waiting records have passed.
       if (stopping.aborted || (this.#waiting.count === 0 && this.#route === null)) {
-        throw response.kind === 'lost' ? brokers.unreachableError(response.error) : NaruError.of(response.problem)
+        throw this.#metadataFailure
       }
     }
   }
@@ -283,18 +289,20 @@ export class TopicSendQueues {
         return
       }
       this.#waiting.shift()
-      first.refuse(waitTimeoutError(this.name, this.#route === null))
+      first.refuse(waitTimeoutError(this.name, this.#route === null, this.#metadataFailure))
     }
   }
 }
 
-function waitTimeoutError(topic: string, isUnknown: boolean): NaruError {
+function waitTimeoutError(topic: string, isUnknown: boolean, cause: NaruError | null): NaruError {
+  const advice = cause?.message ?? 'Check that a broker is running and that the URL is correct.'
   const why = isUnknown
-    ? `could not fetch the metadata of topic "${topic}". Check that a broker is running and that the URL is correct.`
+    ? `could not fetch the metadata of topic "${topic}". ${advice}`
     : 'timed out waiting for buffer space. Produce more slowly or increase bufferBytes.'
   return new NaruError(isUnknown ? 'unreachable' : 'buffer-full', `The record was not sent: ${why}`, {
     outcome: 'none',
     retryable: true,
+    cause: cause ?? undefined,
   })
 }
 

@@ -5,7 +5,7 @@
 // Lines use the HTTP formats `value` and `record`. JSON values are printed exactly as stored, so that numbers keep
 // their precision.
 
-import { type ConsumedRecord, Consumer, NaruError, type RecordBatch } from '../../../client/index.ts'
+import { type ConsumedRecord, Consumer, type ConsumerOptions, NaruError, type RecordBatch } from '../../../client/index.ts'
 import { CommandError, UsageError, onStdoutClosed, printRecords, warn } from '../output.ts'
 import { type ApiClient, exitCodeForStatus } from '../api-client.ts'
 
@@ -34,7 +34,7 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
   // Fail immediately on a mistyped broker or topic. After this call succeeds, connection failures are retried.
   await remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`)
   let isWaiting = false
-  const consumer = new Consumer({
+  const consumer: Consumer = createConsumer({
     brokers: remote.bases,
     ...(remote.key && { key: remote.key }),
     topics: topic,
@@ -46,6 +46,7 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
     isolation: options.isolation === 'uncommitted' ? 'uncommitted' : 'committed',
     onReset: ({ partition: of, from: gone, to }) =>
       warn(`records ${gone ?? '?'} to ${to ?? '?'} of partition ${of ?? '?'} no longer exist; skipping them`),
+    onWarning: ({ message }) => consumer.connections === 0 && warn(message),
     onInterrupted: () => {
       if (!isWaiting && consumer.connections > 0)
         warn(`lost the connection to ${remote.bases.join(' or ')}; reconnecting`)
@@ -53,7 +54,7 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
     },
   })
   let left = limit
-  const unwatch = onStdoutClosed(() => consumer.close())
+  const unwatch = onStdoutClosed(() => void consumer.close())
   try {
     for await (const { records } of consumer.batches()) {
       isWaiting = false
@@ -67,6 +68,14 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
       : error
   } finally {
     unwatch()
+  }
+}
+
+function createConsumer(options: ConsumerOptions): Consumer {
+  try {
+    return new Consumer(options)
+  } catch (error) {
+    throw error instanceof TypeError ? new UsageError(error.message) : error
   }
 }
 

@@ -1,0 +1,277 @@
+// The group protocol of a consumer, on every transport: when to commit, how to release revoked partitions, how to show
+// progress and how to leave. A transport provides a `MemberChannel`, which only sends the messages.
+//
+// One commit is in flight at a time, and each covers all records processed since the previous one.
+
+import { sleep } from '../backoff.ts'
+import { errorMessageOf } from '../brokers.ts'
+import { NaruError } from '../naru-error.ts'
+import { StopController } from '../stop.ts'
+import type { ClientWarnings } from '../warnings.ts'
+import type { GroupPartition, Membership, PendingCommit } from './membership.ts'
+import type { PrefetchBuffer } from './prefetch-buffer.ts'
+
+/** Sends a member's messages over one connection. Pending calls reject when the connection ends. */
+export interface MemberChannel {
+  /** How long to collect processed records before a commit. */
+  readonly commitDelayMs: number
+  /** Resolves when the broker has stored the offsets. */
+  commit(commit: PendingCommit): Promise<void>
+  /** Tells the broker that the member is active although it has nothing to commit. */
+  signalProgress(): void
+  /** Tells the broker that the member has stopped processing its revoked partitions. */
+  release(): void
+  /** Resolves when the member has left the group. */
+  leave(): Promise<void>
+}
+
+/** Interval between progress signals, and between attempts to commit after a failure. */
+const TICK_MS = 1_000
+/** If no timer has run for this long, the application is processing records without yielding to the event loop. */
+const BLOCKED_MS = 2 * TICK_MS
+/** How long such an application is held up, so that a commit can reach the broker. */
+const CATCH_UP_MS = 250
+/** Maximum number of records between two readings of the clock. */
+const CLOCK_STRIDE_MAX = 16
+
+export class GroupMember {
+  readonly membership: Membership
+  readonly #inbox: PrefetchBuffer
+  readonly #warnings: ClientWarnings
+  #channel: MemberChannel | null = null
+  /** The positions of a failed commit. They are sent with the next one. */
+  #unsent: PendingCommit | null = null
+  /** Whether `#unsent` was carried by a request that the broker has probably executed. */
+  #isUnsentInDoubt = false
+  /** Settles with the commit in flight, and never rejects. */
+  #inFlight: Promise<void> | null = null
+  #commitTimer: ReturnType<typeof setTimeout> | null = null
+  #ticker: ReturnType<typeof setInterval> | undefined
+  #tickedAtMs = 0
+  #hasProgressed = false
+  #isRejectionReported = false
+  #isLossReported = false
+  #clockStride = 1
+  #recordsUntilClock = 1
+  #clockMs = 0
+
+  constructor(membership: Membership, inbox: PrefetchBuffer, warnings: ClientWarnings) {
+    this.membership = membership
+    this.#inbox = inbox
+    this.#warnings = warnings
+    membership.onProcessed = () => this.#onProcessed()
+  }
+
+  get isAttached(): boolean {
+    return this.#channel !== null
+  }
+
+  // --- called by the transport ---
+
+  /** Called when the member has joined the group over a connection. */
+  attach(channel: MemberChannel): void {
+    this.membership.isJoined = true
+    this.#channel = channel
+    this.#isRejectionReported = this.#isLossReported = false
+    this.#tickedAtMs = Date.now()
+    this.#ticker = setInterval(() => this.#tick(), TICK_MS)
+  }
+
+  /** Releases revoked partitions, after the current record is processed and all processed records are committed. */
+  async revoke(partitions: readonly GroupPartition[]): Promise<void> {
+    const channel = this.#channel
+    await this.membership.revoked(partitions)
+    if (channel !== this.#channel) return
+    await this.#commitOrDiscard()
+    channel?.release()
+  }
+
+  /** Calls `send` with the cursor to commit, if any, for a request that commits as well as doing other work. */
+  async commitWith<Result>(send: (cursor: string | null) => Promise<Result>): Promise<Result> {
+    while (this.#inFlight !== null) await this.#inFlight
+    const commit = this.#takeCommit()
+    if (commit === null || commit.offsets.length === 0) return this.#track(commit, true, send(commit?.cursor ?? null))
+    this.#unsent = commit
+    await this.#commitOrDiscard()
+    return send(null)
+  }
+
+  // --- called by the consumer ---
+
+  /** Called when the connection has ended with `error`. The member loses its partitions and uncommitted progress. */
+  detach(error: unknown): void {
+    if (this.#channel === null) return
+    if (this.#isUnsentInDoubt) this.#unsent = null
+    if (this.#takeCommit() !== null) this.#reportLoss(error)
+    this.#channel = this.#inFlight = null
+    this.#cancelCommitTimer()
+    clearInterval(this.#ticker)
+    this.membership.lost()
+  }
+
+  /**
+   * Whether the application has kept the event loop busy for so long that `catchUp` must be called. Call it after each
+   * record. It reads the clock less often while records are processed quickly.
+   */
+  isBlocked(): boolean {
+    if (--this.#recordsUntilClock > 0) return false
+    const nowMs = Date.now()
+    this.#clockStride = nowMs - this.#clockMs <= 1 ? Math.min(this.#clockStride * 2, CLOCK_STRIDE_MAX) : 1
+    this.#recordsUntilClock = this.#clockStride
+    this.#clockMs = nowMs
+    return nowMs - this.#tickedAtMs > BLOCKED_MS && this.#channel !== null
+  }
+
+  /** Lets timers run and commits the processed records, but waits only briefly for the broker. */
+  async catchUp(): Promise<void> {
+    const done = new StopController()
+    await sleep(0, done)
+    await Promise.race([this.#commit().catch(() => {}), sleep(CATCH_UP_MS, done)])
+    done.abort(null)
+    this.#tickedAtMs = Date.now()
+  }
+
+  /**
+   * Commits all processed records of a closing consumer.
+   *
+   * @throws {NaruError} `commit-failed`, which is also reported as a warning.
+   */
+  async commitBeforeClose(): Promise<void> {
+    if (this.membership.isAtMostOnce || this.membership.isTransactional) return
+    try {
+      await this.#commit()
+    } catch (error) {
+      throw this.#reportLoss(error)
+    }
+  }
+
+  /** Leaves the group. If that fails, `isJoined` stays set. */
+  async leave(): Promise<void> {
+    if (this.#channel === null) return
+    this.#cancelCommitTimer()
+    clearInterval(this.#ticker)
+    await this.#channel.leave().then(
+      () => (this.membership.isJoined = false),
+      () => {},
+    )
+  }
+
+  // --- commits ---
+
+  #onProcessed(): void {
+    if (this.membership.isAtMostOnce) this.#hasProgressed = true
+    else if (this.#inFlight === null && this.#commitTimer === null) this.#scheduleCommit()
+  }
+
+  /** Signals progress for a member that is paused, or whose records the broker commits before it sends them. */
+  #tick(): void {
+    this.#tickedAtMs = Date.now()
+    if (this.#hasProgressed || this.#inbox.isPaused) this.#channel?.signalProgress()
+    this.#hasProgressed = false
+  }
+
+  #scheduleCommit(delayMs = this.#channel?.commitDelayMs): void {
+    if (delayMs === undefined || this.#commitTimer !== null) return
+    if (delayMs === 0) return this.#commitInBackground()
+    this.#commitTimer = setTimeout(() => {
+      this.#commitTimer = null
+      this.#commitInBackground()
+    }, delayMs)
+  }
+
+  #cancelCommitTimer(): void {
+    if (this.#commitTimer !== null) clearTimeout(this.#commitTimer)
+    this.#commitTimer = null
+  }
+
+  #commitInBackground(): void {
+    const channel = this.#channel
+    if (channel === null || this.#inFlight !== null) return
+    this.#commit().catch((error: unknown) => {
+      if (channel !== this.#channel) return
+      if (isRejection(error) && !this.#isRejectionReported) this.#warnings.warn(this.#commitError(error))
+      this.#isRejectionReported ||= isRejection(error)
+      this.#scheduleCommit(TICK_MS)
+    })
+  }
+
+  /** Commits every record that has been processed so far. */
+  async #commit(): Promise<void> {
+    const channel = this.#channel
+    while (this.#inFlight !== null) await this.#inFlight
+    if (channel === null || channel !== this.#channel) throw new Error('the connection to the broker was lost')
+    const isInDoubt = this.#isUnsentInDoubt
+    const commit = this.#takeCommit()
+    if (commit === null) return
+    try {
+      await this.#track(commit, isInDoubt, channel.commit(commit))
+    } catch (error) {
+      // The member has released the partition, so the broker did execute the request that first carried this commit.
+      if (!(isInDoubt && error instanceof NaruError && error.code === 'not-held')) throw error
+      this.#takeCommit()
+    }
+  }
+
+  /** Like `#commit`, but continues without the commit if the broker will never accept it. */
+  async #commitOrDiscard(): Promise<void> {
+    try {
+      await this.#commit()
+    } catch (error) {
+      if (!isRejection(error)) throw error
+      this.#takeCommit()
+      this.#warnings.warn(this.#commitError(error))
+    }
+  }
+
+  /** Registers the request in flight. If it fails, its commit is kept for the next request. */
+  #track<Result>(commit: PendingCommit | null, isInDoubt: boolean, request: Promise<Result>): Promise<Result> {
+    const inFlight: Promise<void> = request.then(
+      () => {
+        if (this.#inFlight !== inFlight) return
+        this.#inFlight = null
+        // A caller that is waiting for this request goes first.
+        void inFlight.then(() => this.membership.hasPendingCommit && this.#scheduleCommit())
+      },
+      () => {
+        if (this.#inFlight !== inFlight) return
+        this.#inFlight = null
+        this.#unsent = commit
+        this.#isUnsentInDoubt = isInDoubt
+      },
+    )
+    this.#inFlight = inFlight
+    return request
+  }
+
+  #takeCommit(): PendingCommit | null {
+    const earlier = this.#unsent
+    const later = this.membership.takePendingCommit()
+    this.#unsent = null
+    this.#isUnsentInDoubt = false
+    if (earlier === null || later === null || later.cursor !== null) return later ?? earlier
+    const offsets = new Map([...earlier.offsets, ...later.offsets].map((one) => [`${one.topic}/${one.partition}`, one]))
+    return { cursor: earlier.cursor, offsets: [...offsets.values()] }
+  }
+
+  /** Warns, once per connection, that processed records will be delivered again. */
+  #reportLoss(cause: unknown): NaruError {
+    const error = this.#commitError(cause)
+    if (!this.#isLossReported) this.#warnings.warn(error)
+    this.#isLossReported = true
+    return error
+  }
+
+  #commitError(cause: unknown): NaruError {
+    const { member, group } = this.membership
+    const message =
+      `Member "${member}" of group "${group}" could not commit records that it has processed, so they may be ` +
+      `delivered again. Cause: ${errorMessageOf(cause)}`
+    const { outcome = 'unknown', problem = null } = cause instanceof NaruError ? cause : {}
+    return new NaruError('commit-failed', message, { outcome, retryable: false, problem, cause })
+  }
+}
+
+/** Whether the broker rejected a commit for a reason that neither a retry nor a new connection resolves. */
+function isRejection(error: unknown): boolean {
+  return error instanceof NaruError && !error.retryable && error.code !== 'fenced' && error.problem?.status !== 401
+}

@@ -1,0 +1,162 @@
+// The options of the consumer, and their validation.
+
+import { limits } from '../../core/base/index.ts'
+import { checkOptions, CONNECTION_RULES, CREDENTIAL_RULE, type OptionRules, rule } from '../option-rules.ts'
+import type { ApiKeySource } from '../brokers.ts'
+import { SCHEMA_RULE, type StandardSchema } from '../schema.ts'
+import type { TicketSource } from '../ticket-cache.ts'
+import type { ClientWarnings, WarningOptions } from '../warnings.ts'
+import type { InvalidRecordCallback } from './batch-validation.ts'
+import type { GroupOptions } from './membership.ts'
+import type { Reset } from './prefetch-buffer.ts'
+import { VALUE_RULES, type ValueOptions } from './value-parser.ts'
+
+/** How a consumer receives records: over a WebSocket, as server-sent events, or by HTTP long polling. */
+export type Transport = 'websocket' | 'events' | 'poll'
+
+/** Options for a `Consumer`. */
+export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions, WarningOptions {
+  /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
+  brokers: string | readonly string[]
+  /**
+   * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
+   * may be async and is called for each request and connection.
+   */
+  key?: ApiKeySource | undefined
+  /**
+   * A ticket to use instead of `key`, as a web page does. If you pass a function, which may be async, the consumer calls
+   * it again before the ticket expires. Cannot be used with `group`.
+   */
+  ticket?: TicketSource | undefined
+  /** The topic or topics to read. */
+  topics: string | readonly string[]
+  /** Reads only this partition. Requires a single topic and cannot be used with `group`. Default: all partitions. */
+  partition?: number | undefined
+  /**
+   * The start position: `earliest`, `latest`, `-N` for the last N records of each partition, `@time` such as `@-24h`,
+   * or an offset (with `partition`). Default: `earliest`.
+   *
+   * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest` or
+   * `none`. With `none`, such a partition causes an error.
+   */
+  from?: string | undefined
+  /** Resumes from a saved `consumer.cursor`. Cannot be used with `from` or `group`. */
+  cursor?: string | undefined
+  /** Receives only records that have at least one of these tags. The broker applies the filter. */
+  tags?: readonly string[] | undefined
+  /**
+   * Receives only records that have one of these record keys. The broker applies the filter. Cannot be used with
+   * `group`.
+   */
+  recordKeys?: readonly string[] | undefined
+  /** The isolation level. `uncommitted` also returns records of open and aborted transactions. Default: `committed`. */
+  isolation?: 'committed' | 'uncommitted' | undefined
+  /**
+   * A Standard Schema, such as a zod schema. The consumer validates each value and delivers the schema's output. It
+   * skips records that do not match. A tombstone is validated as `undefined`. Default: no validation.
+   */
+  schema?: StandardSchema<unknown, T> | undefined
+  /**
+   * Called for each record that does not match `schema`, before the rest of its batch is delivered. If it throws, the
+   * consumer stops with that error and does not commit the batch. Default: logs a warning to the console.
+   */
+  onInvalid?: InvalidRecordCallback | undefined
+  /** The transports to try, in order. Group members never use `events`. Default: `['websocket', 'events', 'poll']`. */
+  transports?: readonly Transport[] | undefined
+  /**
+   * Maximum number of records to prefetch. With `at-most-once` delivery, a crash can lose this many. Default: 1,000.
+   */
+  prefetchRecords?: number | undefined
+  /** Maximum number of bytes to prefetch. A single batch that is larger is still received. Default: 1 MiB. */
+  prefetchBytes?: number | undefined
+  /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
+  onReset?: ((reset: Reset) => void | Promise<void>) | undefined
+  /**
+   * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
+   */
+  onInterrupted?: ((error: unknown) => void | Promise<void>) | undefined
+}
+
+const GROUP_RULES: OptionRules<GroupOptions> = {
+  group: rule.name,
+  member: rule.name,
+  delivery: rule.oneOf(['at-least-once', 'at-most-once']),
+  assignor: rule.oneOf(['sticky', 'range', 'leader']),
+  sessionMs: rule.integer(limits.GROUP_SESSION_MS_MIN, limits.GROUP_SESSION_MS_MAX),
+  pollMs: rule.integer(limits.GROUP_POLL_MS_MIN, limits.GROUP_POLL_MS_MAX),
+  rebalanceMs: rule.integer(limits.GROUP_REBALANCE_MS_MIN, limits.GROUP_REBALANCE_MS_MAX),
+  static: rule.name,
+  onAssigned: rule.callback,
+  onRevoked: rule.callback,
+  onLost: rule.callback,
+}
+
+const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
+  ...CONNECTION_RULES,
+  ...VALUE_RULES,
+  ticket: CREDENTIAL_RULE,
+  topics: rule.required(rule.listOf(rule.name, { max: limits.FETCH_TOPICS_MAX, allowsOne: true })),
+  partition: rule.integer(0),
+  from: {
+    expected: "'earliest', 'latest', '-N', '@time' or an offset",
+    read: (from) => (/^(earliest|latest|none|-?\d+|@.+)$/.test(String(from)) ? String(from) : undefined),
+  },
+  cursor: rule.where('a string', (cursor) => typeof cursor === 'string'),
+  tags: rule.listOf(
+    rule.where('a non-empty string', (tag) => typeof tag === 'string' && tag !== ''),
+    { min: 0, max: limits.BATCH_TAGS_MAX },
+  ),
+  recordKeys: rule.listOf(
+    { expected: 'a string', read: (key) => (['string', 'number'].includes(typeof key) ? String(key) : undefined) },
+    { max: limits.FILTER_KEYS_MAX },
+  ),
+  isolation: rule.oneOf(['committed', 'uncommitted'], { read_committed: 'committed' }),
+  schema: SCHEMA_RULE,
+  onInvalid: rule.callback,
+  transports: rule.listOf(rule.oneOf(['websocket', 'events', 'poll'])),
+  prefetchRecords: rule.integer(1),
+  prefetchBytes: rule.integer(1),
+  onReset: rule.callback,
+  onInterrupted: rule.callback,
+}
+
+/** The pairs of options that cannot be used together. */
+const CONFLICTS = [
+  ['from', 'cursor'],
+  ['key', 'ticket'],
+  ['group', 'cursor'],
+  ['group', 'partition'],
+  ['group', 'recordKeys'],
+  ['group', 'ticket'],
+] as const
+
+/** The options after validation. */
+export type CheckedConsumerOptions = ConsumerOptions & { readonly topics: readonly string[] }
+
+/** @throws {TypeError} If an option is invalid or conflicts with another option. */
+export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWarnings): CheckedConsumerOptions {
+  const hasGroup = (given?.group ?? null) !== null
+  const groupRules = Object.entries(GROUP_RULES).map(([name, one]) => [name, hasGroup ? one : ANY_VALUE])
+  const rules = { ...READER_RULES, ...Object.fromEntries(groupRules) }
+  const options = checkOptions(given, rules, warnings) as CheckedConsumerOptions
+  for (const [one, other] of CONFLICTS) {
+    if (options[one] !== undefined && options[other] !== undefined)
+      throw new TypeError(`The "${one}" option cannot be used with "${other}"`)
+  }
+  if (options.partition !== undefined && options.topics.length > 1)
+    throw new TypeError('The "partition" option requires exactly one topic')
+  checkStartPosition(options)
+  for (const name of hasGroup ? [] : Object.keys(GROUP_RULES))
+    if (name in options) warnings.ignoredOption(name, 'requires the "group" option')
+  return options
+}
+
+const ANY_VALUE = rule.where('any value', () => true)
+
+function checkStartPosition({ from = 'earliest', group, partition }: ConsumerOptions): void {
+  if (group !== undefined && !['earliest', 'latest', 'none'].includes(from))
+    throw new TypeError(`With "group", the "from" option must be 'earliest', 'latest' or 'none', got "${from}"`)
+  if (group === undefined && from === 'none') throw new TypeError(`The "from" option can be 'none' only with "group"`)
+  if (partition === undefined && /^\d+$/.test(from))
+    throw new TypeError(`The "from" option is the offset ${from}, which requires the "partition" option`)
+}
