@@ -161,7 +161,9 @@ export class BrokerSelector {
   async ticketQuery(ms: number, stopping: StopSignal): Promise<{ ticket?: string }> {
     const tickets = this.#tickets
     if (tickets === null) return {}
-    return { ticket: await withRequestTimeout(ms, stopping, (signal) => awaitCredential('ticket', tickets.get(), signal)) }
+    return {
+      ticket: await withRequestTimeout(ms, stopping, (signal) => awaitCredential('ticket', tickets.get(), signal)),
+    }
   }
 
   /**

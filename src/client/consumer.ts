@@ -45,8 +45,7 @@ interface BatchDelivery<T> {
 const FEEDS: Readonly<Record<Transport, ConsumerTransportLoop>> = {
   websocket: runWebSocketTransport,
   events: runEventStreamTransport,
-  poll: (context, signal) =>
-    (context.member === null ? runLongPollTransport : runHttpGroupTransport)(context, signal),
+  poll: (context, signal) => (context.member === null ? runLongPollTransport : runHttpGroupTransport)(context, signal),
 }
 /** The error codes for a transaction that was aborted, or whose input partitions were reassigned to another member. */
 const TRANSACTION_INVALIDATED_CODES: ReadonlySet<string> = new Set(['fenced', 'not-held', 'transaction-ended'])

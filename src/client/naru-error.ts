@@ -19,7 +19,8 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `unreachable`: no broker responded.
  */
-export type ClientCode = 'buffer-full' | 'closed' | 'commit-failed' | 'delivery-timeout' | 'ignored-option' | 'invalid-record' | 'unreachable'
+export type ClientCode =
+  'buffer-full' | 'closed' | 'commit-failed' | 'delivery-timeout' | 'ignored-option' | 'invalid-record' | 'unreachable'
 
 /**
  * The error type for failed operations. Switch on `code`, and check `retryable` and `outcome` before you retry.

@@ -79,7 +79,8 @@ export const rule = {
   /** Accepts one of `choices`. `aliases` maps other spellings to a choice. */
   oneOf(choices: readonly string[], aliases: Readonly<Record<string, string>> = {}): OptionRule {
     const read = (value: unknown): string | undefined => {
-      const text = typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean' ? String(value) : '?'
+      const text =
+        typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean' ? String(value) : '?'
       return choices.includes(text) ? text : Object.hasOwn(aliases, text) ? aliases[text] : undefined
     }
     return { expected: `one of ${choices.map((choice) => `'${choice}'`).join(', ')}`, read }

@@ -145,7 +145,9 @@ function parseJsonField(json: unknown): unknown {
 
 function toValidation(result: SchemaResult<unknown>): SchemaValidationResult {
   if (result.issues === undefined) return result
-  const shown = result.issues.slice(0, ISSUES_SHOWN_MAX).map((issue) => `${['value', ...keysOf(issue)].join('.')}: ${issue.message}`)
+  const shown = result.issues
+    .slice(0, ISSUES_SHOWN_MAX)
+    .map((issue) => `${['value', ...keysOf(issue)].join('.')}: ${issue.message}`)
   return invalidValueError(shown.join('; '), result.issues)
 }
 

@@ -36,7 +36,8 @@ export function restoreDates(value: unknown, paths: readonly (readonly string[])
 
 /** Whether the value is certain to be unchanged after it is serialized as JSON and parsed. */
 export function isPlainJson(value: unknown, depth = 0): boolean {
-  if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value)
+  if (typeof value !== 'object')
+    return typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value)
   if (value === null) return true
   if (depth === PLAIN_DEPTH_MAX) return false
   if (Array.isArray(value)) return value.every((part) => isPlainJson(part, depth + 1))

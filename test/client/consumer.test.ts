@@ -1,19 +1,10 @@
-// Tests the consumer against the executable on every transport. Each record must arrive once and in order across
-// disconnects, restarts and pauses.
+// Tests how the consumer moves between transports and survives a suspended broker. The promises that hold on every
+// transport are in `contract/`.
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import {
-  Consumer,
-  type ConsumerOptions,
-  NaruError,
-  Producer,
-  type Reset,
-  type Transport,
-} from '../../src/client/index.ts'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { Consumer, type ConsumerOptions, Producer } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy } from './faulty-proxy.ts'
-
-const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
 
 let fixture: BrokerFixture
 let producer: Producer
@@ -35,8 +26,8 @@ async function newTopic(partitions = 1): Promise<string> {
   return topic
 }
 
-async function produceNumbers(topic: string, from: number, to: number, more: object = {}): Promise<void> {
-  for (let n = from; n < to; n++) await producer.add(topic, { key: `k${n % 5}`, value: { n }, ...more })
+async function produceNumbers(topic: string, from: number, to: number): Promise<void> {
+  for (let n = from; n < to; n++) await producer.add(topic, { key: `k${n % 5}`, value: { n } })
   await producer.flush()
 }
 
@@ -57,172 +48,6 @@ async function consumeNumbers(consumer: Consumer, count: number): Promise<number
 function range(count: number): number[] {
   return Array.from({ length: count }, (_, n) => n)
 }
-
-function sorted(numbers: readonly number[]): number[] {
-  return [...numbers].sort((a, b) => a - b)
-}
-
-async function expectNaruError(promise: Promise<unknown>): Promise<NaruError> {
-  const error: unknown = await promise.then(
-    () => null,
-    (reason: unknown) => reason,
-  )
-  expect(error).toBeInstanceOf(NaruError)
-  return error as NaruError
-}
-
-describe.each(TRANSPORTS.map((transport) => [transport]))('consumer over %s', (transport) => {
-  const transports = [transport]
-
-  test('delivers existing and newly produced records exactly as they were sent', async () => {
-    const topic = await newTopic()
-    const record = { key: 'ann', value: { item: '茶' }, headers: { trace: 'é' }, tags: ['vip'] }
-    await producer.send(topic, record)
-    await producer.send(topic, { key: new Uint8Array([0xff]), value: new Uint8Array([1, 0xff]) })
-    const consumer = createConsumer(topic, { transports })
-    const records = consumer[Symbol.asyncIterator]()
-    expect((await records.next()).value).toMatchObject({ topic, partition: 0, offset: 0, ...record })
-    expect((await records.next()).value).toMatchObject({
-      key: new Uint8Array([0xff]),
-      value: new Uint8Array([1, 0xff]),
-    })
-    const next = records.next()
-    await producer.send(topic, { key: 'ann', tombstone: true })
-    expect((await next).value).toMatchObject({ offset: 2, key: 'ann', tombstone: true })
-    expect(consumer.transport).toBe(transport)
-    consumer.close()
-    expect((await records.next()).done).toBe(true)
-  })
-
-  test('reads several topics from the latest offset and delivers only records with the requested tag', async () => {
-    const topics = [await newTopic(2), await newTopic()]
-    for (const topic of topics) await produceNumbers(topic, 0, 10, { tags: ['new'] })
-    const consumer = createConsumer(topics, { transports, from: 'latest', tags: ['new'] })
-    await consumer.open()
-    for (const topic of topics) {
-      await produceNumbers(topic, 10, 20)
-      await produceNumbers(topic, 20, 30, { tags: ['new', 'other'] })
-    }
-    expect(sorted(await consumeNumbers(consumer, 20))).toEqual(sorted([...range(10), ...range(10)].map((n) => n + 20)))
-  })
-
-  test('delivers only the records with one of the requested keys', async () => {
-    const topic = await newTopic()
-    for (const [n, key] of ['a,b', 'a', 'é &', 'b', 'a,b'].entries()) await producer.send(topic, { key, value: { n } })
-    expect(await consumeNumbers(createConsumer(topic, { transports, recordKeys: ['a,b', 'é &'] }), 3)).toEqual([
-      0, 2, 4,
-    ])
-  })
-
-  test('treats a tag that contains a comma as a single tag', async () => {
-    const topic = await newTopic()
-    for (const [n, tags] of [['a,b'], ['a'], ['a', 'b'], ['a,b', 'c'], ['c']].entries()) {
-      await producer.send(topic, { value: { n }, tags })
-    }
-    expect(await consumeNumbers(createConsumer(topic, { transports, tags: ['a,b'] }), 2)).toEqual([0, 3])
-    expect(await consumeNumbers(createConsumer(topic, { transports, tags: ['a,b', 'c'] }), 3)).toEqual([0, 3, 4])
-  })
-
-  test('delivers each record once and in order across broker kills and restarts', async () => {
-    const topic = await newTopic(2)
-    const consumer = createConsumer(topic, { transports })
-    const reading = consumeNumbers(consumer, 600)
-    for (let round = 0; round < 3; round++) {
-      await produceNumbers(topic, round * 200, round * 200 + 200)
-      await fixture.broker.kill()
-      await fixture.start()
-    }
-    const numbers = await reading
-    expect(sorted(numbers)).toEqual(range(600))
-    for (const key of range(5)) {
-      const ofKey = numbers.filter((n) => n % 5 === key)
-      expect(ofKey).toEqual(sorted(ofKey))
-    }
-  })
-
-  test('a second consumer resumes from the cursor of the first without gaps or duplicates', async () => {
-    const topic = await newTopic(2)
-    await produceNumbers(topic, 0, 100)
-    const first: number[] = []
-    const consumer = createConsumer(topic, { transports })
-    const batches = consumer.batches()
-    const take = async (): Promise<number[]> => {
-      const { value } = await batches.next()
-      return value!.records.map((record) => (record.value as { n: number }).n)
-    }
-    while (first.length < 100) first.push(...(await take()))
-    await produceNumbers(topic, 100, 200)
-    // This batch is delivered but not processed, so the next consumer receives it again.
-    expect((await take()).length).toBeGreaterThan(0)
-    await batches.return()
-    const rest = await consumeNumbers(createConsumer(topic, { transports, cursor: consumer.cursor! }), 100)
-    expect(sorted([...first, ...rest])).toEqual(range(200))
-  })
-
-  test('delivers no records while paused and continues without a gap after resume', async () => {
-    const topic = await newTopic()
-    await produceNumbers(topic, 0, 5_000, { headers: { filling: 'x'.repeat(200) } })
-    const consumer = createConsumer(topic, { transports, prefetchRecords: 100, prefetchBytes: 20_000 })
-    const numbers: number[] = []
-    const reading = (async () => {
-      for await (const { value } of consumer) {
-        if (numbers.push((value as { n: number }).n) === 5_000) return
-      }
-    })()
-    await consumer.open()
-    consumer.pause()
-    await Bun.sleep(50)
-    const before = numbers.length
-    await Bun.sleep(100)
-    expect(numbers.length).toBe(before)
-    consumer.resume()
-    await reading
-    expect(numbers).toEqual(range(5_000))
-  })
-
-  test('calls onReset if the cursor points at deleted records, and continues at the log start offset', async () => {
-    const topic = await newTopic()
-    await produceNumbers(topic, 0, 10)
-    const batches = createConsumer(topic, { transports }).batches()
-    const { cursor } = (await batches.next()).value!
-    await batches.return()
-    const resets: Reset[] = []
-    await produceNumbers(topic, 10, 20)
-    await fixture.broker.call('POST', `/v1/topics/${topic}/trim`, { partition: 0, beforeOffset: 15 })
-    const consumer = createConsumer(topic, { transports, cursor, onReset: (reset) => void resets.push(reset) })
-    expect(await consumeNumbers(consumer, 5)).toEqual([15, 16, 17, 18, 19])
-    expect(resets).toMatchObject([{ topic, partition: 0, to: 15, reason: 'below-log-start' }])
-  })
-
-  test('reads a single partition starting at a given offset', async () => {
-    const topic = await newTopic(3)
-    for (let n = 0; n < 30; n++) await producer.add(topic, { partition: n % 3, value: { n } })
-    await producer.flush()
-    const consumer = createConsumer(topic, { transports, partition: 1, from: '4' })
-    expect(await consumeNumbers(consumer, 6)).toEqual([13, 16, 19, 22, 25, 28])
-  })
-
-  test('passes the raw JSON text to a custom parser, so that large numbers keep their precision', async () => {
-    const topic = await newTopic()
-    const texts = ['12345678901234567890.50', '{"n":1e400, "é":[ 9007199254740993 ]}', '"\\u0041"', 'null', '"value"']
-    for (const json of texts) await producer.add(topic, { json, key: '"value":1' })
-    await producer.add(topic, { value: new Uint8Array([0xff]) })
-    await producer.add(topic, { key: 'k', tombstone: true })
-    await producer.flush()
-    const values: unknown[] = []
-    for await (const { key, value } of createConsumer(topic, { transports, parse: (json) => ({ json }) })) {
-      if (values.push(value) === texts.length + 2) break
-      if (values.length <= texts.length) expect(key).toBe('"value":1')
-    }
-    expect(values).toEqual([...texts.map((json) => ({ json })), new Uint8Array([0xff]), undefined])
-  })
-
-  test('fails with a non-retryable unknown-topic error if the topic does not exist', async () => {
-    const error = await expectNaruError(createConsumer('nowhere', { transports }).run(() => {}))
-    expect(error).toMatchObject({ code: 'unknown-topic', retryable: false })
-    expect(error.message).toContain('Topic "nowhere" does not exist')
-  })
-})
 
 test('fetches a record that exceeds the WebSocket frame limit over HTTP, then resumes on the socket', async () => {
   const topic = await newTopic()

@@ -74,7 +74,7 @@ test.each([['websocket'], ['poll']] as [Transport][])(
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => seen.size === sent).catch(() => {})
       expect(seen.size).toBe(sent)
       expect([...usedTransports]).toEqual([transport])
-      for (const consumer of consumers) consumer.close()
+      for (const consumer of consumers) void consumer.close()
       await Promise.all(running)
       const { members } = await cluster.broker(1).call<{ members: unknown[] }>('GET', '/v1/groups/g')
       expect(members).toEqual([])

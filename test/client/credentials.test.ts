@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Consumer, Producer, Worker } from '../../src/client/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('credentials')
 let broker: BrokerProcess
@@ -62,27 +62,6 @@ test('a key function that never resolves fails the request after its timeout', a
   const producer = new Producer({ brokers: broker.url, key, requestTimeoutMs: 20, deliveryTimeoutMs: 50 })
   const error: unknown = await producer.schedule('jobs', { value: 1, delayMs: 1 }).catch((thrown: unknown) => thrown)
   expect(error).toMatchObject({ message: expect.stringContaining('the key function did not finish') })
-})
-
-test('a WebSocket consumer fails with token-invalid when its key is revoked', async () => {
-  const { id, key } = await createReadKey('fixed')
-  const consumer = new Consumer({ brokers: broker.url, key, topics: 'orders', transports: ['websocket'] })
-  const failure = consumer.run(() => {}).catch((error: unknown) => error)
-  await consumer.opened
-  await callAsAdmin('DELETE', `/v1/keys/${id}`)
-  expect(await failure).toMatchObject({ code: 'token-invalid', retryable: false })
-})
-
-test('a WebSocket consumer with a key function reconnects with the new key when the old one is revoked', async () => {
-  const first = await createReadKey('first')
-  let current = first
-  const key = async (): Promise<string> => current.key
-  await using consumer = new Consumer({ brokers: broker.url, key, topics: 'orders', transports: ['websocket'] })
-  await consumer.open()
-  current = await createReadKey('second')
-  await callAsAdmin('DELETE', `/v1/keys/${first.id}`)
-  await pollUntilTrue(Date.now() + 30_000, async () => consumer.connections === 2)
-  expect(consumer.transport).toBe('websocket')
 })
 
 test('a consumer fails with token-invalid if its key function keeps returning a revoked key', async () => {

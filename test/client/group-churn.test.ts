@@ -79,7 +79,7 @@ class ConsumerPool {
 
   leave(nth: number): void {
     const [member] = this.#members.splice(nth, 1)
-    member?.consumer.close()
+    void member?.consumer.close()
   }
 
   async end(): Promise<void> {

@@ -133,7 +133,7 @@ test('consumers on every transport, group members and producers fail over if the
       await pollUntilTrue(deadline, () => haveSeen('after'))
       await sent
     })
-    for (const { consumer } of consumers) consumer.close()
+    for (const { consumer } of consumers) void consumer.close()
     await Promise.all(consumers.map(({ running }) => running))
     await producer.close()
     // Group members may receive uncommitted records again, so they are excluded from the duplicate check.

@@ -77,7 +77,7 @@ test.each(['websocket', 'poll'] as const)(
     await waitForCommit(topic, 3)
     await produce(topic, 'a batch with no valid record')
     await waitForCommit(topic, 4)
-    consumer.close()
+    void consumer.close()
     await running
     expect({ values, skipped }).toEqual({ values: [[{ count: 1 }]], skipped: [0, 2, 3] })
   },
@@ -96,7 +96,7 @@ test('transact commits the offsets of invalid records, and a warning is logged b
   await waitForCommit('copier', 1)
   await produce('inputs', { count: 7 }, 'bad')
   await waitForCommit('copier', 3)
-  consumer.close()
+  void consumer.close()
   await running
   expect(await fixture.stored('outputs')).toMatchObject([{ value: 7 }])
   expect(warn.mock.calls[0][0]).toStartWith('naru-client: skipped the record at inputs/0/0. Invalid record: value:')

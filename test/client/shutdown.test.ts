@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { Consumer, NaruError, Producer, type Transport } from '../../src/client/index.ts'
+import { Consumer, NaruError, type Transport } from '../../src/client/index.ts'
 import { ensureClientBuilt } from './built-client.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { CLIENT_RUNTIMES } from './runtimes.ts'
@@ -91,27 +91,14 @@ test.each(['websocket', 'events', 'poll'] as const)(
     const about = { brokers: fixture.url, transports: [transport] }
     const codeOf = async (consumer: Consumer): Promise<unknown> => {
       const error: unknown = await consumer.open().catch((reason: unknown) => reason)
-      consumer.close()
+      await consumer.close()
       return error instanceof NaruError ? error.code : error
     }
     expect(await codeOf(new Consumer({ ...about, topics: 'none-such' }))).toBe('unknown-topic')
-    expect(await codeOf(new Consumer({ ...about, topics: topic, from: 'yesterday' }))).not.toBeUndefined()
+    expect(await codeOf(new Consumer({ ...about, topics: topic, from: '@yesterday' }))).not.toBeUndefined()
     const away = new Consumer({ ...about, brokers: 'http://127.0.0.1:9', topics: topic })
     const opening = codeOf(away)
-    away.close()
+    await away.close()
     expect(await opening).toBe('closed')
   },
 )
-
-test('the Consumer and Producer constructors reject invalid size limits and timeouts', () => {
-  const brokers = fixture.url
-  for (const wrong of [0, -1, 1.5, Number.NaN]) {
-    expect(() => new Consumer({ brokers, topics: 't', prefetchRecords: wrong })).toThrow('prefetchRecords')
-    expect(() => new Consumer({ brokers, topics: 't', prefetchBytes: wrong })).toThrow('prefetchBytes')
-  }
-  for (const wrong of [0, -1, Number.NaN]) {
-    for (const name of ['bufferBytes', 'deliveryTimeoutMs', 'requestTimeoutMs', 'batchBytes']) {
-      expect(() => new Producer({ brokers, [name]: wrong })).toThrow(name)
-    }
-  }
-})

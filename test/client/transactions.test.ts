@@ -187,10 +187,10 @@ test('consumer.transact writes exactly one output per input record despite lost 
   const first = startDoubler(from, to, unlucky)
   const second = startDoubler(from, to, unlucky)
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await valuesIn(to)).length > 50)
-  first.consumer.close()
+  void first.consumer.close()
   await first.done
   await waitForZeroLag(from)
-  second.consumer.close()
+  void second.consumer.close()
   await second.done
   await expectEachOnce(to, 200)
   await unlucky.close()
@@ -205,7 +205,7 @@ test("transact resumes from the group's committed offsets after a transaction wi
   const onInterrupted = (error: unknown): void => void told.push(String(error))
   const { consumer, done } = startDoubler(from, to, unlucky, { onInterrupted })
   await waitForZeroLag(from)
-  consumer.close()
+  void consumer.close()
   await done
   await expectEachOnce(to, 60)
   expect(told.join()).toContain('timed out after 150 ms')
@@ -223,7 +223,7 @@ test('transact rereads its input if the transaction is rejected because the memb
     await fixture.broker.call('DELETE', `/v1/groups/of-${from}/members/${members[0].member}`)
   })
   await waitForZeroLag(from)
-  consumer.close()
+  void consumer.close()
   await done
   await expectEachOnce(to, 30)
 })
@@ -238,7 +238,7 @@ test('consumer.transact continues with the remaining input topics if one is dele
     await fixture.broker.call('DELETE', `/v1/topics/${gone}`)
   })
   await waitForZeroLag(from)
-  consumer.close()
+  void consumer.close()
   await done
   await expectEachOnce(to, 5)
   expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
@@ -259,7 +259,7 @@ test('a second transactional consumer with the same member name fences the first
   void second.consumer.opened.then(() => replaced.resolve())
   expect(await expectNaruError(first.done)).toMatchObject({ code: 'fenced', problem: { replaced: true } })
   await waitForZeroLag(from)
-  second.consumer.close()
+  void second.consumer.close()
   await second.done
   expect(interruptions).toEqual([])
   await expectEachOnce(to, 20)
@@ -276,7 +276,7 @@ test('transact rejects and commits nothing from the batch if its callback throws
   expect(await valuesIn(to)).toEqual([])
   const next = startDoubler(from, to, producer)
   await waitForZeroLag(from)
-  next.consumer.close()
+  void next.consumer.close()
   await next.done
   await expectEachOnce(to, 10)
 })

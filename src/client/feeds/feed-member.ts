@@ -207,7 +207,13 @@ class HttpMemberSession implements MemberChannel {
       this.#requestText({
         method: 'post',
         path: `${this.#path}/poll`,
-        query: { wait: `${POLL_WAIT_S}s`, limit, generation: this.#generation, ...isolation, ...(commit && { commit }) },
+        query: {
+          wait: `${POLL_WAIT_S}s`,
+          limit,
+          generation: this.#generation,
+          ...isolation,
+          ...(commit && { commit }),
+        },
         timeoutMs: requestTimeoutMs + POLL_WAIT_S * 1000,
         signal: this.#stopPolling,
       })

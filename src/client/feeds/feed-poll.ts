@@ -58,7 +58,6 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
       signal: limited,
     }),
   )
-
 }
 
 /** Adds a fetch response to the prefetch buffer: its resets, its records by topic, and the next cursor. */

@@ -234,7 +234,12 @@ class WebSocketSession {
     if (member !== null) {
       const { membership } = member
       membership.latestGeneration = null
-      position = { group: membership.group, member: membership.member, ...membership.settings, from: this.#context.from }
+      position = {
+        group: membership.group,
+        member: membership.member,
+        ...membership.settings,
+        from: this.#context.from,
+      }
     }
     const { records, bytes } = inbox.freeCapacity
     this.#send({

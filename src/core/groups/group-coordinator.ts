@@ -90,7 +90,14 @@ export class GroupCoordinator implements TimerListener {
       timers,
       events,
       batchEncoder: pen,
-      create: () => (this.#machine = new GroupMachine({ topics, groupCount, offsetsRetentionMs, canStoreStartTime, onMemberExpired })),
+      create: () =>
+        (this.#machine = new GroupMachine({
+          topics,
+          groupCount,
+          offsetsRetentionMs,
+          canStoreStartTime,
+          onMemberExpired,
+        })),
       records: groupRecordCodec,
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => this.#onLoaded(),

@@ -120,7 +120,11 @@ test.each(callers)('a request with %s is authorized on exactly the routes that i
       const headers = key === null ? {} : { authorization: `Bearer ${key}` }
       const response = await target.fetch(address, { method, headers })
       const isThrough =
-        expected === 'open' || (grants !== null && [expected, ALTERNATIVE_PERMISSIONS[route] ?? expected].some((one) => isAuthorized(grants, one, decodeURIComponent(name))))
+        expected === 'open' ||
+        (grants !== null &&
+          [expected, ALTERNATIVE_PERMISSIONS[route] ?? expected].some((one) =>
+            isAuthorized(grants, one, decodeURIComponent(name)),
+          ))
       const isDenied = await isRefused(method, response)
       expect([method, address, isDenied ? 'refused' : 'through']).toEqual([
         method,

@@ -59,7 +59,7 @@ async function consumeRecords(orders: DeliveryWorkerOptions): Promise<void> {
   let ends = 0
   for await (const record of consumer) {
     if ((record.value as DeliveryInputValue).isEnd === true) {
-      if (++ends === orders.ends) consumer.close()
+      if (++ends === orders.ends) void consumer.close()
       continue
     }
     handled++
@@ -98,7 +98,7 @@ async function consumeInTransactions({
     for (const { value } of records) {
       const { n, isEnd = false } = value as DeliveryInputValue
       if (!isEnd) transaction.add(outputTopic!, { value: { n } })
-      else if (++seenEnds === ends) consumer.close()
+      else if (++seenEnds === ends) void consumer.close()
       if (!isEnd) handled++
       if (handled === dieBefore) die()
       producer.isOver ||= handled === dieBehind

@@ -158,7 +158,8 @@ class ConsumingMember {
   async #warnIfTopicMissing(): Promise<void> {
     const { topic } = this.#options
     await this.#remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`).catch((error: unknown) => {
-      if (error instanceof BrokerResponseError && error.code === 'unknown-topic') warn(`topic "${topic}" does not exist`)
+      if (error instanceof BrokerResponseError && error.code === 'unknown-topic')
+        warn(`topic "${topic}" does not exist`)
     })
   }
 

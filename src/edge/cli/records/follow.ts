@@ -5,7 +5,13 @@
 // Lines use the HTTP formats `value` and `record`. JSON values are printed exactly as stored, so that numbers keep
 // their precision.
 
-import { type ConsumedRecord, Consumer, type ConsumerOptions, NaruError, type RecordBatch } from '../../../client/index.ts'
+import {
+  type ConsumedRecord,
+  Consumer,
+  type ConsumerOptions,
+  NaruError,
+  type RecordBatch,
+} from '../../../client/index.ts'
 import { CommandError, UsageError, onStdoutClosed, printRecords, warn } from '../output.ts'
 import { type ApiClient, exitCodeForStatus } from '../api-client.ts'
 
