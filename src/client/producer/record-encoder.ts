@@ -5,7 +5,7 @@
 import { limits, writeVarint } from '../../core/base/index.ts'
 import {
   isJson,
-  RecordAttribute,
+  exceedsRecordSize, RecordAttribute,
   RecordFieldSpans,
   skipJsonValue,
   validateSurrogatePairs,
@@ -98,7 +98,7 @@ export class RecordEncoder {
       if (error !== null) throw invalidRecordError(error)
       spans.ttlMs = ttlMs
     }
-    if (spans.payloadBytes > limits.RECORD_BYTES_MAX) {
+    if (exceedsRecordSize(spans, limits.RECORD_BYTES_MAX)) {
       const sizes = `the key, value and headers total ${spans.payloadBytes} bytes, but the limit is ${limits.RECORD_BYTES_MAX}`
       throw invalidRecordError(`${sizes}. Store large payloads externally and send a reference.`)
     }

@@ -142,6 +142,23 @@ test('stores nothing if the last element of an array that does not fit in memory
   expect(await fetchRecords(target, `/v1/topics/${topic}/records`)).toEqual([])
 })
 
+test.each([
+  ['a buffered body', {}, false, ''],
+  ['a body that does not fit in memory', { count: 1_500 }, false, ''],
+  ['a streamed upload', {}, true, ''],
+  ['delayed records', {}, false, '&delay=1h'],
+])('charges the quota for the stored size of %s', async (_, changes, isChunked, query) => {
+  const shape = { ...WORST, format: 'lines', count: 100, ...changes } as const
+  const charges = spyOn(Intake.prototype, 'charge')
+  try {
+    expect((await send(uniqueTopicName(), shape, isChunked, query)).response.json['count']).toBe(shape.count)
+    const bytesPerRecord = Math.max(...charges.mock.calls.flat()) / shape.count
+    expect(bytesPerRecord).toBeWithin(shape.fieldBytes, shape.fieldBytes + 200)
+  } finally {
+    charges.mockRestore()
+  }
+})
+
 test('rejects records that each need their own batch if the batches do not fit in memory', async () => {
   const records = Array.from({ length: 150_000 }, (_, i) => ({ value: 1, ttlMs: 1 + (i % 2) }))
   expectProblem(
