@@ -5,7 +5,8 @@
 import { limits, writeVarint } from '../../core/base/index.ts'
 import {
   isJson,
-  exceedsRecordSize, RecordAttribute,
+  exceedsRecordSize,
+  RecordAttribute,
   RecordFieldSpans,
   skipJsonValue,
   validateSurrogatePairs,

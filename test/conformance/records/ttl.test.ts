@@ -72,7 +72,7 @@ forEachTarget((target) => {
     for (const ttl of ['0s', '5', '-1s', '3651d', '']) {
       expectProblem(await sendPost(target(), `${path}/records?ttl=${ttl}`, 'x'), 400, 'malformed')
     }
-    for (const ttlMs of [0, -1, 1.5, '1s', null, 315_360_000_001]) {
+    for (const ttlMs of [0, -1, 1.5, '1s', true, 315_360_000_001]) {
       const refused = await sendJson(target(), 'POST', `${path}/records`, [{ value: 1 }, { value: 2, ttlMs }])
       expectProblem(refused, 422, 'invalid')
       expect(refused.json).toMatchObject({ errors: [{ pointer: '/1/ttlMs' }] })

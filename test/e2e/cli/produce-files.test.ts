@@ -63,7 +63,12 @@ test.each([
   )
   expect([code, JSON.parse(out).inputs]).toMatchObject([
     0,
-    [{ csv: { delimiter: 'semicolon', headerLine: 2, skippedLines: [1] }, warnings: [{ code: 'key-missing', count: 1 }] }],
+    [
+      {
+        csv: { delimiter: 'semicolon', headerLine: 2, skippedLines: [1] },
+        warnings: [{ code: 'key-missing', count: 1 }],
+      },
+    ],
   ])
   expect(err).toContain('a.csv.gz: delimiter semicolon, header row on line 2, skipped line 1')
   expect(err).toContain('a.csv.gz: 1 record has no key')
@@ -71,7 +76,11 @@ test.each([
 
 test('copies a record of the maximum size with a media type to another topic', async () => {
   const body = Buffer.alloc(1024 * 1024, 0xff)
-  await fetch(`${broker.url}/v1/topics/image/records`, { method: 'POST', body, headers: { 'content-type': 'image/png' } })
+  await fetch(`${broker.url}/v1/topics/image/records`, {
+    method: 'POST',
+    body,
+    headers: { 'content-type': 'image/png' },
+  })
   writeFileSync(join(folder, 'image.ndjson'), JSON.stringify((await readRecords('image'))[0]))
   expect(await run('naru produce image-copy --format record image.ndjson')).toMatchObject({ code: 0 })
   expect(await readRecords('image-copy')).toMatchObject([{ headers: { 'content-type': 'image/png' } }])

@@ -5,7 +5,10 @@ import { expect, test } from 'bun:test'
 import { RecordFieldSpans } from '../../../src/core/record/index.ts'
 import { ScheduledRecordBuffer } from '../../../src/core/schedules/index.ts'
 import { scheduleDelayedRecords } from '../../../src/edge/api/schedules/index.ts'
+import { BodyMemoryBudget, DeadlineList, Intake } from '../../../src/edge/http/index.ts'
 import { BrokerRig, buildProduceRequest, buildIdempotencyKey } from '../../support/broker-rig.ts'
+
+const createIntake = () => new Intake(new BodyMemoryBudget(new DeadlineList()), null)
 
 test.each([0, 120_000])(
   'a delayed record is stored once if the transaction for its Idempotency-Key aborts and the client retries after %p ms',
@@ -17,7 +20,7 @@ test.each([0, 120_000])(
     const send = (): object => {
       const request = buildProduceRequest('t', { idempotency: buildIdempotencyKey('once') })
       const later = { delayMs: 60_000, deliverAt: null, scheduleId: null }
-      const kept = scheduleDelayedRecords(rig.broker, request, later, value, (sink) => {
+      const kept = scheduleDelayedRecords(rig.broker, createIntake(), request, later, value, (sink) => {
         sink.add(spans, value, 0, value.length)
         return 'raw'
       })
@@ -49,7 +52,7 @@ test.each([
     const values = Array.from({ length: 12 }, (_, i) => String(i).padEnd(10_000))
     const send = (): object => {
       const request = buildProduceRequest('t', { idempotency: buildIdempotencyKey('once') })
-      const kept = scheduleDelayedRecords(rig.broker, request, null, new Uint8Array(1), (sink) => {
+      const kept = scheduleDelayedRecords(rig.broker, createIntake(), request, null, new Uint8Array(1), (sink) => {
         for (const [i, text] of values.entries()) {
           const value = new TextEncoder().encode(text)
           const spans = Object.assign(new RecordFieldSpans(), { value, valueEnd: value.length })

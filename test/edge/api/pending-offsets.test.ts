@@ -20,7 +20,7 @@ function rigWithApp() {
     uploads: { requestBytesMax: 1 << 20, bodyMs: 1_000, bodyBytesPerS: 1_024, uploadIdleMs: 1_000 },
     lingerMs: 0,
     heartbeatMs: 15_000,
-    push: {} as PushServer,
+    push: { useBodyMemory() {} } as unknown as PushServer,
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
     monitor: {} as ProcessMonitor,
