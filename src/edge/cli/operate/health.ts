@@ -17,6 +17,8 @@ interface HealthOptions extends ApiClientOptions {
 }
 
 const POLL_INTERVAL_MS = 1_000
+/** How long `--wait` stays silent. Most problems after a restart clear within this time. */
+const SILENT_WAIT_MS = 3_000
 
 /** Registers `naru cluster health`. `sub` creates a subcommand of `naru cluster` with the common options. */
 export function addHealthCommand(sub: AddRemoteSubcommand): void {
@@ -39,7 +41,13 @@ async function health(options: HealthOptions): Promise<void> {
   if (options.watch === true) return watch(remote, options)
   const untilMs = performance.now() + (options.wait ?? 0)
   let report = await fetchHealthReport(remote, options)
+  const silentUntilMs = performance.now() + SILENT_WAIT_MS
+  const shown = new Set<string>()
   while ((report instanceof CommandError || report.status !== 'ok') && performance.now() < untilMs) {
+    for (const [key, reason] of performance.now() < silentUntilMs ? [] : reasonsToWait(report)) {
+      if (!shown.has(key)) warn(escapeControlChars(`waiting: ${reason}`))
+      shown.add(key)
+    }
     await Bun.sleep(POLL_INTERVAL_MS)
     report = await fetchHealthReport(remote, options)
   }
@@ -47,6 +55,16 @@ async function health(options: HealthOptions): Promise<void> {
   if (options.json === true) await printJson(report)
   else await print(formatHealthReport(report))
   if (report.status !== 'ok') process.exitCode = EXIT_CODES.unhealthy
+}
+
+/** Describes each problem that `--wait` waits for. The keys stay the same while the numbers in a problem change. */
+function reasonsToWait(report: HealthReportView | CommandError): [key: string, reason: string][] {
+  if (report instanceof CommandError) return [['unavailable', report.message]]
+  return (report.causes ?? report.findings).map((one) => {
+    const hint = 'scope' in one && one.scope !== 'cluster' ? '. To ignore this problem, add --cluster-only' : ''
+    const { broker, topic, group, queue } = one.subject
+    return [JSON.stringify([one.code, broker, topic, group, queue]), `${one.what} (${one.code})${hint}`]
+  })
 }
 
 /**
