@@ -21,6 +21,7 @@ export {
   type FileDescriptorCache,
   maxPartitionsForOpenFiles,
 } from './file-descriptor-cache.ts'
+export { restoreFolderOwner } from './folder-owner.ts'
 export { cryptoRandom } from './random.ts'
 export { isWorldAccessible, readSecretFile, type SecretFileResult } from './secret-file.ts'
 export { type OutputPipeStatus, inspectOutputPipe } from './output-pipe.ts'

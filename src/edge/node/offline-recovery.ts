@@ -13,6 +13,7 @@ import {
   createLogLineEventSink,
   cryptoRandom,
   lockFolder,
+  restoreFolderOwner,
 } from '../host/index.ts'
 import { MetricsRegistry } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES } from '../peer/index.ts'
@@ -48,6 +49,7 @@ export async function recoverQuorumOffline(data: string, isDryRun: boolean): Pro
       }
     })
   } finally {
+    restoreFolderOwner(data)
     lock.release()
   }
 }

@@ -2,10 +2,10 @@
 // that directory to vote or to serve requests. After `naru cluster replace`, the broker rejoins with an empty
 // directory.
 
-import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
+import { chownSync, existsSync, mkdirSync, readFileSync, renameSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { lockFolder } from '../../host/index.ts'
+import { lockFolder, restoreFolderOwner } from '../../host/index.ts'
 import { CommandError, print } from '../output.ts'
 
 export function addRejoinCommand(program: Command): void {
@@ -38,6 +38,10 @@ async function rejoin(data: string): Promise<void> {
     lock.release()
   }
   mkdirSync(data, { mode: 0o700 })
+  // If root runs this command, the broker's user must still own the directory.
+  const { uid, gid } = statSync(aside)
+  if (process.geteuid?.() === 0) chownSync(data, uid, gid)
+  restoreFolderOwner(aside)
   const id = nodeId ?? 'ID'
   await print(`${data} is now empty. Its previous contents are in ${aside}.
 
